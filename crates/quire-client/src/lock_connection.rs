@@ -76,7 +76,8 @@ pub(crate) struct Owner {
     pub(crate) order: Vec<(u64, LockName, LockMode)>,
     /// Whether the leader knows the transaction and must be told of its end.
     pub(crate) is_remote: bool,
-    /// Whether a locally granted lock was handed to the leader, which may then learn of the transaction only after its commit.
+    /// Whether a table lock that this compute node granted by itself was handed over to the leader. The leader may then learn of the
+    /// transaction only after its commit.
     pub(crate) was_surrendered: bool,
     /// The id of the transaction's last lock request that no caller awaits, unless it was answered before the commit.
     pub(crate) unawaited: Option<u64>,
@@ -112,7 +113,8 @@ impl UncertainLocks {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grant {
     pub(crate) mark: u64,
-    /// Whether this compute node granted the lock itself, under a cached lock.
+    /// Whether this compute node granted the lock itself without asking the leader, because the leader had delegated the table's weaker
+    /// lock modes to the node.
     pub(crate) is_local: bool,
 }
 

@@ -177,7 +177,8 @@ impl StorageClient {
     }
 
     /// Lists the locks of all sessions: for each lock its holders, then its waiters in queue order. Row and key locks are listed only while
-    /// they have waiters. Weak table locks are complete only `with_cached`, which makes every compute node report them.
+    /// they have waiters. Table locks up to ROW EXCLUSIVE, which compute nodes may grant themselves, are complete only `with_cached`, which
+    /// makes every node report them.
     pub async fn listed_locks(&self, with_cached: bool) -> Result<Vec<ListedLock>, ClientError> {
         let attempt =
             |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest { with_cached }).await?.into_inner().locks) };

@@ -19,7 +19,7 @@ const HISTORY_DEADLINE: Duration = Duration::from_secs(60);
 pub struct History {
     /// The history's events, oldest first.
     pub events: Vec<Event>,
-    /// The LSN up to which the history keeps only drops, truncations and large deletes.
+    /// The LSN up to which the history of table events has been thinned, so that it keeps only drops, truncations and large deletes.
     pub thinned_through: Option<Lsn>,
 }
 

@@ -86,7 +86,8 @@ pub struct AcquiredLocks {
     pub done: usize,
     /// The indexes of the requested locks that were skipped, ascending.
     pub skipped: Vec<usize>,
-    /// After a bitmap of rows was locked, the keys of its table that other transactions hold in a conflicting mode.
+    /// After rows were locked by their ids: the key locks on the same table that other transactions hold in a conflicting mode, and that
+    /// may cover some of those rows.
     pub contended: Vec<LockName>,
 }
 

@@ -190,7 +190,8 @@ impl Lines {
         HintContext { columns: &rows.columns, dialect: &self.dialect, names: self.names.as_deref(), line: rows.line }
     }
 
-    /// Adds a hint at the likely cause to the error of the line at the front of `input`.
+    /// Adds a hint about the likely cause to the COPY error of the first line in the input buffer. A NUL byte in that line replaces the
+    /// error with an encoding error.
     fn explained(&self, mut error: CopyError, rows: &DecodedRows) -> CopyError {
         let line = self.input[..].split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();
         if line.contains(&0) {

@@ -106,7 +106,8 @@ struct Cutter<'a> {
 }
 
 impl Cutter<'_> {
-    /// Cuts a plan and each of its scalar subqueries as separate queries. The subqueries run first, and their values are sent as constants.
+    /// Splits a plan into distributed stages, treating each of its scalar subqueries as a separate query. The subqueries run first, and
+    /// their values are sent as constants.
     fn with_subqueries(&mut self, plan: Plan) -> BoxFuture<'_, Result<Plan>> {
         async move {
             let mut waiting = vec![];

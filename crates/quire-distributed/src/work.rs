@@ -32,7 +32,8 @@ const BUFFERED_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct Work {
     pub(crate) node: Arc<Node>,
     pub(crate) worker: Worker,
-    /// Cancels the query's operators that are computing. `over` signals those that are waiting.
+    /// The cancellation flag for the query's operators that are computing. Operators that are waiting are stopped by the shutdown signal
+    /// `over` instead.
     pub(crate) cancel: Cancel,
     pub(crate) over: Shutdown,
     /// The stages whose consumer takes rows from all partitions as they arrive: see

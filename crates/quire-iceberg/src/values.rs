@@ -12,7 +12,7 @@ use crate::IcebergError;
 /// The null pattern of the last 32 items that marks an array with several dimensions or a lower bound other than 1. A set bit is a NULL.
 const SHAPE_MARK: u32 = 0x9e37_79b9;
 
-/// Returns the range of a date or time type's values that all readers interpret alike, which excludes the infinities and 24:00.
+/// Returns the range of a date or time type's values that all Iceberg readers interpret alike, which excludes the infinities and 24:00.
 fn plain_values(ty: SqlType) -> Option<Range<i64>> {
     match ty {
         SqlType::Date => Some(i64::from(i32::MIN) + 1..i64::from(i32::MAX)),

@@ -13,7 +13,6 @@ fn draw<T>(draw: impl Fn(&mut StdRng) -> T) -> T {
     simulation::random(&draw).unwrap_or_else(|| draw(&mut GENERATOR.lock()))
 }
 
-/// Returns a random `u64`.
 pub fn u64() -> u64 {
     draw(RngCore::next_u64)
 }

@@ -10,7 +10,7 @@ use tower::{Layer, Service};
 use crate::Role;
 use crate::listen::Caller;
 
-/// The list of permitted callers for gRPC calls that only storage nodes may make. The following lists add compute nodes and administrators.
+/// The permitted callers of gRPC calls that only storage nodes may make.
 const STORAGE: &[Kind] = &[Kind::Storage];
 const NODES: &[Kind] = &[Kind::Storage, Kind::Compute];
 const ALL: &[Kind] = &[Kind::Storage, Kind::Compute, Kind::Admin];

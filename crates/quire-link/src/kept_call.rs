@@ -9,7 +9,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
-/// How long a node that lacks the streaming call is not asked again. After that it may have been upgraded.
+/// How long a node of an earlier version, which has rejected a persistent streaming gRPC call as unknown, is not offered that call again.
+/// After that the node may have been upgraded.
 const EARLIER_VERSION_FOR: Duration = Duration::from_secs(60);
 
 /// A persistent streaming call to one node, reused for one request after another.

@@ -38,7 +38,7 @@ struct Entry {
     /// The transaction id as two halves, because the alignment of a `u128` would add a third to the entry's size.
     txn_id: [u64; 2],
     place: u32,
-    /// The commit's LSN as an offset from the first LSN in its block of outcomes.
+    /// The commit's LSN, as an offset from the first LSN in the block of transaction outcomes that stores this entry.
     lsn_offset: u32,
 }
 

@@ -26,7 +26,7 @@ pub enum Record {
     },
     /// Deletes the stored transaction outcomes with sequence numbers under `below`.
     OutcomesTrimmed {
-        /// The smallest sequence number of a transaction outcome that is retained.
+        /// The sequence number of the oldest transaction outcome that the log still retains.
         below: u64,
     },
     /// The unique keys that the commit at `lsn` wrote or referenced, kept for conflict detection and stored under the LSN.

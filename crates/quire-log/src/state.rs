@@ -122,8 +122,8 @@ impl State {
         self.lsns.get(&table).copied().unwrap_or_default()
     }
 
-    /// Records that the ids of a table's rows that were physically removed up to `lsn` have been evicted. Returns the record to persist,
-    /// unless the table was dropped.
+    /// Records that the log no longer remembers which deleted rows of a table were physically removed up to `lsn`. Returns the record to
+    /// persist, unless the table was dropped.
     pub(crate) fn forget_purged(&mut self, table: TableId, lsn: Lsn) -> Option<Record> {
         // A dropped table needs no record.
         self.view.tables.get(&table)?;

@@ -767,7 +767,7 @@ impl Step {
 }
 
 impl Model {
-    /// Whether the transaction commits, into a table whose definition does not change.
+    /// Returns the reference model's verdict on whether a transaction commits. The model has one table, whose definition does not change.
     fn commits(&mut self, txn: u128, snapshot: u64, step: Step, next_row: u64) -> bool {
         if let Some(answer) = self.answered.get(&txn) {
             return *answer;

@@ -137,7 +137,8 @@ fn implied(conditions: &[Expr], classes: &[Vec<Column>], schema: &DFSchema) -> R
     Ok(found)
 }
 
-/// Whether an expression consists only of comparisons. A computation could fail on rows that the other tables do not have.
+/// Whether an expression consists only of comparisons, so that it is safe to copy to another table's equal join column. A computation could
+/// fail on values that only that other table has.
 fn only_compares(expr: &Expr) -> Result<bool> {
     let computes = |expr: &Expr| {
         Ok(match expr {

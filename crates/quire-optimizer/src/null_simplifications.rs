@@ -104,8 +104,8 @@ fn subject(expr: &Expr) -> Option<&Expr> {
     }
 }
 
-/// Returns the value that is compared with constants, and whether the comparison is positive. The simplifier flips comparisons under NOT,
-/// and turns `<=` with `>=` into an equality.
+/// Returns the operand that a comparison or IN list tests against constants, and whether the test can assert equality instead of
+/// inequality. NOT, `<=` and `>=` count too: the simplifier flips comparisons under NOT, and turns `<=` with `>=` into an equality.
 fn with_constant(expr: &Expr) -> Option<(&Expr, bool)> {
     match expr {
         Expr::InList(among) => Some((uncast(&among.expr), !among.negated)),

@@ -180,8 +180,8 @@ impl Access {
             .await
     }
 
-    /// Authenticates a caller that presents a token. A wrong signature counts as a wrong password, because a guessed password also yields a
-    /// token.
+    /// Authenticates a client that presents a signed token instead of a password. A wrong signature counts as a wrong password attempt,
+    /// because a guessed password also yields a token.
     pub(crate) async fn admit_again(&self, caller: &Caller<'_>, login: &Login, is_signed: bool) -> Result<(), SqlError> {
         match self.method(caller, login)? {
             Method::Reject | Method::Certificate => Err(rejected(caller)),

@@ -388,8 +388,8 @@ impl Connection {
         self.guarded(place, |session| session.execute(request)).await
     }
 
-    /// Calls `ask` on the session and returns the default value if it panics. The statement is then prepared again where a panic is
-    /// reported.
+    /// Calls `ask` on the session, and returns the default value if it panics. The caller then takes the ordinary path, which prepares the
+    /// statement again and reports a panic.
     fn unless_panicking<T: Default>(&mut self, ask: impl FnOnce(&mut Session) -> T) -> T {
         std::panic::catch_unwind(AssertUnwindSafe(|| ask(&mut self.session))).unwrap_or_default()
     }

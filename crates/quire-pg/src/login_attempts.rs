@@ -26,7 +26,8 @@ const KNOWN_MAX: usize = 16_384;
 #[derive(Default)]
 pub(crate) struct LoginAttempts {
     hasher: RandomState,
-    /// For each hash of source and role, the time until which its past attempts count.
+    /// The rate limiter's state: for each hash of client network and role, the time until which its past password attempts count against
+    /// the limit.
     known: Mutex<HashMap<u64, Instant>>,
 }
 

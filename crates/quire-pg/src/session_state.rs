@@ -57,7 +57,7 @@ pub(crate) struct StateAccount {
     /// The size of each state entry that the proxy has, by key.
     sent: HashMap<String, usize>,
     sent_bytes: usize,
-    /// The state entries that were not sent because they exceed the size limit.
+    /// The entries of the session's state that were not sent to its proxy, because the proxy's copy would exceed its size limit.
     withheld: HashMap<String, Vec<u8>>,
     withheld_bytes: usize,
 }

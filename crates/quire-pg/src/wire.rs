@@ -18,7 +18,8 @@ use crate::rows::{Formats, row_description};
 use crate::stream::Stream;
 use crate::tls::{Tls, TlsInfo};
 
-/// The size limit of a client message. A COPY row or a parameter is well below it.
+/// The size limit of a client message; a larger one is a protocol error that ends the connection. A COPY row or a parameter is well below
+/// it.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The size limit of the startup packet, as in PostgreSQL.
 const STARTUP_BYTES_MAX: usize = 10_000;

@@ -133,7 +133,8 @@ pub trait RowSource: Send {
 
 /// The session that runs a PL/pgSQL function, and executes the function's SQL.
 pub trait Host: Send {
-    /// Parses embedded SQL for later execution. Each execution gets one value for each of the `mentions`.
+    /// Parses embedded SQL for later execution. `mentions` are the SQL's references to PL/pgSQL variables, and each execution gets one
+    /// value for each of them.
     fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Box<dyn Any + Send + Sync>, Error>;
 
     /// Evaluates an expression synchronously, unless it needs a query. `list` is the index of an array argument to which the interpreter

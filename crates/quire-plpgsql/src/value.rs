@@ -63,7 +63,6 @@ impl Scalar {
         Scalar { ty, name: ty.name().into(), has_own_cast: false, declared: None, collation: CollationSource::Type }
     }
 
-    /// Returns the type `refcursor`.
     pub(crate) fn cursor() -> Scalar {
         const REFCURSOR: u32 = 1790;
         Scalar { name: "refcursor".into(), declared: Some((REFCURSOR, -1)), ..Scalar::of(SqlType::Text) }
@@ -143,7 +142,6 @@ impl Value {
         Value { ty, datum: if value.is_null() { Datum::Null } else { Datum::Single(value) } }
     }
 
-    /// Creates a NULL of a type.
     #[inline]
     pub fn null(ty: SqlType) -> Value {
         Value { ty, datum: Datum::Null }
@@ -165,7 +163,6 @@ impl Value {
         Value::of(SqlType::Int8, RowValue::Int(number))
     }
 
-    /// Creates a `boolean` value.
     #[inline]
     pub fn bool(value: bool) -> Value {
         Value::of(SqlType::Bool, RowValue::Bool(value))

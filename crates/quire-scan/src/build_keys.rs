@@ -20,8 +20,8 @@ const NUMBERS_MAX: u64 = 256 << 20;
 /// The number of a join's build keys up to which their bitmap is always kept. Beyond it, the bitmap is abandoned if there are more keys
 /// than values in the key range.
 const KEYS_FREE: usize = 1 << 20;
-/// The most build keys for which no bitmap is built if the range exceeds `NUMBERS_FREE`. The join's filter lists so few keys, and scans
-/// look each one up.
+/// The number of a join's build keys up to which no bitmap is built, if their range is wider than `NUMBERS_FREE`. So few keys are listed in
+/// the join's runtime filter instead, and scans look each one up.
 const KEYS_FEW: usize = 128;
 const NUMBERS_FREE: usize = 1 << 19;
 
@@ -133,7 +133,7 @@ impl BuildKeys {
         self.given_up.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the key bitmap has been abandoned.
+    /// Whether building the bitmap of a join's build-side keys was given up, so that scans cannot filter by it.
     pub fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Relaxed)
     }

@@ -71,7 +71,7 @@ impl ScanCounters {
         }
     }
 
-    /// Adds the share `used / rows` of the columns' size to the bytes examined.
+    /// Adds the fraction `used / rows` of the columns' memory size to the scan's counter of bytes examined.
     pub(crate) fn touched<'a>(&self, columns: impl Iterator<Item = &'a ArrayRef>, used: usize, rows: usize) {
         let bytes: usize = columns.map(|column| column.get_buffer_memory_size()).sum();
         Self::add(&self.bytes_touched, (bytes as u64 * used as u64 / rows.max(1) as u64) as usize);

@@ -47,8 +47,8 @@ impl Part {
         Ok(self.expr.evaluate(&batch)?.into_array(rows)?)
     }
 
-    /// Computes the page to cache for a row group's documents: the packed values, or a marker that they are unavailable because the
-    /// expression fails on some document.
+    /// Extracts this expression's values from a row group's JSON documents, as a page to cache. If the expression fails on some document,
+    /// returns a marker that the values are unavailable.
     pub(crate) fn page(&self, documents: &ArrayRef) -> ArrayRef {
         match self.values(documents) {
             Ok(values) => pack(values),

@@ -54,8 +54,8 @@ impl OfMember {
         Ok(OfMember { of, path, needs, is_cast, ascends, expr: expr.data, schema: Arc::new(Schema::new(vec![field])) })
     }
 
-    /// Computes the packed page of an extracted JSON value from a row group's page of the document member. Returns `None` if that is not
-    /// possible.
+    /// Evaluates a JSON extraction for a row group from `page`, the member's separately stored column, instead of from the documents. The
+    /// result may be narrowed or dictionary-encoded. Returns `None` if the column cannot answer the expression.
     pub(crate) fn values(&self, member: &Member, page: &ArrayRef, field: &Field) -> Result<Option<ArrayRef>, ScanError> {
         if self.schema.field(0).data_type() == &DataType::Boolean {
             // The expression only tests whether the member exists.

@@ -126,7 +126,7 @@ pub struct IndexSearch<'a> {
     pub counters: &'a ScanCounters,
 }
 
-/// A description of an expression that reads only a single member of a JSON document.
+/// A description of an expression that reads only a single member of a JSON document: the member's path, and how the expression uses it.
 #[derive(Clone, Debug)]
 pub struct TakenMember {
     /// The keys that lead from the document's root to the member.
@@ -138,8 +138,8 @@ pub struct TakenMember {
     pub given_by: Arc<dyn PhysicalExpr>,
     /// Whether the expression is just a cast of the extracted JSON member to another type.
     pub is_cast: bool,
-    /// Whether the expression is monotonic in the JSON member that it reads, provided that the members are of one kind and its result type
-    /// orders like them.
+    /// Whether the expression is monotonic in the JSON member that it reads, provided that the member has the same JSON type in all
+    /// documents and the result type sorts like that type.
     pub ascends: bool,
 }
 

@@ -23,7 +23,7 @@ use crate::mask::truth;
 use crate::packed_test::PackedTest;
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec, equal_texts};
 
-/// The number of lookup table entries that are computed at once.
+/// The number of integers for which a scan predicate is evaluated at once, when its results are precomputed into a lookup table.
 const BLOCK: usize = 4096;
 /// The most values in a predicate's lookup table: 8 MiB of bits.
 const NUMBERS_MAX: u64 = 64 << 20;
@@ -40,7 +40,8 @@ pub(crate) struct PredicateCache {
     current: Mutex<Option<Arc<CurrentPredicate>>>,
 }
 
-/// A scan predicate with the current value of its runtime filter, and with its lookup table and its test on packed columns, if it has them.
+/// A scan predicate with the current value of its runtime filter. It may also have a lookup table of precomputed results, and a test that
+/// runs directly on narrowed or dictionary-encoded columns.
 #[derive(Debug)]
 pub(crate) struct CurrentPredicate {
     generation: u64,

@@ -54,7 +54,8 @@ pub fn missing_values(column: &ColumnDef, rows: usize) -> Result<ArrayRef, Segme
     Ok(take(&one, &UInt32Array::from(vec![0; rows]), None)?)
 }
 
-/// Converts an array's first value to a column's `missing` value; `None` for NULL and for unsupported types (interval).
+/// Converts an array's first value to the `missing` value that an added column has in older rows. Returns `None` for NULL and for
+/// unsupported types (interval).
 pub fn missing_datum(values: &ArrayRef) -> Option<Datum> {
     if values.is_empty() || values.is_null(0) {
         return None;

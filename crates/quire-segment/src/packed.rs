@@ -20,7 +20,7 @@ use arrow::error::ArrowError;
 const DICTIONARY_ROWS_MIN: usize = 1024;
 /// The minimum number of rows per dictionary entry. With fewer, a dictionary saves little.
 const ROWS_PER_ENTRY: usize = 8;
-/// The maximum number of entries in a packed page's dictionary.
+/// The maximum number of dictionary entries with which a decoded page is kept dictionary-encoded in memory.
 const ENTRIES_MAX: usize = 1 << 16;
 /// The number of values that are converted to a narrower integer type at a time, so that they stay in a core's L1 cache.
 pub(crate) const PART_ROWS: usize = 4096;

@@ -21,7 +21,8 @@ const SAMPLE_BYTES: usize = 4 << 20;
 const ROWS_PER_VALUE: usize = 20;
 /// The maximum number of shredded columns per document column. Each costs a few hundred bytes per row group in the manifest.
 const COLUMNS_MAX: usize = 32;
-/// The maximum number of keys examined in one JSON object. A larger object is a map whose keys differ between documents.
+/// The maximum number of keys in one JSON object that are considered for columns of their own. The rest are ignored, since a larger object
+/// is a map whose keys differ between documents.
 const KEYS_MAX: usize = 256;
 /// The maximum depth of a shredded JSON path.
 const DEPTH_MAX: usize = 4;
@@ -207,7 +208,7 @@ fn whole(number: &str) -> Option<i64> {
     (!is_negative || value != 0).then_some(if is_negative { -value } else { value })
 }
 
-/// A trie of the quoted keys that lead to shredded paths, in `jsonb` key order.
+/// A trie of the quoted JSON keys that lead to the members which are extracted into columns of their own, in `jsonb` key order.
 #[derive(Default)]
 struct Keys(Vec<(String, KeyTarget)>);
 

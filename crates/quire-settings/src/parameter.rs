@@ -72,7 +72,7 @@ pub enum Kind {
     Name,
     /// A parameter value that may be any text.
     Text,
-    /// The name of a role, which is looked up by each statement.
+    /// The parameter's value is a role name, which each statement looks up again.
     Role,
     /// A boolean: `on`, `off` or one of their other spellings.
     Bool,

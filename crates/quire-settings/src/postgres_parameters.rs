@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use crate::parameter::{Context, Kind, Parameter, Support, Unit};
 
-/// Values that replace PostgreSQL's default, which would claim something false about Quire or is not what SHOW prints.
+/// Pairs of a run-time parameter and the value to show instead of PostgreSQL's default, where that default would claim something false
+/// about Quire or is not what SHOW prints.
 const VALUES: &[(&str, &str)] = &[
     ("archive_command", "(disabled)"),
     ("authentication_timeout", "30"),

@@ -597,7 +597,7 @@ impl Settings {
         }
     }
 
-    /// Gives a parameter a value; `None` is its default.
+    /// Sets a run-time parameter's value, or resets it to its default for `None`.
     fn put(&mut self, parameter: &'static Parameter, value: Option<String>) {
         if self.values.get(parameter.name) == value.as_ref() {
             return;

@@ -128,7 +128,8 @@ struct Owner {
     has_lost_locks: bool,
 }
 
-/// Whether this is a table lock in a weak mode. Every statement takes one, and losing it is harmless unless the table's definition changes.
+/// Whether this is a table lock in a weak mode: ACCESS SHARE, ROW SHARE or ROW EXCLUSIVE. Every statement takes one, and losing it is
+/// harmless unless the table's definition changes.
 pub(crate) fn is_weak_table_lock(name: LockName, mode: LockMode) -> bool {
     matches!(name, LockName::Table(_)) && mode.is_weak()
 }

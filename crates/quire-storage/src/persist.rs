@@ -41,7 +41,7 @@ pub(crate) mod manifest;
 pub(crate) mod removed_segments;
 use manifest::{ManifestLoader, Manifests};
 
-/// Why the state cannot be loaded.
+/// The reason why a replica's state machine cannot be loaded from its store.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoadError {
     #[error(transparent)]

@@ -132,7 +132,7 @@ impl RetiredSegments {
         inner.waiting.range(from..).map(|r| r.bytes).sum()
     }
 
-    /// Returns how long this node has observed every removal of a segment from its last manifest.
+    /// Returns for how long this node has been tracking, without a gap, the segments that are replaced or dropped.
     pub(crate) fn watched_for(&self) -> Duration {
         clock::since(self.inner.lock().watching_since.0)
     }

@@ -98,7 +98,7 @@ impl Inspector<'_> {
         self.0.replica.published().agreed().terms().horizon.lsn
     }
 
-    /// Returns the node's current view and store.
+    /// Returns the storage node's current read view and key-value store, for a simulation to inspect.
     pub fn state(self) -> State {
         State { view: self.0.replica.view(), store: self.0.replica.store.clone() }
     }

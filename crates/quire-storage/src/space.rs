@@ -11,7 +11,7 @@ use quire_kit::clock::{self, Instant};
 const ANSWER_AGE_MAX: Duration = Duration::from_millis(200);
 /// The disk space kept free, unless the disk is small, for the log's files, a flush of each column family and a state machine snapshot.
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
-/// One part in this many of a small disk is kept free.
+/// On a small disk, the space that is kept free is the disk's size divided by this number.
 const RESERVE_SHARE: u64 = 32;
 
 /// A disk's free and total bytes; `None` if they cannot be determined.

@@ -126,7 +126,8 @@ impl Cursor {
         self.seek_all();
     }
 
-    /// Starts reading the rows for which an expression or the predicate of the index fails. No other seek finds them.
+    /// Starts reading the rows on which evaluating the index's key expressions or predicate raises an error. No other seek finds those
+    /// rows.
     pub fn seek_failed(&mut self) {
         if self.0.lookup.index.parts().is_empty() {
             return self.seek_terms(RequiredTerms::Term(FAILED_KEY.to_vec()));
@@ -347,7 +348,8 @@ impl State {
         Ok(false)
     }
 
-    /// Looks up the cursor's key range in each listed batch and segment part. Returns false if data must be fetched first.
+    /// Looks up the cursor's key range in the index of each in-memory batch and segment part that may match. Returns false if data must be
+    /// fetched first.
     fn open_walks(&mut self) -> Result<bool, SqlError> {
         if let Some(misses) = &mut self.lookup.reader.misses {
             misses.wanted_orders.clear();

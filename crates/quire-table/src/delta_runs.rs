@@ -22,7 +22,7 @@ use crate::page_reader::widen;
 /// The most bytes of decoded delta rows (committed, but in no segment yet) that a node caches. In steady state, rows move to segments
 /// before deltas reach this size.
 const BYTES_MAX: usize = 256 << 20;
-/// The most definitions of one table for which delta rows are cached.
+/// The most versions of one table's definition for which decoded delta rows are cached. A further version evicts the oldest entry.
 const DEFINITIONS_MAX: usize = 4;
 
 /// A delta batch's identity: its first row id and its commit's LSN. The row id alone is not enough, since a table may reuse the id of a

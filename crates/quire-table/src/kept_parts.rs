@@ -12,8 +12,8 @@ const FIRST_ID: u32 = 1 << 31;
 /// ids, and pages under the old ids are evicted when there is no room.
 const PARTS_MAX: usize = 16_384;
 
-/// Assigns page cache ids to the computed parts of columns' documents. Columns of several tables share an id only if they read a segment
-/// alike: clones may have added different columns under the same column id.
+/// Assigns page cache ids to values that are extracted from JSON columns. Columns of several tables share an id only if they read a segment
+/// alike: table clones may have added different columns under the same column id.
 #[derive(Default)]
 pub struct ComputedPageIds {
     known: Mutex<AssignedIds>,

@@ -19,8 +19,8 @@ pub enum Purpose {
     Find,
     /// The statement adds or removes rows.
     Write,
-    /// A constraint is checked, or a table's owner changes its definition. No row reaches the client, and no user's SQL can request this
-    /// purpose.
+    /// The table is opened to check a constraint, or for its owner to change its definition. No row reaches the client, and no user's SQL
+    /// can request this purpose.
     Constraint,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Window {
     pub(crate) segment: SegmentId,
     /// The positions in the segment of the consecutive rows whose values are held.
     pub(crate) rows: Range<u32>,
-    /// The column's values, which may be packed.
+    /// The column's values, possibly in a narrower integer type or dictionary-encoded.
     pub(crate) values: ArrayRef,
     /// The index in `values` of the single value that all the rows share, or `None` if each row has its own.
     pub(crate) only: Option<u32>,
@@ -161,8 +161,8 @@ impl RowReader {
         RowReader { source, table_rows, misses: None, counts: CursorCounts::default() }
     }
 
-    /// Points `window` at values of a segment's column that include the row at `position`. Returns false if the value must be fetched
-    /// first.
+    /// Loads into `window` a range of a segment's column values that includes the row at `position`, unless it has that row already.
+    /// Returns false if the value must be fetched first.
     #[inline]
     pub(crate) fn reach(
         &mut self,

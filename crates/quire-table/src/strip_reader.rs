@@ -27,7 +27,7 @@ const NEAR_PATIENCE: Duration = Duration::from_millis(10);
 /// How long to wait for parts of an uncached page before requesting the whole page. That helps only if the object store is down and a
 /// storage node has the page cached.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long storage counts as far after parts of a page have arrived late.
+/// How long after a slow read of parts of a page lookups prefer locally cached whole pages to asking storage for parts.
 const LATE_FOR: Duration = Duration::from_secs(10);
 /// Wanted rows that are at most this far apart are read together with the rows between them.
 const NEAR_ROWS: usize = 1024;

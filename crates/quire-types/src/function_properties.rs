@@ -40,7 +40,7 @@ pub enum Property {
     ReadsSequence,
     /// The function changes a run-time parameter.
     ChangesSetting,
-    /// The function returns a run-time parameter.
+    /// The function returns the value of a configuration parameter.
     ReadsSetting,
     /// The function sleeps, like `pg_sleep`.
     Sleeps,

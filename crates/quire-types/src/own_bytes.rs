@@ -80,7 +80,7 @@ pub fn has_views_within(data_type: &DataType) -> bool {
     }
 }
 
-/// Which view arrays are copied into a buffer of their own.
+/// Which Arrow string or binary view arrays are compacted into a buffer of their own: none, those with many buffers, or all.
 #[derive(Clone, Copy)]
 enum Copies {
     None,

@@ -4,7 +4,7 @@ use crate::{ColumnId, Comparison, Datum, SegmentId, SqlType, TableId};
 
 /// The maximum number of values in one pushed-down condition. Each value costs a pass over the page.
 pub const CONDITION_VALUES_MAX: usize = 64;
-/// The maximum number of conditions in one pushed-down filter.
+/// The maximum number of conditions in one filter that is pushed down to storage. The compute node evaluates any further conditions itself.
 pub const CONDITIONS_MAX: usize = 64;
 
 /// A pushdown request for some columns of the selected rows of one row group.

@@ -325,7 +325,7 @@ mod tests {
 
     use super::*;
 
-    /// Generates ids near chunk borders and 2^32.
+    /// Generates sets of row ids near the borders of the bitmap's 65,536-id chunks, and near 2^32.
     fn any_rows() -> impl Strategy<Value = BTreeSet<u64>> {
         let row = prop_oneof![0..8u64, 65_530..65_546u64, 131_070..131_074u64, (1 << 32) - 3..(1 << 32) + 3u64];
         prop::collection::btree_set(row, 0..24)

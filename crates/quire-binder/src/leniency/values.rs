@@ -40,8 +40,8 @@ impl Binder<'_> {
         self.find_common_type(&types).or(are_texts.then_some(Type::TEXT))
     }
 
-    /// Whether a value must be cast explicitly to the common type that [`Self::lenient_choice`] chose for values that have none in
-    /// PostgreSQL.
+    /// Whether a value needs an explicit cast to `common`, a type that [`Self::lenient_choice`] chose for values which have no common type
+    /// in PostgreSQL.
     pub(crate) fn is_chosen_as(&self, value: &Expr, common: Type) -> bool {
         self.is_text_parameter(value) || common == Type::TEXT && self.is_uuid_or_enum(value.ty) && self.allows(Leniency::ValueAsText)
     }

@@ -65,7 +65,8 @@ pub(super) fn rewrite_legacy(tree: &mut impl VisitMut, catalog: &Catalog) {
 
 struct LegacyRewriter<'a> {
     catalog: &'a Catalog,
-    /// The expressions that replace `$1`, `$2` and so on in the SQL template that replaces a call of an older release's internal function.
+    /// The arguments of a call to an older release's internal function. They replace `$1`, `$2` and so on in the SQL template that the call
+    /// is rewritten to.
     arguments: Option<&'a [&'a Expr]>,
 }
 
@@ -122,8 +123,8 @@ impl LegacyRewriter<'_> {
         }
     }
 
-    /// Removes the type from whole-row values in an older release's stored SQL that are converted to JSON or text and whose relation has
-    /// changed since, so that the result has only the fields that the SQL lists.
+    /// Makes a whole-row value in an older release's stored SQL an anonymous record, if it is converted to JSON or text and its relation
+    /// has changed since. The result then has only the fields that the SQL lists.
     fn keep_member_names(&self, expr: &mut Expr) {
         let makes_document = |name: &ObjectName| {
             first_name(name).map(str::to_lowercase).is_some_and(|name| name.contains("json") && !name.contains("populate"))

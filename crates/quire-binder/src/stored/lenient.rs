@@ -13,7 +13,7 @@ enum LegacyConversion {
     Number(Type),
     /// Converts a date to its number of days since 1970.
     Days,
-    /// Converts any value to its text: `a_uuid = a_text`, `an_enum LIKE 'a%'`.
+    /// An implicit conversion of older releases, from any value to its text: `a_uuid = a_text`, `an_enum LIKE 'a%'`.
     Text,
     /// Parses a string as an integer.
     Parsed,

@@ -78,8 +78,8 @@ impl JsonTemplate {
         JsonTemplate { parts, brackets: ["[", "]"], types, is_jsonb: result == Jsonb, time_context }
     }
 
-    /// Turns the output template of a JSON array into that of an object with these keys. `is_row` selects the spacing of a converted row;
-    /// `json_build_object` has more blanks.
+    /// Turns the output template of a JSON array into that of an object with these keys. `is_row` selects the compact spacing of
+    /// `row_to_json` instead of the wider spacing of `json_build_object`.
     pub fn with_keys(self, keys: &[&str], is_row: bool) -> JsonTemplate {
         let (comma, colon, places): (_, _, Vec<usize>) = match (self.is_jsonb, is_row) {
             (true, _) => {

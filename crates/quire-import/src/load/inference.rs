@@ -96,8 +96,8 @@ impl<const N: usize> Interpretations<N> {
         proven.try_fold(first, |(reading, all), (other, spellings)| (reading == other).then_some((reading, all | spellings)))
     }
 
-    /// Chooses the index of a column's decimal mark or date order: the one given by `option`, the only one that fits the values, or the
-    /// other columns' `common` one. Fails if the column stays ambiguous.
+    /// Chooses a column's decimal mark or date order, as an index into `names`: the `given` one, the only one that fits the values, or the
+    /// other columns' `common` one. Fails if the column stays ambiguous; `option` is the flag to name in errors.
     pub(super) fn choose(&self, given: Option<usize>, common: Option<(usize, Spellings)>, option: &str, names: [&str; N]) -> Result<usize> {
         if let Some(given) = given {
             let Some(example) = &self.refuted_by[given] else { return Ok(given) };

@@ -108,8 +108,8 @@ impl Sample {
         char::from(self.dialect.separator.unwrap_or_default())
     }
 
-    /// Whether the rival separator `other` occurs only in quotes, numbers, dates and prose when this sample's separator is used: `1,5;Lee,
-    /// Ann` has two fields.
+    /// Whether another candidate separator, `other`, occurs only within quotes, numbers, dates and prose when the sample is split by its
+    /// own separator. With `;`, the line `1,5;Lee, Ann` has two such fields.
     fn explains(&self, other: char) -> bool {
         let is_prose = |field: &str| field.split(other).skip(1).all(|after| after.starts_with(' '));
         let mut fields = self.records.iter().filter(|record| self.fits(record)).flat_map(Record::fields);

@@ -22,7 +22,8 @@ use super::functions::Functions;
 use super::table::Table;
 use crate::expressions::{Expressions, NodeId};
 
-/// The most projections that an aggregation evaluates itself. Each adds a level of calls on the stack.
+/// The most input projections that an aggregation absorbs and evaluates itself, since each adds a level of calls on the stack. Further
+/// projections run as separate operators.
 const PROJECTIONS_MAX: usize = 4;
 
 /// A stream of batches of any size.

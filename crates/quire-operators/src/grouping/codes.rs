@@ -48,7 +48,8 @@ impl Digit {
         u128::from(self.max.abs_diff(self.min)) + 2
     }
 
-    /// Extends the key's range to cover a batch's values or dictionary, and returns whether it has changed.
+    /// Extends the value range of a group key to cover a batch's integers or dictionary codes. Returns whether the range or the dictionary
+    /// has changed.
     fn cover(&mut self, numbers: &Numbers, dictionary: Option<&ArrayRef>) -> bool {
         if let Some(entries) = dictionary {
             let is_known = self.dictionary.as_ref().is_some_and(|known| Arc::ptr_eq(known, entries));

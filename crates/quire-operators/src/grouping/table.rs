@@ -153,7 +153,7 @@ impl Table {
         Ok(())
     }
 
-    /// Takes the keys and hashes of all groups. The slots stay for the next groups.
+    /// Removes and returns the keys and hashes of all groups. The emptied hash table keeps its capacity.
     pub(super) fn take(&mut self) -> Result<(Vec<ArrayRef>, Vec<u64>)> {
         self.slots.fill(0);
         let keys = self.columns.iter_mut().zip(&self.types).map(|(column, data_type)| converted(&column.take()?, data_type));

@@ -13,7 +13,8 @@ use super::partial::Partial;
 use crate::estimate::{ROWS_MAX, column_of, contained, damped};
 use crate::{ColumnEstimate, Estimate, Estimator};
 
-/// The cost of finding a row's group in an array, which is possible for one or two integer keys with a small range.
+/// The nanoseconds to find a row's group by indexing an array instead of hashing, which is possible for one or two integer keys with a
+/// small range.
 const DENSE_ROW_NS: f64 = 4.0;
 const HASHED_ROW_NS: f64 = 12.0;
 /// The most slots of an array that maps integer keys to groups. A larger array misses the cache like a hash table.

@@ -68,8 +68,8 @@ impl Partial {
         }
     }
 
-    /// Pushes this partial aggregate below a node that evaluates `conditions`, and whose `output` has the columns of `input` from `offset`
-    /// on.
+    /// Returns this partial aggregate as rewritten to run below a plan node, grouped also by the columns that the node's `conditions` read;
+    /// `None` if it cannot move. The node's `output` has the columns of `input` from `offset` on.
     fn shifted(&self, output: &DFSchema, input: &DFSchema, offset: usize, conditions: &[&Expr]) -> Result<Option<Partial>> {
         if !conditions.iter().copied().all(is_repeatable) {
             return Ok(None);

@@ -89,8 +89,8 @@ pub(crate) fn calls(aggregate: &Aggregate) -> Result<Option<Vec<&AggregateFuncti
 /// deferred.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct DeferredCalls {
-    /// Whether the conditions of FILTER and CASE are deferred: `sum(CASE WHEN c THEN x END)` becomes `sum(CASE WHEN c THEN state END)`
-    /// above `sum(x)`.
+    /// Whether the conditions of FILTER and CASE are evaluated in the final aggregate instead of the partial one: `sum(CASE WHEN c THEN x
+    /// END)` becomes `sum(CASE WHEN c THEN state END)` above `sum(x)`.
     conditions: bool,
     /// Whether `min`, `max`, `bool_and` and `bool_or`, which ignore duplicates, are deferred to the final step of a two-step aggregation.
     extremes: bool,

@@ -50,7 +50,8 @@ impl PhysicalOptimizerRule for LimitedWindows {
     }
 }
 
-/// Returns the limit effect that DataFusion assumes for a `lag` or `lead` that reads a following row. Returns `None` for other functions.
+/// Returns DataFusion's assumption of how many rows beyond a LIMIT a `lag` or `lead` needs, if the call reads a following row. Returns
+/// `None` for other functions.
 fn shift_onwards(function: &dyn WindowExpr) -> Result<Option<LimitEffect>> {
     let standard = function.as_any().downcast_ref::<StandardWindowExpr>();
     match standard.and_then(|standard| standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>()) {

@@ -94,7 +94,8 @@ impl Batches {
         freed
     }
 
-    /// Returns the number of batches produced so far.
+    /// Returns the number of batches that a shared subplan's partition has produced so far, including those already dropped from the
+    /// buffer.
     fn made(&self) -> usize {
         self.dropped + self.kept.len()
     }

@@ -60,7 +60,7 @@ const QUERIES: [&str; 28] = [
         where ra = sa and ra in (select ta from t where tb = 1)",
 ];
 
-/// Queries whose subquery has far more groups than the outer query needs, if r is small and t large.
+/// Test queries whose subquery has far more groups than the outer query needs, when the table `r` is small and the table `t` is large.
 const RESTRICTED: [&str; 3] = [
     "select * from r, s where ra = sa and sb = 1 and rc < (select avg(tc) from t where ta = ra)",
     "select * from r left join (select ta, count(*) as n from t group by ta) g on ra = ta where rb = 1",

@@ -44,9 +44,9 @@ struct Segments {
     own: Vec<Vec<Row>>,
     /// The positions of the deleted rows, counted over all segments and the delta.
     deleted: Vec<usize>,
-    /// Whether row ids are stored in a column, in descending order.
+    /// Whether the test's segments store their row ids in a column, in descending order.
     reordered: bool,
-    /// Whether the segments hide the fact that their rows are sorted.
+    /// Whether the test's segments omit the metadata that says that their rows are sorted.
     unknown: bool,
 }
 

@@ -68,8 +68,8 @@ impl Scan {
         at == 0 || (asked(0) > 0 && asked(at) * ROWS_PER_ASKED >= asked(0))
     }
 
-    /// Returns the columns of separately stored members to read in place of a JSON column, with the numbers under which their pages are
-    /// counted. The list is empty if all extracted values are cached. Returns `None` if the documents are needed.
+    /// Returns the columns of separately stored JSON members to read in place of a JSON column, each with its number for the scan's page
+    /// counts. The list is empty if all extracted values are cached. Returns `None` if the whole documents are needed.
     pub(super) fn members_instead(&self, segment: &SegmentMeta, row_group: usize, column: usize) -> Option<Vec<(usize, ColumnDef)>> {
         let mut members = vec![];
         for part in self.spared.get(&column)? {

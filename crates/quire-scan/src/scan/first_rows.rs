@@ -90,7 +90,7 @@ struct LeadingRows {
 }
 
 impl LeadingRows {
-    /// Counts those of a row group's first rows, in the requested sort order, that do not sort after `value`.
+    /// Counts how many of the rows that an index found to come first in a row group sort at or before `value`.
     fn up_to(&self, value: &ScalarValue) -> Result<usize, ScanError> {
         let compare = make_comparator(&self.values, &value.to_array()?, self.options)?;
         Ok(partition_point(self.values.len(), |row| compare(row, 0).is_le()))

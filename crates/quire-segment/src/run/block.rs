@@ -18,8 +18,8 @@ pub(super) const TERMS: u8 = 2;
 const HEADER_BYTES: usize = 7;
 pub(super) const POSITION_BYTES: usize = 3;
 const _: () = assert!(quire_types::SEGMENT_ROWS <= 1 << (8 * POSITION_BYTES), "each position in a segment has room");
-/// The width value that marks an index block's list as having variable-length items and a table of two-byte end offsets. The next marker
-/// means four-byte offsets.
+/// The value of an index block's item width field that means variable-length items, with a table of two-byte end offsets. `LONG_ENDS` means
+/// four-byte offsets.
 const SHORT_ENDS: u16 = u16::MAX;
 const LONG_ENDS: u16 = u16::MAX - 1;
 

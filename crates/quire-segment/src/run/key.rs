@@ -237,7 +237,7 @@ impl Keys {
         self.entries.is_empty()
     }
 
-    /// The bytes of a key.
+    /// Returns the encoded bytes of the index key at position `at`.
     #[inline]
     pub fn key(&self, at: usize) -> &[u8] {
         let (start, length, _) = self.entries[at];

@@ -221,7 +221,7 @@ impl Run {
         boundaries.start.saturating_sub(1)..boundaries.end.min(self.leaf_count())
     }
 
-    /// Returns the number of row positions in a range of leaves.
+    /// Returns the number of row positions stored in a range of the index's leaf blocks.
     #[inline]
     pub fn entries(&self, leaves: Range<usize>) -> usize {
         if leaves.is_empty() { 0 } else { (self.root.boundary(leaves.end).positions - self.root.boundary(leaves.start).positions) as usize }

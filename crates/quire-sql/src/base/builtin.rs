@@ -9,7 +9,8 @@ pub(crate) const DATABASE: &str = quire_types::FIRST_DATABASE.1;
 /// The name of the extension that every PostgreSQL database has from the start.
 pub(crate) const PLPGSQL: &str = "plpgsql";
 
-/// The names of the extensions that add ways to index, which in Quire are only definitions.
+/// The name of the extension `btree_gin`. Like `btree_gist` and `bloom`, it adds only catalog definitions in Quire, and no index
+/// implementation.
 pub(crate) const BTREE_GIN: &str = "btree_gin";
 pub(crate) const BTREE_GIST: &str = "btree_gist";
 pub(crate) const BLOOM: &str = "bloom";

@@ -114,7 +114,8 @@ pub(super) fn pinned(name: &str, args: Vec<Value>, ty: Type, field: FieldRef) ->
     Value { expr: TypedCall::udf(registered(name), fields, field.clone()).call(exprs), ty, field }
 }
 
-/// If a value is a [`pinned`] call of the function `name`, returns the arguments and the first argument's field.
+/// If a value is a [`pinned`] call (one with fixed argument and result types) of the function `name`, returns the arguments and the first
+/// argument's field.
 pub(super) fn arguments_of<'v>(name: &str, value: &'v Value) -> Option<(&'v [Expr], &'v FieldRef)> {
     match &value.expr {
         Expr::ScalarFunction(call) if call.name() == name => Some((&call.args, TypedCall::of(&call.func)?.arguments().first()?)),

@@ -77,8 +77,8 @@ fn check_policies(cell: &ScopeCell, findings: &Findings) -> Result<(), SqlError>
 }
 
 impl StatementContext {
-    /// Whether privilege checks can be skipped, as they are for the bootstrap role. Within that role's SECURITY DEFINER function, the
-    /// caller may have chosen an earlier point in history or put its own view in a table's place: these cases are checked.
+    /// Whether privilege checks can be skipped, which holds only for the bootstrap superuser. Within that role's SECURITY DEFINER function,
+    /// checks still run if the caller may have chosen a past snapshot or put its own view in a table's place.
     fn is_unchecked(&self, role: RoleId, catalog: &Catalog) -> Result<bool, SqlError> {
         if role != FIRST_ROLE.0 || self.cell.acting.lock().is_none() {
             return Ok(role == FIRST_ROLE.0);
@@ -146,7 +146,8 @@ impl StatementContext {
         self.cell.permits.replace(&authorization.checked);
     }
 
-    /// Checks that the session's role may run a bound statement, without granting permits. Fails with 42501 otherwise.
+    /// Checks that the session's role may run a bound statement, but does not yet permit the statement to open its tables. Fails with 42501
+    /// otherwise.
     pub(crate) fn check_bound(&self, findings: &Findings, catalog: &Catalog) -> Result<Authorization, SqlError> {
         let found = self.check_statement(catalog, &|checker| checker.check_findings(findings))?;
         check_policies(&self.cell, findings).map(|()| found)

@@ -21,7 +21,7 @@ const RECORD: i64 = 2249;
 /// The oid of the access method `bloom`, which as part of an extension has no fixed oid in PostgreSQL.
 const BLOOM_METHOD: i64 = 13_969;
 const TSVECTOR: i64 = 3614;
-/// The oids of `ltree` and (below) of its array type.
+/// The oid of the type `ltree`.
 const PATH: i64 = 14_000;
 const PATHS: i64 = 14_001;
 

@@ -37,18 +37,18 @@ pub(super) struct Program {
     pub(super) is_cheap: bool,
     /// Whether the compiled query reads a single row, by the key that identifies rows in row locks.
     pub(super) is_keyed: bool,
-    /// The amount of work after which a row program gives up, and the query falls back to DataFusion.
+    /// The amount of work after which the row-at-a-time interpreter gives up, and the query falls back to DataFusion.
     pub(super) budget: u64,
 }
 
 /// An instruction of a row program, a small statement compiled to run row by row without DataFusion. A `Label` operand is usually the jump
 /// target for when there is no row, or the row is rejected.
 pub(super) enum Instruction {
-    /// The instruction that ends a row program or a subquery.
+    /// The interpreter instruction that ends a compiled query or subquery.
     Return,
     /// An instruction that adds the current row to the query's result.
     Yield,
-    /// Marks that a side effect follows, so the row program can no longer give up and leave the query to DataFusion.
+    /// Marks that a side effect follows, so the row-at-a-time interpreter can no longer give up and leave the query to DataFusion.
     Persist,
     Jump(Label),
     /// An instruction that jumps to the label that is stored in a slot.
@@ -154,7 +154,7 @@ pub(super) enum Instruction {
     Copy(Slot, Slot),
     /// An interpreter instruction that jumps to the label while too few candidate rows are buffered to send a row lock request.
     JumpIfFew(Arc<LockCode>, Label),
-    /// Takes row locks on the rows in a row program's buffer, and selects the locked rows for the `Load` instruction.
+    /// An interpreter instruction that takes row locks on the rows in a buffer, and selects the locked rows for the `Load` instruction.
     Lock(Arc<LockCode>),
     Count(usize),
 }
@@ -164,7 +164,8 @@ pub(super) struct ScanCode {
     pub(super) positions: Arc<[usize]>,
     pub(super) slots: Vec<Slot>,
     pub(super) row_id: Option<Slot>,
-    /// The slots with the values that the leading index keys must equal. This field and the next three mirror the plan's `Search`.
+    /// The slots (interpreter registers) with the values that the leading index keys must equal. This field and the next three mirror the
+    /// plan's `Search`.
     pub(super) equal: Range<Slot>,
     pub(super) bounds: [Option<(Range<Slot>, bool)>; 2],
     pub(super) pattern: Option<Slot>,

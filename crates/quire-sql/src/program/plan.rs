@@ -18,7 +18,7 @@ use crate::transaction::row_keys::RowKey;
 /// The cost of one index search, in rows read.
 pub(super) const SEEK_COST: u64 = 8;
 
-/// The plan of a whole query that is to run as a row program.
+/// The plan of a whole query that is to run in the row-at-a-time interpreter instead of DataFusion.
 pub(super) struct QueryPlan {
     pub(super) root: Plan,
     pub(super) outputs: Vec<Id>,
@@ -111,7 +111,8 @@ pub(super) enum Operator {
     },
     /// Applies OFFSET and LIMIT. The ids are the columns in which the two are counted down.
     Limit(Box<[Option<Expr>; 2]>, [Id; 2]),
-    /// Locks rows for a locking clause, but only as many as the counters of the limit above need.
+    /// Locks rows for a clause such as FOR UPDATE. With the ids of the LIMIT and OFFSET counters above it, locks only as many rows as those
+    /// need.
     Lock(Vec<Arc<LockTarget>>, Option<[Id; 2]>),
 }
 

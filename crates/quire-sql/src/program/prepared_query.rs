@@ -147,7 +147,8 @@ impl PreparedQuery {
         }
     }
 
-    /// Runs the query as a row program. Returns `None`, without any side effect, if there is no program or it gives up.
+    /// Runs the query in the row-at-a-time interpreter instead of DataFusion. Returns `None`, without any side effect, if the query has no
+    /// program for that interpreter or the program gives up.
     pub(crate) async fn try_values(
         &self,
         context: &mut StatementContext,

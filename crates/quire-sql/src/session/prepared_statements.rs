@@ -53,8 +53,8 @@ impl Session {
         Ok(())
     }
 
-    /// Stores a prepared statement under a name that was already checked. A session that can move needs `sent`: the Parse message's text
-    /// and type oids.
+    /// Stores a prepared statement under a name that was already checked. `sent` has the Parse message's text and type oids, which are
+    /// needed if the session can move to another compute node.
     pub fn store_statement(&mut self, name: String, prepared: Option<Arc<Prepared>>, sent: Option<(String, Vec<u32>)>) {
         self.note_prepared(&name, prepared.as_deref(), sent);
         self.keep(name, prepared, false);

@@ -91,8 +91,8 @@ impl Transaction {
         }
     }
 
-    /// Whether the transaction can recheck its keys after a rejected commit: the log accepts later checks, the transaction may take a new
-    /// id, and its constraints are unchanged.
+    /// Whether the transaction can check its keys again on a newer snapshot and retry, after the log rejected its commit. The log must
+    /// accept checks made after the snapshot, the transaction must be free to take a new id, and its constraints must be unchanged.
     pub(crate) fn can_recheck(&self) -> bool {
         self.locks().owner().is_some()
             && self.locks().state().is_some_and(|state| !state.has_shown_id)

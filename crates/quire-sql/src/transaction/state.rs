@@ -687,8 +687,8 @@ impl Transaction {
     }
 }
 
-/// Whether a new version adds a partition or puts the partitions in order. Writers may go on meanwhile: a partitioned table has no rows of
-/// its own, and its default partition gets a new version too.
+/// Whether a table's new definition adds a partition or reorders the partitions. Such a change need not conflict with concurrent writers: a
+/// partitioned table has no rows of its own, and its default partition gets a new version too.
 fn gains_partition(old: &TableDef, new: &TableDef) -> bool {
     let (before, after) = (&old.inheritance.children, &new.inheritance.children);
     old.is_partitioned() && before != after && before.len() <= after.len()

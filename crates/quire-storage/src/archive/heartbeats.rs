@@ -46,7 +46,7 @@ impl Heartbeat {
         Step::missing(archived, self.at, Duration::from_micros(self.stored_at.0) + INTERVAL)
     }
 
-    /// The time of the heartbeat, by the store's clock where the leader's was ahead.
+    /// Returns the heartbeat's time: by the leader's clock, or by the object store's clock if the leader's was ahead.
     pub(crate) fn trusted_time(self) -> LogTime {
         if self.missing_step(self.lsn).is_some() { self.stored_at } else { self.at }
     }

@@ -64,7 +64,7 @@ impl ArchiveKeys {
         format!("{}/changes/{:016x}-{:016x}-{term}", self.root, first.0, last.0)
     }
 
-    /// Returns the key prefix for a new checkpoint.
+    /// Returns the object key prefix for a new checkpoint of the archive.
     pub(crate) fn checkpoint(&self, lsn: Lsn, random: u64) -> String {
         format!("{}/checkpoints/{:016x}-{random:016x}", self.root, lsn.0)
     }

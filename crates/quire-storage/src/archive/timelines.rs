@@ -82,7 +82,8 @@ impl RemovalScope {
         Timeline::of_key(key).is_some_and(|of| self.own.contains(&of)) && !self.pinned.contains(key)
     }
 
-    /// Returns this set of deletable segments without the unreferenced segments of timeline 0, the object store's original log.
+    /// Returns this set of segments that a log may delete, without the unreferenced segments of the object store's original (not restored)
+    /// log.
     pub(crate) fn without_first(self) -> RemovalScope {
         RemovalScope { owns_first: false, ..self }
     }
@@ -137,8 +138,8 @@ impl Timelines {
         self.first.as_deref() != Some(log) && !self.is_restored(log) && !self.was_gone_by(log, gone_by)
     }
 
-    /// Computes which segments a log may delete from a shared object store. Only logs that an operator had declared gone by the time
-    /// `gone_by` count as gone.
+    /// Computes which segments a log may delete from an object store that it shares with other logs. It inherits the segments of the logs
+    /// that it was restored from only if an operator had declared those gone by the time `gone_by`.
     pub(crate) fn removal_scope(&self, log: &str, gone_by: Duration) -> RemovalScope {
         let mut removal_scope = RemovalScope::default();
         if self.forgotten.contains_key(log) {
@@ -198,7 +199,7 @@ fn key_of(name: &v1::SegmentName) -> String {
     SegmentMeta::object_key(TableId(name.table), SegmentId(name.segment), Term(name.term))
 }
 
-/// Returns the name of the log that began in the object store without a restore.
+/// Returns the name of the object store's original log, the one that was not restored from another. Returns `None` if none is recorded.
 pub(crate) async fn first(objects: &Objects) -> Result<Option<String>, ArchiveError> {
     let length = match objects.head(FIRST).await {
         Ok(info) => info.bytes,

@@ -46,7 +46,7 @@ pub(crate) enum Job {
 /// A record that a segment's deleted rows were counted and were too few for a rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeleteCount {
-    /// The number of deleted rows in the whole table when the segment's deleted rows were counted.
+    /// The size of the table's whole delete set at the time when this segment's deleted rows were counted.
     pub(crate) of: u64,
     /// The compactor's pass in which the segment was counted. A segment is counted at most once per pass, however fast rows are deleted.
     pub(crate) pass: u64,

@@ -13,7 +13,8 @@ use quire_kit::clock::{self, Instant};
 
 use super::Group;
 
-/// How long an append request without entries waits for a later request to replace it. A follower applies the last entry that much later.
+/// How long a Raft append request without entries is held back, so that a later request can replace it. A follower applies the last entry
+/// that much later.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 /// How long the commit index is held back during continuous appends, so that a follower applies those entries together.
 const HELD_MAX: Duration = Duration::from_millis(40);

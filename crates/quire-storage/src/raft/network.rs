@@ -67,7 +67,7 @@ impl Network {
         Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, connector, published, followers: Arc::default() }
     }
 
-    /// Returns the sender of large entries that go ahead of their appends.
+    /// Returns the sender that transfers large log entries to followers before the Raft append requests that contain them.
     pub(crate) fn ahead(&self) -> Arc<LargeEntrySender> {
         self.ahead.clone()
     }

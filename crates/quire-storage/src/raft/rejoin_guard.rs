@@ -35,7 +35,7 @@ pub(super) const MEMBER: &[u8] = b"member";
 const JOINED: &[u8] = b"joined";
 /// The `meta` key that stores the name of the log that the node was invited to.
 const INVITED: &[u8] = b"invited";
-/// The timeout for telling the leader that this node's log restarts.
+/// The timeout for telling the leader that this node has lost its Raft log and starts again from an empty one.
 const TELL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the node that forms a new group waits for the other members, which poll the object store for the new log's name at least twice
 /// a second.

@@ -54,7 +54,8 @@ impl AsyncRuntime for Runtime {
         Self::sleep(deadline - Moment::now())
     }
 
-    /// Applies a timeout of at least [`CALL_MAX`]. openraft uses this for its calls, and when it checks whether it has stopped.
+    /// Runs a future with a timeout, which is raised to at least [`CALL_MAX`]. openraft uses this for its calls to other nodes, and when it
+    /// checks whether it has stopped.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         Timeout { future: Box::pin(future), over: Self::sleep(duration.max(CALL_MAX)) }
     }

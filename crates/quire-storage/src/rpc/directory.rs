@@ -17,8 +17,8 @@ use tonic::{Request, Response, Status};
 use super::propose_status;
 use crate::replica::Replica;
 
-/// How long a compute node's report waits for a change in the list of compute nodes and proxies. Clients look for another leader after 700
-/// ms.
+/// How long the leader holds back its reply to a compute node's report, waiting for a change in the list of compute nodes and proxies. It
+/// is below the 700 ms after which clients look for another leader.
 const WAIT: Duration = Duration::from_millis(500);
 /// The silence after which a compute node or proxy is removed from the leader's list of nodes. It has lost its locks a second earlier.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -27,7 +27,8 @@ const GAP_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of compute nodes and proxies in the leader's list; further nodes are rejected. Every node gets the whole list twice a
 /// second.
 const NODES_MAX: usize = 1024;
-/// The maximum total size of one node's text fields. A host name has at most 253 bytes.
+/// The maximum total size of the name, group, address, token and version in a node's report to the leader. A larger report is rejected. A
+/// host name has at most 253 bytes.
 const TEXT_BYTES_MAX: usize = 1024;
 /// The size limit on the statement statistics of departed compute nodes that wait for another node to take them over. One node's statistics
 /// take at most about 20 MiB, and usually a thousandth of that.

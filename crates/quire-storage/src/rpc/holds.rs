@@ -47,7 +47,8 @@ impl Holds {
         Ok(holds)
     }
 
-    /// Returns how long past states have been retained for the oldest reason other than the configured history.
+    /// Returns the age of the oldest hold on past database states: the longest-running snapshot reader, or the archive's lag. The
+    /// configured history window does not count.
     pub(crate) fn oldest(&self) -> Duration {
         // The publisher of an idle database stays at the newest LSN, and keeps nothing.
         let is_idle = |reader: &Reader| reader.name == PUBLISHER_NAME && reader.oldest >= self.replica.view().lsn;

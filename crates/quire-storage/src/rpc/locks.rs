@@ -59,7 +59,7 @@ struct State {
     nodes: BTreeMap<ClientId, transactions::Node>,
     /// When the waiting owners began to wait, in microseconds since 1970.
     waits_since: BTreeMap<OwnerId, u64>,
-    /// The term in which the locks were granted.
+    /// The Raft term in which the leader granted the locks in its lock table.
     term: Term,
     /// When this node became the leader, as far as it knows.
     leads_since: Option<Instant>,

@@ -20,7 +20,8 @@ use crate::pages::{PageStore, StoreError};
 
 /// The maximum number of pages in one read request. A request for more is rejected.
 const READS_MAX: usize = 4096;
-/// The maximum size of an oversized page that is sent in parts. No upload is that large, and compaction keeps a value at about its size.
+/// The maximum size of a single oversized page that storage sends in several messages. No valid page exceeds it: no upload is that large,
+/// and compaction keeps a value at about its size.
 const PAGE_BYTES_LIMIT: usize = 2 * UPLOAD_BYTES_MAX as usize;
 /// The maximum page size for a caller that does not accept parts, since the page must fit in one message.
 const WHOLE_PAGE_BYTES_LIMIT: usize = MESSAGE_BYTES_MAX - (1 << 10);

@@ -32,7 +32,7 @@ fn segment(id: u64) -> SegmentMeta {
     }
 }
 
-/// Builds the proposal of a transaction whose id is the next LSN.
+/// Builds a test's Raft proposal that commits one table write. `txn` is the transaction id, and also the LSN that the commit is to get.
 fn write(txn: u128, write: TableWrite) -> Proposal {
     let commit = Commit { catalog: vec![], writes: vec![TableWrite { table: TABLE, version: 1, ..write }], ..create(txn) };
     Proposal::Timed {

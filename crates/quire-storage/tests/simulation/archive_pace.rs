@@ -14,7 +14,8 @@ const BYTES_PER_SECOND: u64 = 1200 << 20;
 const WRITER: Name = 100;
 /// The time between a test's commits: shorter than many puts, so that the archive queue often has more when a put ends.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(50);
-/// The length of the test's first phase of commits: long enough for 100 archive objects, and for 300 with the puts that are slow.
+/// The length of the test's first phase of commits: long enough to write 100 archive objects. Counting the slow uploads, it is long enough
+/// for 300.
 const FIRST_SECONDS: u64 = 120;
 const ALL_SECONDS: u64 = 360;
 

@@ -10,7 +10,8 @@ use tonic::Status;
 pub(super) enum Cure {
     /// The replication of a large log entry gets enough time to arrive. Without that it is resent for ever, and nothing commits.
     TimeForLargeEntries,
-    /// A node records its durable log position, and so detects lost entries. Without that it also votes for nodes that lack them.
+    /// The safeguard by which a node records its durable log position, and so detects lost entries. Without it, the node also votes for
+    /// nodes that lack those entries.
     NoteBesideTheLog,
     /// The safeguard that a leader which stops or has no disk space transfers its leadership. Without it, nothing commits until an
     /// election, or ever.

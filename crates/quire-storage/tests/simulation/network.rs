@@ -28,7 +28,7 @@ use tower::Service;
 
 use super::cures::Cure;
 
-/// The usual maximum latency of a message.
+/// The maximum latency of a message on the simulated network, except for the few messages that are made slow.
 const USUAL: Duration = Duration::from_micros(800);
 /// In the simulated network, one message in this many takes up to a hundred times the usual latency.
 const SLOW: u64 = 300;

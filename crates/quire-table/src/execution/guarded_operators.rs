@@ -77,7 +77,8 @@ impl Pauses {
         Poll::Pending
     }
 
-    /// Restarts the time until the next yield if the stream was pending anyway. Called after each poll.
+    /// Resets the timer that forces a busy stream to yield, if this poll returned `Pending` and so has yielded anyway. Called after each
+    /// poll.
     pub(crate) fn note<T>(&mut self, given: &Poll<T>) {
         if given.is_pending() {
             self.since = None;

@@ -21,7 +21,8 @@ use quire_types::{bytes_of_rows, compact};
 
 use crate::execution::errors::datafusion_error;
 
-/// A statement's first batches are not counted if they are small, so that a statement by key takes no lock.
+/// The number of a statement's first batches that are not counted against the memory limit if they are small, so that a lookup by key takes
+/// no mutex.
 const UNCOUNTED_BATCHES_MAX: usize = 16;
 const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The bytes counted for each buffer's array, reference counts and entry in `charged`. They outweigh a batch of one row.
@@ -34,7 +35,8 @@ const SMALL_TABLE_BYTES_MAX: usize = 1 << 20;
 /// Memory accounting for the rows that the sessions of a compute node hold outside of query operators.
 pub struct HeldRows {
     reservation: MemoryReservation,
-    /// The limit on all held rows: seven eighths of the pool, since the small queries of other sessions need the rest.
+    /// The limit on the rows that temporary tables and statements hold outside of query operators; more fails as out of memory. It is seven
+    /// eighths of the pool, since the small queries of other sessions need the rest.
     bytes_max: usize,
     /// The limit up to which temporary tables may grow: half of the pool. They live long, and a DELETE needs room for a copy of the
     /// remaining rows.

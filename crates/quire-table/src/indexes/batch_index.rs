@@ -106,8 +106,8 @@ pub(crate) struct DeadRanks {
 }
 
 impl DeadRanks {
-    /// The number of index entries that are marked dead together. A cursor checks up to this many one by one at each end of the dead
-    /// entries.
+    /// The number of consecutive index entries that share one mark saying that all their rows are deleted. A cursor checks up to this many
+    /// entries one by one at each end of a marked range.
     pub(crate) const STRETCH: u32 = 16;
 
     pub(crate) fn new(entries: usize) -> DeadRanks {

@@ -186,8 +186,8 @@ fn columns_of(table: &TableDef, reads: &[ColumnId]) -> SchemaRef {
 pub struct KeyForms(Mutex<HashMap<TableId, Vec<(Forms, Arc<KeyForm>)>>>);
 
 impl KeyForms {
-    /// Returns the cached compiled key of a table's index, or compiles it from the expressions that `make` returns. A cached key must
-    /// belong to `runs`, the table's current compiled indexes, and its settings must pass `has_values`.
+    /// Returns the compiled key expressions of a table's index from the cache, or compiles the ones that `make` returns. A cached entry
+    /// must belong to `runs`, the table's current compiled indexes, and `has_values` must accept the settings that it was compiled for.
     pub fn get(
         &self,
         table: &TableDef,

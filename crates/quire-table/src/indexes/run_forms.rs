@@ -46,7 +46,8 @@ impl RunForms {
         self.find(table, |_| true).unwrap_or_else(|| RunForm::without_sql(table).into())
     }
 
-    /// Returns the cached compiled indexes of a table whose settings pass `has_values`, or calls `make` and caches its result.
+    /// Returns a table's compiled indexes from the cache, if `has_values` accepts the settings that they were compiled for. Otherwise calls
+    /// `make` and caches its result.
     pub fn get(
         &self,
         table: &TableDef,

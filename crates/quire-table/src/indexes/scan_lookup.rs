@@ -23,7 +23,8 @@ use crate::indexes::walk::{Lookup, Rows, Walk};
 use crate::page_reader::PageColumns;
 use crate::row_reader::RowReader;
 
-/// The search for a row group's first rows reads at most one index entry for this many rows. Beyond that, scanning the row group is faster.
+/// An index search for a row group's first rows in sort order reads at most one entry for every this many rows of the group. Beyond that,
+/// scanning the row group is faster.
 const ROWS_PER_ENTRY: usize = 2;
 
 pub(crate) fn external(error: SqlError) -> ScanError {

@@ -30,7 +30,7 @@ pub struct KeyRows {
     pub table: Arc<TableDef>,
     pub committed: Arc<TableView>,
     pub own: OwnRows,
-    /// The LSN of the snapshot that `committed` belongs to.
+    /// The LSN of the snapshot at which the table's committed rows are read.
     pub lsn: Lsn,
 }
 
@@ -183,7 +183,8 @@ impl UniqueKey {
 
 /// Counts the occurrences of many keys among scanned rows.
 struct Tally<'a> {
-    /// The non-null keys that have not been found often enough, each with its index in `counts`.
+    /// The non-null keys that are still searched for, because fewer than `enough` rows with them were found. Each maps to its index in
+    /// `counts`.
     open: HashMap<&'a [u8], usize>,
     counts: &'a mut [usize],
     enough: usize,

@@ -4,12 +4,12 @@
 /// documents. Each variant includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperatorCoverage {
-    /// The shredded column answers no operator, because some document has a value of another type.
+    /// A JSON member's separate (shredded) column can answer no operator, because some document has a value of another type.
     Nothing,
     /// The shredded column answers `->>`. Some document has a JSON null, which the column cannot distinguish from a missing key.
     Texts,
     /// The column extracted from JSON documents can answer `->` and `->>` without the documents, but not `?`.
     Values,
-    /// The shredded column also answers `?`, because every document is an object.
+    /// A JSON member's separate (shredded) column can answer `?` as well as `->` and `->>`, because every document is an object.
     Keys,
 }

@@ -40,7 +40,7 @@ impl CivilDate {
         }
     }
 
-    /// Appends the date in a style, without the suffix BC.
+    /// Appends the date in the format that `datestyle` selects, without the suffix BC.
     fn write(&self, style: Style, out: &mut Vec<u8>) {
         let (separator, day_first) = match style.dates {
             DateForm::Iso => {

@@ -31,7 +31,7 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
 }
 
-/// Whether a type needs [`compared_keys`] to compare its values for equality.
+/// Whether a type's stored bytes cannot be compared for equality directly, so that its values must first be converted by [`compared_keys`].
 pub fn has_equal_keys(ty: SqlType) -> bool {
     ty.has_keys() || matches!(ty, SqlType::Composite(_) | SqlType::Interval) || respelled_item(ty).is_some()
 }

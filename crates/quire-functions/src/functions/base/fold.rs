@@ -63,7 +63,8 @@ pub(crate) struct Rows<'a, F: Fold> {
 }
 
 impl<F: Fold> Rows<'_, F> {
-    /// Calls `step` with a state and a row's number, for each row that passes the filter and is not among `nulls`.
+    /// Calls `step` with the aggregate state of a row's group and the row's number, for each row that passes the aggregate's FILTER and is
+    /// not among `nulls`.
     #[inline]
     pub(crate) fn each(&mut self, nulls: Option<&NullBuffer>, mut step: impl FnMut(&mut F::State, usize) -> Result<()>) -> Result<()> {
         let skipped = NullBuffer::union(self.filtered.as_ref(), nulls);

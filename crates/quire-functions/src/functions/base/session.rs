@@ -109,7 +109,7 @@ impl SessionTypes {
 
 in_configuration!(SessionTypes, "quire_types");
 
-/// A session's style of value input and output, as an extension of DataFusion's configuration.
+/// A session's settings for the text formats of values, such as `datestyle`, as an extension of DataFusion's configuration.
 #[derive(Clone, Debug)]
 pub struct SessionStyle(pub Style);
 

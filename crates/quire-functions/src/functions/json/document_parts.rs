@@ -94,7 +94,8 @@ pub fn member_of_document(expr: &Arc<dyn PhysicalExpr>) -> Option<MemberOfDocume
     Some(MemberOfDocument { is_cast: is_itself && call.fun().name() == CAST, ascends, ..member })
 }
 
-/// Appends to `path` the keys by which an expression descends into a document. Returns `None` if the expression does anything else.
+/// Appends to `path` the keys by which an expression descends into a JSON document. Returns which operators a separate column for that
+/// member must support, or `None` if the expression does anything else.
 fn path_to(expr: &Arc<dyn PhysicalExpr>, path: &mut Vec<String>) -> Option<OperatorCoverage> {
     if expr.is::<Column>() {
         return Some(OperatorCoverage::Values);
@@ -127,8 +128,8 @@ fn text_of(constant: &Arc<dyn PhysicalExpr>) -> Option<&str> {
     constant.downcast_ref::<Literal>()?.value().try_as_str()?
 }
 
-/// Appends the name of a document-reading expression to `name`. Returns whether the expression extracts a part, or `None` if it cannot be
-/// named.
+/// Appends to `name` a text that identifies an expression over a JSON column. Returns whether the expression extracts a member of the
+/// document, or `None` if the expression is not supported.
 fn write_name(expr: &Arc<dyn PhysicalExpr>, name: &mut String) -> Option<bool> {
     if expr.is::<Column>() {
         return Some(false);

@@ -125,7 +125,7 @@ impl Conditions<'_> {
         Ok(Some(Arc::new(BinaryExpr::new(compared(operator, sought)?, Operator::And, there))))
     }
 
-    /// Builds the expression for the comparison key of the document's member `key`.
+    /// Builds an expression that extracts the JSON document's member `key` and converts it to its `jsonb` comparison key.
     fn key(&self, key: &str) -> Result<Arc<dyn PhysicalExpr>> {
         let call = |function: ScalarUDF, arguments| -> Result<Arc<dyn PhysicalExpr>> {
             Ok(Arc::new(ScalarFunctionExpr::try_new(Arc::new(function), arguments, self.schema, self.config.clone())?))

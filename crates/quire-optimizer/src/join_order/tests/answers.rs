@@ -73,7 +73,7 @@ fn column(table: usize, index: usize) -> String {
 struct Query {
     /// The join of each table but the first: an earlier table (modulo their number), and the two join columns.
     joins: Vec<(usize, usize, usize)>,
-    /// Additional predicates: each has two columns and the kind of comparison.
+    /// The extra predicates of a generated test query. Each has two columns, as table and column numbers, and the kind of comparison.
     more: Vec<(usize, usize, usize, usize, u8)>,
     /// Subquery predicates: each has an outer column, the subquery's column and the form of the subquery.
     semis: Vec<(usize, usize, usize, usize, u8)>,

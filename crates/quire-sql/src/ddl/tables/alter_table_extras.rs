@@ -169,8 +169,8 @@ fn set_identity(
     alter_identity(cx, sequence, options, transaction)
 }
 
-/// Turns an identity or generated column into an ordinary column that keeps its values. Returns its id, or `None` if IF EXISTS skipped a
-/// column that fails `is_one`.
+/// Turns an identity or generated column into an ordinary column that keeps its values, and returns its id. `is_one` tests whether the
+/// column is of the expected kind; if not, IF EXISTS gives `None`.
 fn drop_generation(
     cx: &mut StatementContext,
     alteration: &mut Alteration<'_>,

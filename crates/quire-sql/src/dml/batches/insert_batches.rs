@@ -21,8 +21,8 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::pending_write::slices;
 use crate::transaction::state::Transaction;
 
-/// Inserts rows into a table or view, and returns them as modified by triggers. The modified rows must pass the policies of the statement
-/// `checked`.
+/// Inserts rows into a table or view, and returns them as modified by triggers. If `checked` gives a statement, the modified rows must pass
+/// its row-level security policies.
 pub(crate) async fn insert_batches(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,

@@ -301,7 +301,8 @@ impl<'a> Comparison<'a> {
         Ok(derived(binder, query, None))
     }
 
-    /// Builds the predicate that rows of two relations from [`Comparison::keys_of`] conflict.
+    /// Builds the predicate that two rows conflict under an exclusion constraint. The rows come from two relations that
+    /// [`Comparison::keys_of`] has built.
     fn excludes(&self, binder: &mut Binder<'_>, one: &Relation, other: &Relation) -> Result<Expr, SqlError> {
         let mut conditions = vec![];
         for lower in (1 + self.form.keys.len()..one.columns.len()).step_by(2) {

@@ -31,8 +31,8 @@ const ROWS_MAX: usize = 512;
 /// The most rows that a statement writes one by one instead of as an Arrow batch, in two cases: each row needs a lookup or call that a
 /// batch would do once, or the rows are constants, which a batch parses by column.
 const COSTLY_ROWS_MAX: usize = 64;
-/// The most rows that a statement writes as single values if their triggers access tables. Such rows are written one by one in any case,
-/// but their keys are buffered in memory that is not accounted for.
+/// The most rows that a statement writes without Arrow batches if their triggers access tables. Such rows are written one by one in any
+/// case; the limit exists because their keys are buffered in memory that is not accounted for.
 const TRIGGERED_ROWS_MAX: usize = 65_536;
 /// The most VALUES rows for which an INSERT still counts as cheap.
 const BRIEF_ROWS_MAX: usize = 16;

@@ -111,8 +111,8 @@ fn with_one_operand(conditions: &[Expr]) -> Option<(Expr, Vec<Expr>)> {
     Some((operand.as_ref().clone(), conditions.iter().map(value).collect::<Option<_>>()?))
 }
 
-/// Whether expressions may be duplicated to compute a numeric result's scale. An expression that computes such a scale contains duplicates
-/// already, and may not.
+/// Whether expressions may be duplicated to compute a numeric result's scale: they must be repeatable and small. None may itself compute
+/// such a scale, since it would contain duplicates already.
 fn can_choose_scale<'e>(repeated: impl IntoIterator<Item = &'e Expr>) -> bool {
     let is_scaled = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.name() == WITH_SCALE);
     let is_plain = |expr: &Expr| is_repeatable(expr) && !expr.exists(|part| Ok(is_scaled(part))).unwrap_or(true);

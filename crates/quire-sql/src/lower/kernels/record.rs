@@ -54,7 +54,8 @@ mod tests {
     use crate::lower::kernels::row_forms::listed_forms;
     use crate::lower::kernels::table::spelled;
 
-    /// The functions that each session registers, and that the table of kernels refers to other than by [`Kernel::Session`].
+    /// The names of the functions that each session registers for itself, so that the shared registry lacks them, and that the table of
+    /// kernels does not mark as [`Kernel::Session`].
     const SESSION_KERNELS: &str = "current_user pg_sleep quire_ordinals quire_option_name quire_option_value quire_acl_grantor \
         quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors quire_partition_tables \
         quire_partition_parents quire_partition_leaves quire_partition_levels";

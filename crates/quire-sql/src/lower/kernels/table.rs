@@ -34,9 +34,9 @@ pub(super) enum Kernel {
     Sql(&'static str),
     /// Lowered by a Rust function, from the SQL function's name, its arguments and its result type.
     Rust(fn(&mut Lowering<'_>, &str, Vec<Value>, Type) -> Result<Value>),
-    /// A set of records, computed by one named function for each column.
+    /// The function returns a set of records, each column of which is computed by one of these named functions.
     Columns(&'static [&'static str]),
-    /// A record, or a set of records, built from JSON objects.
+    /// The function builds a record, or a set of records, from JSON objects.
     JsonRecords,
     Cast,
     Operation(&'static Operator),

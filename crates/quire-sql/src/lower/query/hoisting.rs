@@ -21,7 +21,7 @@ use crate::lower::{Lowering, Result, Value, too_many_copies};
 /// The most values that [`Lowering::once`] moves into projections below one plan node, to compute them only once. Each repeats the
 /// conditions before it, and may need its own projection.
 const HOISTED_MAX: usize = 64;
-/// The largest expression, in nodes, that is duplicated for any number of uses.
+/// The size in nodes up to which an expression is copied to each of its uses, however many, instead of being computed once in a projection.
 const SMALL_SIZE_MAX: usize = 32;
 /// The largest expression, in nodes, that is duplicated when it is used twice, instead of being computed once in a projection. The limit
 /// keeps nested copies from multiplying.

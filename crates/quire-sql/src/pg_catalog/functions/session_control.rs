@@ -28,7 +28,7 @@ use crate::transaction::scope::ScopeCell;
 
 /// The interval at which a blocking wait checks for cancellation and polls the condition that it waits for.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// How long a session that terminates itself waits for the termination, which arrives well before that.
+/// How long `pg_terminate_backend` sleeps when called on its own session. The termination interrupts the sleep well before that.
 const OWN_END: Duration = Duration::from_secs(10);
 const DAY_SECONDS: f64 = 86_400.0;
 

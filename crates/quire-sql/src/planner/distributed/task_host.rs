@@ -45,7 +45,8 @@ impl ConfigExtension for Cutting {
     const PREFIX: &'static str = "quire_cut";
 }
 
-/// Wraps the physical optimizer rules that run on each task, so that they skip a plan that will be cut into stages.
+/// Wraps the physical optimizer rules that run on each task of a distributed query, so that they skip a plan that is still to be split into
+/// stages.
 pub(crate) fn around_cut(rules: Vec<PhysicalRule>) -> Vec<PhysicalRule> {
     let (before, of_run) = rules_of_run(&rules);
     let of_run = of_run.iter().map(|rule| if runs_before_cut(rule) { rule.clone() } else { Arc::new(AfterCut(rule.clone())) });

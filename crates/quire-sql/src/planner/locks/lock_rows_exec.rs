@@ -188,8 +188,8 @@ impl Pass {
         Ok(self.next_rows().await?.map(|rows| (rows, self)))
     }
 
-    /// Returns the locked rows. If the input was cut to the first candidates and too few of them are free, runs a second pass over all
-    /// candidates.
+    /// Locks the input rows and returns those that were locked. If the input was truncated to its first rows and too few of them could be
+    /// locked, runs a second pass over the whole input.
     async fn all_rows(mut self, context: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let locking = self.locking.clone();
         let (Some((cut_at, uncut)), Some((_, locker))) = (&locking.uncut, locking.targets.first()) else { return Ok(self.into_stream()) };

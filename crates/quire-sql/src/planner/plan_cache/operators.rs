@@ -271,8 +271,8 @@ fn can_be_copied(plan: &Arc<dyn ExecutionPlan>, has_constants: bool) -> Result<b
     Ok(true)
 }
 
-/// Whether an operator is a filter that statistics prove to return no rows. No limit is planned above such a filter, though it may return
-/// rows in later executions of a cached plan.
+/// Whether an operator is a filter that statistics prove to return no rows. Such a plan is unsafe to reuse: no limit is planned above the
+/// filter, though it may return rows in later executions.
 fn is_never_true(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
     if !plan.is::<FilterExec>() {
         return Ok(false);

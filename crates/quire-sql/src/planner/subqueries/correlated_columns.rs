@@ -54,7 +54,8 @@ fn with_names(subquery: Subquery, number: &mut usize) -> Result<Transformed<Subq
     Ok(Transformed::yes(Subquery { subquery: Arc::new(plan.data), outer_ref_columns, spans }))
 }
 
-/// Whether a filter is not a HAVING clause. The planner looks for a HAVING clause's aggregate directly below it.
+/// Whether a filter applies to rows, and is not a HAVING clause. A HAVING clause must stay directly above its aggregate, where the planner
+/// looks for that aggregate.
 fn is_of_rows(filter: &Filter) -> bool {
     !matches!(filter.input.as_ref(), LogicalPlan::Aggregate(_))
 }

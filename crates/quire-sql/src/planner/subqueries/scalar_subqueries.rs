@@ -84,8 +84,9 @@ fn is_to_be_cut(subquery: &Subquery) -> bool {
     may_have_several || !(stays_nullable || has_a_row(plan))
 }
 
-/// Whether each column of a plan is a table's. The optimizer may find a computed value to be a constant, or turn an outer join into an
-/// inner one, whose columns are never NULL.
+/// Whether each output column of a plan is a stored table column, reached without an outer join, so that its nullability survives
+/// optimization. The optimizer may fold a computed value to a constant, or turn an outer join into an inner one, making a column
+/// non-nullable.
 fn has_stored_columns(plan: &LogicalPlan) -> bool {
     let is_column =
         |item: &Expr| matches!(item, Expr::Column(_)) || matches!(item, Expr::Alias(alias) if alias.expr.try_as_col().is_some());

@@ -20,8 +20,8 @@ use super::plan::{Plan, QueryPlan};
 use crate::base::row_value::RowValue;
 use crate::transaction::scope::ScopeCell;
 
-/// The work budget for one execution of a row program, as a multiple of the highest cost for which such a program is planned. An execution
-/// that gives up then has lost little more than DataFusion's startup time.
+/// The work after which the row-at-a-time interpreter hands a query over to DataFusion, as a multiple of the highest estimated cost that it
+/// accepts. An execution that gives up then has lost little more than DataFusion's startup time.
 const BUDGET_FACTOR: f64 = 3.0;
 
 /// Maps each operator, by its address, to its counters for EXPLAIN ANALYZE.
@@ -32,7 +32,7 @@ pub(super) struct Probes(HashMap<usize, Probe>);
 pub(super) struct Probe {
     /// The index of the EXPLAIN ANALYZE counter for an operator's starts. The next counter is for its rows.
     pub(super) counter: usize,
-    /// The index of an operator's first table scan among the scans of a row program.
+    /// The index of an operator's first table scan among all scans of the compiled query, for EXPLAIN ANALYZE.
     pub(super) scan: usize,
 }
 
@@ -120,7 +120,7 @@ impl Compiler<'_> {
         self.program.code.push(instruction);
     }
 
-    /// Creates a jump label in a row program, whose position is set later.
+    /// Creates a jump label in the instructions that a query is being compiled to. The label's position is set later.
     fn label(&mut self) -> Label {
         self.program.labels.push(usize::MAX);
         self.program.labels.len() - 1

@@ -18,7 +18,8 @@ use crate::program::code::{Instruction, Slot};
 use crate::program::expr::{Frame, RowExpr};
 use crate::program::plan::Fold;
 
-/// The number of rows in one call of an Arrow kernel. Their results are counted against the memory limit only afterwards.
+/// The number of rows passed to one call of an Arrow kernel. It is small because a call's results are counted against the memory limit only
+/// after it returns.
 const CHUNK_ROWS: usize = 128;
 
 type Key = SmallVec<[RowValue; 1]>;
@@ -27,9 +28,9 @@ type Positions = SmallVec<[usize; 2]>;
 #[derive(Default)]
 pub(super) struct Buffer {
     pub(super) rows: ValueRows,
-    /// The indices of the buffered rows that a row program's `Load` instruction yields, in order.
+    /// The indices of the buffered rows that the interpreter's `Load` instruction yields, in order.
     pub(super) selected: Positions,
-    /// The position of the next row to load, among the selected rows of a row program's buffer.
+    /// The position, among the buffer's selected rows, of the row that the interpreter loads next.
     next: usize,
     by_key: Option<HashMap<Key, Positions>>,
     /// The aggregate states of all unfinished GROUP BY groups, group after group.

@@ -84,7 +84,7 @@ enum Flow {
     Jump(Label),
     /// The interpreter's current instruction has done nothing because it must wait, and runs asynchronously in [`Machine::wait`].
     Wait,
-    /// The row program's current instruction runs again.
+    /// The row-at-a-time interpreter runs its current instruction again.
     Again,
     Return,
 }

@@ -21,7 +21,8 @@ use crate::transaction::scope::Scope;
 /// The most partitions or child tables of one relation in a query that is interpreted without DataFusion, since each is planned and
 /// compiled separately. With more, DataFusion runs the query.
 const TABLES_MAX: usize = 256;
-/// The maximum length of an IN list that is used to prove the predicate of a partial index.
+/// The longest IN list that is expanded into an OR of comparisons, to prove that a query implies the predicate of a partial index. A longer
+/// list is not expanded.
 const PROVEN_ELEMENTS_MAX: usize = 16;
 
 /// A relation whose source is a table.

@@ -14,7 +14,8 @@ use super::{DEFAULT_SELECTIVITY, Goal, Planner, RELATION_COST, ids_of};
 use crate::program::conditions::{conjuncts, has_column, is_leakproof, is_text};
 use crate::program::plan::{Estimate, Operator, Plan, SEEK_COST, Scan, ScanSource};
 
-/// The cost factor for the rows of a large table that no index narrows. Such scans are left to DataFusion, unless a limit ends them soon.
+/// The cost multiplier for scanning a large table row by row when no index narrows the scan. It leaves such scans to DataFusion, unless a
+/// limit ends them soon.
 const LARGE_SCAN_FACTOR: f64 = 4.0;
 /// The cost factor for reading all rows in index order instead of storage order.
 const ORDERED_SCAN_FACTOR: f64 = 2.0;

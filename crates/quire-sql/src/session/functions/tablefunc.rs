@@ -117,8 +117,8 @@ impl<'a> Tree<'a> {
 }
 
 impl Session {
-    /// Runs `crosstab` or `connectby`, chosen by the arguments. `gives` is a list of the records that the call's column definitions
-    /// describe.
+    /// Runs `crosstab` or `connectby`, chosen by the arguments. `gives` is the result's field: a list of records with the columns that the
+    /// call defines.
     pub(super) async fn run_tablefunc(&mut self, arguments: &[RowValue], gives: &FieldRef) -> Result<RowValue, SqlError> {
         let no_columns =
             || SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "function returning record called in context that cannot accept type record");

@@ -39,7 +39,8 @@ pub(crate) struct Counts {
     /// For each advisory lock that is now released, how often the statement had unlocked it before being restarted. That many unlocks
     /// succeed when the statement runs again.
     unlocked: BTreeMap<AdvisoryLock, u64>,
-    /// The advisory locks whose count the restart of a statement has reset to 0, and which the storage leader still holds for the session.
+    /// The advisory locks that the storage leader still holds for the session, although a statement's restart has reset their acquisition
+    /// count to 0.
     spare: Vec<AdvisoryLock>,
     /// The advisory locks that the leader must still be told to release.
     pub(crate) unwanted: Vec<AdvisoryLock>,

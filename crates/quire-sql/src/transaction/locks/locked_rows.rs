@@ -70,8 +70,8 @@ impl LockedRows {
         has_moved
     }
 
-    /// Moves the rows that were locked FOR SHARE to the LSN of a stronger lock, since other transactions may have shared them until then.
-    /// Returns whether there were any.
+    /// Raises the recorded lock LSN of rows that were locked FOR SHARE to `locked_at`, when they get a stronger lock. Other transactions
+    /// may have shared the rows until then. Returns whether there were any such rows.
     fn upgrade(&mut self, table: TableId, rows: &[RowId], locked_at: Lsn) -> bool {
         let shared = self.clauses.range((table, 0, false)..=(table, u64::MAX, true)).filter(|((.., is_shared), _)| *is_shared);
         let upgraded: RowSet = shared.flat_map(|(_, (_, shared))| rows.iter().copied().filter(|row| shared.contains(*row))).collect();

@@ -29,7 +29,7 @@ const PAUSE_MAX: u32 = 4096;
 /// A lock that is recorded now and requested later: on a row, or on a key that is inserted, referenced or removed.
 pub(crate) struct PostponedLock {
     pub(crate) lock: WantedLock,
-    /// The number of the savepoint after which the lock was needed.
+    /// The number of the savepoint that was current when the statement needed the lock.
     pub(crate) mark: u64,
     /// The read view on which the row was found or the key was checked.
     pub(crate) view: Arc<View>,
@@ -49,7 +49,7 @@ impl PostponedLock {
 #[derive(Default)]
 pub(crate) struct PostponedRequest {
     pub(crate) kept: Vec<WantedLock>,
-    /// The locks that only have to be free, and are not kept.
+    /// The locks that must only be checked not to be held by another transaction, and are not kept.
     pub(crate) probes: Vec<WantedLock>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct PostponedLocks {
     /// The savepoint number among the transaction's locks at the start of the statement. Set only while the statement may defer its lock
     /// requests.
     pub(crate) allowed_at: Option<u64>,
-    /// Whether a postponed lock was contended, so that the statement must run again.
+    /// Whether a lock whose request the statement had deferred turned out to be contended, so that the statement must run again.
     pub(crate) has_failed: bool,
     /// The savepoint number that tags the locks which were taken while an earlier lock was only recorded for a later batched request, and
     /// thus out of order.
@@ -194,7 +194,8 @@ impl PostponedLocks {
         self.asked = self.asked.min(self.locks.len());
     }
 
-    /// Returns the state of postponed locks that remains after the statement's locks are released.
+    /// Returns what is kept of a statement's deferred lock requests after its locks are released: whether it must run again, and the
+    /// earlier state of its sequences.
     pub(super) fn after_end(&self) -> PostponedLocks {
         PostponedLocks { has_failed: self.has_failed, sequences_before: self.sequences_before.clone(), ..PostponedLocks::default() }
     }

@@ -28,7 +28,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::changed_input::{changed, with_inputs};
 
-/// The most bytes of copied arrays in one output batch.
+/// The size in bytes at which an operator that copies arrays into its output rows starts a new batch. A batch has at least one row.
 const COPIES_BYTES_MAX: usize = 16 << 20;
 /// The small batch size, in rows, of a join whose input has arrays that an aggregate has built. The join copies such an array for each
 /// output row.
@@ -80,7 +80,7 @@ fn as_unnest(operator: &dyn ExecutionPlan) -> Option<(&UnnestExec, Arc<[usize]>)
     (are_plain && has_copies(unnest.input(), &lists)).then_some((unnest, lists))
 }
 
-/// Whether an operator's output has arrays, and comes in deliberately small batches.
+/// Whether an operator's output has array columns, and comes in batches that are kept small to bound the memory for copying those arrays.
 fn gives_parts(operator: &dyn ExecutionPlan) -> bool {
     let passes = operator.is::<ProjectionExec>() || operator.is::<FilterExec>() || operator.is::<RepartitionExec>();
     operator.schema().fields().iter().any(|field| field.data_type().is_nested())

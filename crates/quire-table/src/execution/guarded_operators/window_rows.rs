@@ -34,7 +34,7 @@ const FOUND_BYTES: usize = 8;
 /// How long a window operator buffers an input row.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Retention {
-    /// Rows are buffered until the operator has returned all rows.
+    /// The window operator keeps its input rows until it has returned all of them.
     All,
     /// The window operator buffers an input row only until it has returned that row.
     Some,
@@ -122,7 +122,8 @@ fn ends_beyond_distances(batch: &RecordBatch, keys: &[Arc<dyn PhysicalExpr>]) ->
     Ok(false)
 }
 
-/// Wraps a window operator's input to count its memory and enlarge its batches. `keys` come from [`keys_of_earlier_frames`].
+/// Wraps a window operator's input to count its rows against the memory limit and to enlarge its batches. `keys` come from
+/// [`keys_of_earlier_frames`].
 pub(super) fn counted(
     rows: SendableRecordBatchStream,
     account: Arc<Account>,

@@ -154,7 +154,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Derives a search of a join's sorted side from a call that stands for `key = ANY (array)`.
+    /// Converts a call that stands for `key = ANY (array)` to a search condition on the keys of a join's sorted input. Returns `None` for
+    /// any other call.
     fn among(&mut self, call: &ScalarFunctionExpr) -> Option<KeyCondition<Expression>> {
         let ("quire_any", [op, key, array]) = (call.name(), call.args()) else { return None };
         let (Some("="), DataType::List(item)) = (constant(op)?.try_as_str()?, self.type_of(array)?) else { return None };

@@ -15,7 +15,8 @@ use crate::session::engine::memory_pool::Budget;
 
 const MIB: usize = 1 << 20;
 const LIMIT: usize = 64 * MIB;
-/// The size of a decoded page. A cache shard has room for several pages even when queries hold nearly all memory.
+/// The size of a decoded page in these tests: so small that a cache shard has room for several pages even when queries hold nearly all
+/// memory.
 const PAGE: usize = MIB / 16;
 
 /// The bytes by which the cache may exceed its limit, because a page counts until its last reader drops it.
