@@ -732,10 +732,10 @@ mod tests {
     #[test]
     fn what_cannot_be_set_says_why() {
         let mut settings = Settings::new("quire", &[]).unwrap();
-        assert_eq!(settings.set("no_such_thing", "1").unwrap_err().code, sqlstate::UNDEFINED_OBJECT);
-        assert_eq!(settings.set("statement_timeout", "soon").unwrap_err().code, sqlstate::INVALID_PARAMETER_VALUE);
-        assert_eq!(settings.set("server_version", "1").unwrap_err().code, sqlstate::CANT_CHANGE_RUNTIME_PARAM);
-        assert_eq!(settings.set("my.own thing", "1").unwrap_err().code, sqlstate::INVALID_NAME);
+        assert_eq!(settings.set("no_such_thing", "1").unwrap_err().code, "42704");
+        assert_eq!(settings.set("statement_timeout", "soon").unwrap_err().code, "22023");
+        assert_eq!(settings.set("server_version", "1").unwrap_err().code, "55P02");
+        assert_eq!(settings.set("my.own thing", "1").unwrap_err().code, "42602");
         settings.set("my.own", "x").unwrap();
         assert_eq!(settings.get("my.own").unwrap(), "x");
     }

@@ -295,6 +295,6 @@ mod tests {
         assert!(Encoding::named("cp1252").is_none());
         let euro = Encoding::named("LATIN1").unwrap().encode("€", &mut vec![]).unwrap_err();
         let none = "character with byte sequence 0xe2 0x82 0xac in encoding \"UTF8\" has no equivalent in encoding \"LATIN1\"";
-        assert_eq!((euro.code, euro.message.as_str()), (sqlstate::UNTRANSLATABLE_CHARACTER, none));
+        assert_eq!((euro.code, euro.message.as_str()), ("22P05", none));
     }
 }

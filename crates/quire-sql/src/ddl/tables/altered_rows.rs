@@ -260,11 +260,11 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
     let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;
     let as_owner = operation.as_deref().unwrap_or(cx);
-    let (generated, mut given) = (stored_columns(&as_owner, &def)?, def.as_ref().clone());
+    let (generated, mut given) = (stored_columns(as_owner, &def)?, def.as_ref().clone());
     given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
     let target = WriteTarget {
         table: def.clone(),
-        checks: compile_checks(&as_owner, &checked)?,
+        checks: compile_checks(as_owner, &checked)?,
         keys: Arc::new(unique_keys(cx, &def)?),
         forms: cx.run_forms(&def)?,
         committed: Arc::default(),
