@@ -17,7 +17,7 @@ use crate::arrays::ArraysBuilder;
 use crate::binary::{exactly, numeric_text, read_date, read_interval, read_time, read_timestamp};
 use crate::datetime::{TimeContext, parse_date, parse_time, parse_timestamp};
 use crate::interval::parse_interval;
-use crate::numeric::{parse_decimal, parse_float, parse_int};
+use crate::numeric::{IntegerOverflow, parse_decimal, parse_float, parse_int};
 use crate::ranges::{self, Span};
 use crate::{ValueError, bits, exact, geometry, hstore, json, ltree, money, network, records, text_search, tid, timetz, trimmed};
 
@@ -431,7 +431,7 @@ pub(crate) fn int(ty: SqlType, text: &str) -> Result<i64, ValueError> {
     match parse_int(text.as_bytes()) {
         Ok(Some(value)) => Ok(value),
         Ok(None) if !begins_out_of_range(ty, text) => Err(ValueError::invalid(ty, text)),
-        Ok(None) | Err(()) => Err(ValueError::out_of_range(ty, text)),
+        Ok(None) | Err(IntegerOverflow) => Err(ValueError::out_of_range(ty, text)),
     }
 }
 

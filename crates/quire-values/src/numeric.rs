@@ -28,9 +28,13 @@ pub(crate) fn trimmed_bytes(mut text: &[u8]) -> &[u8] {
     text
 }
 
+/// The error of [`parse_int`] for an integer that does not fit into 64 bits.
+#[derive(Debug, PartialEq, Eq)]
+pub struct IntegerOverflow;
+
 /// Parses a decimal integer with an optional sign and surrounding blanks. Returns `Ok(None)` for invalid syntax, and `Err` if it overflows
 /// 64 bits.
-pub fn parse_int(text: &[u8]) -> Result<Option<i64>, ()> {
+pub fn parse_int(text: &[u8]) -> Result<Option<i64>, IntegerOverflow> {
     let text = trimmed_bytes(text);
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
@@ -43,9 +47,9 @@ pub fn parse_int(text: &[u8]) -> Result<Option<i64>, ()> {
     // Negative numbers reach one further, so count downwards.
     let mut value = 0i64;
     for digit in digits {
-        value = value.checked_mul(10).and_then(|v| v.checked_sub(i64::from(digit - b'0'))).ok_or(())?;
+        value = value.checked_mul(10).and_then(|v| v.checked_sub(i64::from(digit - b'0'))).ok_or(IntegerOverflow)?;
     }
-    if negative { Ok(Some(value)) } else { value.checked_neg().map(Some).ok_or(()) }
+    if negative { Ok(Some(value)) } else { value.checked_neg().map(Some).ok_or(IntegerOverflow) }
 }
 
 /// Parses a float with a single rounding. Every NaN becomes `nan`, so that NaNs have equal bits. Fails on overflow and underflow.

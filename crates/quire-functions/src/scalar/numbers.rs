@@ -60,7 +60,7 @@ fn of_floats(name: &str, ty: SqlType) -> Option<ScalarForm> {
 
 fn of_numerics(name: &str) -> Option<ScalarForm> {
     let step: fn(ShortNumeric, ShortNumeric) -> Option<ShortNumeric> = match name {
-        "+" => ShortNumeric::add,
+        "+" => ShortNumeric::checked_add,
         "-" => ShortNumeric::subtract,
         "*" => ShortNumeric::multiply,
         "/" => ShortNumeric::divide,

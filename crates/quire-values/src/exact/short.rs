@@ -27,14 +27,14 @@ impl ShortNumeric {
     }
 
     #[inline]
-    pub fn add(self, other: ShortNumeric) -> Option<ShortNumeric> {
+    pub fn checked_add(self, other: ShortNumeric) -> Option<ShortNumeric> {
         let scale = self.scale.max(other.scale);
         Some(ShortNumeric { unscaled: self.lengthened(scale)?.checked_add(other.lengthened(scale)?)?, scale })
     }
 
     #[inline]
     pub fn subtract(self, other: ShortNumeric) -> Option<ShortNumeric> {
-        self.add(ShortNumeric { unscaled: other.unscaled.checked_neg()?, ..other })
+        self.checked_add(ShortNumeric { unscaled: other.unscaled.checked_neg()?, ..other })
     }
 
     #[inline]

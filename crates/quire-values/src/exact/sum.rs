@@ -14,7 +14,7 @@ impl Sum {
     /// Adds a numeric, given in its stored form, to the sum.
     #[inline]
     pub fn add(&mut self, bytes: &[u8]) {
-        match ShortNumeric::read(bytes).and_then(|value| self.short.add(value)) {
+        match ShortNumeric::read(bytes).and_then(|value| self.short.checked_add(value)) {
             Some(sum) => self.short = sum,
             None => self.add_long(&Exact::read(bytes)),
         }
@@ -22,7 +22,7 @@ impl Sum {
 
     /// Adds the square of a numeric, given in its stored form, to the sum.
     pub fn add_square(&mut self, bytes: &[u8]) {
-        match ShortNumeric::read(bytes).and_then(|value| self.short.add(value.multiply(value)?)) {
+        match ShortNumeric::read(bytes).and_then(|value| self.short.checked_add(value.multiply(value)?)) {
             Some(sum) => self.short = sum,
             None => {
                 let value = Exact::read(bytes);

@@ -150,7 +150,7 @@ proptest! {
     #[test]
     fn short_numbers_calculate_as_long_ones(a in shorts(), b in shorts(), scale in -2..30i64, count in 2..100i64) {
         let (x, y) = (Exact::from(a), Exact::from(b));
-        let mut results = vec![(a.add(b), x.add(&y)), (a.subtract(b), x.subtract(&y)), (a.multiply(b), x.multiply(&y))];
+        let mut results = vec![(a.checked_add(b), x.add(&y)), (a.subtract(b), x.subtract(&y)), (a.multiply(b), x.multiply(&y))];
         results.push((a.divide(b), x.divide(&y).unwrap_or(Exact::NaN)));
         results.extend([RoundingMode::Round, RoundingMode::Truncate, RoundingMode::Floor, RoundingMode::Ceil].map(|cut| (a.cut(scale, cut), x.cut(scale, cut))));
         for root in [false, true] {

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
 
 use super::{Decimal, Sign, ValueError, overflow};
-use crate::numeric::{parse_int, trimmed_bytes};
+use crate::numeric::{IntegerOverflow, parse_int, trimmed_bytes};
 
 /// The limit for an exponent in a numeric literal. No valid numeric needs a larger one.
 const EXPONENT_MAX: i64 = i32::MAX as i64 / 2;
@@ -38,7 +38,7 @@ pub fn parse(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError>
             // An exponent of more than 64 bits is valid syntax, but overflows.
             let power = match parse_int(power) {
                 Ok(power) => power.ok_or_else(invalid)?,
-                Err(()) => return Err(overflow()),
+                Err(IntegerOverflow) => return Err(overflow()),
             };
             if power.abs() >= EXPONENT_MAX {
                 return Err(overflow());

@@ -14,7 +14,7 @@ use Kind::{Exact, Int4, Int8};
 /// Returns the kernels of the arithmetic operators for arbitrary-precision numerics.
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     vec![
-        operator("quire_exact_add", |call| call.short_pairs(ShortNumeric::add, |a, b| Ok(a.add(b)))),
+        operator("quire_exact_add", |call| call.short_pairs(ShortNumeric::checked_add, |a, b| Ok(a.add(b)))),
         operator("quire_exact_subtract", |call| call.short_pairs(ShortNumeric::subtract, |a, b| Ok(a.subtract(b)))),
         operator("quire_exact_multiply", |call| call.short_pairs(ShortNumeric::multiply, |a, b| Ok(a.multiply(b)))),
         operator("quire_exact_divide", |call| call.short_pairs(ShortNumeric::divide, Number::divide)),
