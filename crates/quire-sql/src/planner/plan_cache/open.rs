@@ -233,8 +233,8 @@ fn with_literals_open(plan: LogicalPlan, others: &[Literal], given: QueryLiteral
     Ok(found.iter().all(|found| *found).then_some(plan.data))
 }
 
-/// A rewriter that replaces each whole constant expression over a statement's parameterized literals, such as `CAST($1 AS numeric)` or `$1
-/// + $2`, with a placeholder.
+/// A rewriter that replaces each whole constant expression over a statement's parameterized literals, such as `CAST($1 AS numeric)` or
+/// `$1 + $2`, with a placeholder.
 struct ConstantRewriter<'a> {
     given: QueryLiterals<'a>,
     config: &'a Arc<ConfigOptions>,
