@@ -56,6 +56,11 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         PortRequest { fixed: args.storage_listen.or(group.stored_address), count: group.port_count() },
         ports::is_free,
     )?;
+    // A process that exits while RocksDB is open can abort in RocksDB's destructors, so a taken port is found before storage starts.
+    for i in 0..args.compute_nodes {
+        ports::check_free(nth(first.postgres, i)?, "--listen")?;
+    }
+    ports::check_free(first.http, "--http")?;
     for options in storage_options(&args, first.storage, &data_dir, &group.nodes)? {
         let starting = storage_side.spawn(SupervisedNode::start(options, stop_storage.clone()));
         let started = starting.await.context("a storage node failed to start")?;
