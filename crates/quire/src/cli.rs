@@ -89,7 +89,7 @@ pub(crate) struct Dev {
     /// that the data directory has, or 127.0.0.1:7101, or a free port
     #[arg(long, env = "QUIRE_STORAGE_LISTEN", value_name = "ADDR")]
     pub(crate) storage_listen: Option<SocketAddr>,
-    /// Let storage nodes serve whoever reaches their ports, also from other machines
+    /// Let storage nodes serve any client that reaches their ports, also from other machines
     #[arg(long, env = "QUIRE_INSECURE")]
     pub(crate) insecure: bool,
     /// Object store; by default `objects` in the data directory
@@ -135,7 +135,7 @@ pub(crate) struct Storage {
     pub(crate) http: Option<SocketAddr>,
     #[command(flatten)]
     pub(crate) node: NodeFiles,
-    /// Serve whoever reaches the port, also from other machines, without certificates
+    /// Serve any client that reaches the port, also from other machines, without certificates
     #[arg(long, env = "QUIRE_INSECURE", conflicts_with = "node_cert")]
     pub(crate) insecure: bool,
     /// Page cache on this node's disk

@@ -1,5 +1,5 @@
 //! Random histories of inserts, loads, updates, deletes, truncations, seals, compactions and restarts against a table that is a map:
-//! whatever happened since, each snapshot that somebody holds reads as it did when it was taken.
+//! whatever happened since, each snapshot that a reader holds reads as it did when it was taken.
 
 use std::collections::HashMap;
 use std::sync::Arc;

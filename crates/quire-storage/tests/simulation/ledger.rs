@@ -1,6 +1,6 @@
 //! The oracle: what clients did, what they were told, and so what must be there.
 //!
-//! The log gives each commit a position and rows their ids in that order. So whoever knows the commits and their positions knows the
+//! The log gives each commit a position and rows their ids in that order. So the commits and their positions determine the
 //! database: to the row, whatever was sealed and compacted meanwhile.
 
 use std::collections::{BTreeMap, HashMap};
