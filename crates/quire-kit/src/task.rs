@@ -2,7 +2,11 @@
 
 use std::future::Future;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 pub use tokio::task::JoinHandle;
+use tracing::Instrument;
+use tracing::instrument::Instrumented;
 
 use crate::simulation;
 
@@ -12,12 +16,17 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    use tracing::Instrument;
-    let future = future.instrument(tracing::debug_span!("task", name));
+    let future = named(name, future.boxed());
     match simulation::process() {
         Some(process) => process.spawn(future),
         None => tokio::spawn(future),
     }
+}
+
+/// Attaches a task's span to its future. The future is boxed, so that tokio's code for a task is compiled once for each result type, and
+/// not several times for each future.
+pub(crate) fn named<T>(name: &'static str, future: BoxFuture<'static, T>) -> Instrumented<BoxFuture<'static, T>> {
+    future.instrument(tracing::debug_span!("task", name))
 }
 
 /// Runs CPU-heavy or blocking work off the runtime's threads.

@@ -11,13 +11,13 @@ use std::pin::{Pin, pin};
 use std::sync::OnceLock;
 use std::task::{Context, Poll, ready};
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use tokio::runtime::{EnterGuard, Handle};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tracing::Instrument;
 
 use crate::cancel::{self, Cancel};
+use crate::task::named;
 
 /// The process's serving and worker runtimes. If unset, everything runs on the caller's runtime.
 static THREADS: OnceLock<Threads> = OnceLock::new();
@@ -39,7 +39,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = future.instrument(tracing::debug_span!("task", name));
+    let future = named(name, future.boxed());
     match THREADS.get() {
         Some(threads) => threads.serving.spawn(future),
         None => tokio::spawn(future),
@@ -74,7 +74,7 @@ where
     F::Output: Send + 'static,
 {
     let cancel = cancel::current().map_or_else(Cancel::new, |around| around.child());
-    let future = cancel.during(future).instrument(tracing::debug_span!("task", name));
+    let future = named(name, cancel.during(future).boxed());
     let task = match THREADS.get() {
         Some(threads) => threads.working.spawn(future),
         None => tokio::spawn(future),
