@@ -15,11 +15,12 @@ use quire_table::execution::errors::datafusion_error;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 
+use super::foreign::coerced;
 use super::missing::described;
 use super::record::Builtin;
-use super::registry::{coerced, unregistered};
+use super::registry::{argument_field, unregistered};
 use super::table::Kernel;
-use crate::lower::value::is_constant;
+use crate::lower::value::{is_constant, widened};
 use crate::lower::{Lowering, Value};
 
 /// The registered aggregates whose result depends on the order of the rows.
@@ -30,6 +31,8 @@ pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value"
 pub(super) enum Aggregation {
     /// The aggregate is computed by the registered DataFusion aggregate of the same name, which applies DISTINCT itself.
     Registered,
+    /// A variance or a standard deviation, which is a registered aggregate over doubles or decimals.
+    Variance,
     Count,
     Sum,
     IntervalSum,
@@ -60,10 +63,11 @@ impl Input<'_, '_> {
         (self.emit)(AggregateFunction::new_udf(function, args, distinct, self.filter.clone().map(Box::new), order, nulls), field)
     }
 
-    /// Adds an aggregate call to the plan. The result has the field that the function declares, and no SQL type yet.
+    /// Adds an aggregate call to the plan. The arguments must already have the types that the function takes. The result has the field
+    /// that the function declares, and no SQL type yet.
     fn call(&mut self, function: Arc<AggregateUDF>, args: Vec<Value>, distinct: bool, order: Vec<Sort>) -> Result<Value> {
-        let (args, fields) = coerced(function.as_ref(), args)?;
-        let field = function.return_field(&fields).map_err(datafusion_error)?;
+        let field = function.return_field(&args.iter().map(argument_field).collect::<Vec<_>>()).map_err(datafusion_error)?;
+        let args = args.into_iter().map(|arg| arg.expr).collect();
         Ok(Value::new(self.emit(function, args, distinct, order, field.clone())?, Type::ANY, field))
     }
 
@@ -94,6 +98,7 @@ impl Lowering<'_> {
         let input = &mut Input { aggregate, filter, emit };
         let value = match aggregation {
             Aggregation::Registered => self.registered_aggregate(input),
+            Aggregation::Variance => self.variance(input),
             Aggregation::Count => self.count_aggregate(input),
             Aggregation::Sum => self.sum_aggregate(input),
             Aggregation::IntervalSum => self.interval_sum(input),
@@ -142,8 +147,9 @@ impl Lowering<'_> {
         if let Some(by) = order.first().filter(|_| function.supports_within_group_clause()) {
             args.insert(0, self.aggregated_value(input, &by.key)?);
         }
+        let is_foreign = matches!(call.function, Function::Foreign(..));
         // The aggregates that pick a value keep a numeric's digits.
-        if matches!(call.function, Function::Foreign(..)) && !IN_ORDER.contains(&function.name()) {
+        if is_foreign && !IN_ORDER.contains(&function.name()) {
             args = self.foreign_arguments(args)?;
         }
         // DataFusion turns a DISTINCT of equal arguments into groups, and then expects a single argument.
@@ -155,7 +161,19 @@ impl Lowering<'_> {
         } else {
             vec![]
         };
+        let args = if is_foreign { coerced(function.as_ref(), args)? } else { args };
         input.call(function, args, *distinct, order)
+    }
+
+    fn variance(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, distinct, .. } = input.aggregate;
+        let value = self.aggregated_value(input, &call.args[0])?;
+        let value = match value.data_type() {
+            DataType::Float32 => widened(value, DataType::Float64),
+            DataType::Int16 | DataType::Int32 | DataType::Int64 => widened(value, DataType::Decimal128(20, 0)),
+            _ => value,
+        };
+        input.call(self.aggregate_named(call.function.name())?, vec![value], *distinct, vec![])
     }
 
     fn count_aggregate(&mut self, input: &mut Input) -> Result<Value> {

@@ -9,15 +9,17 @@ use arrow::datatypes::{DataType, FieldRef};
 use arrow::util::display::array_value_to_string;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
+use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
 use datafusion::logical_expr::{self as df, ColumnarValue, ReturnFieldArgs};
 use quire_binder::builtins::{self, FunctionKind};
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{ForeignSignature, Result, SqlError, Type};
 use quire_functions::functions::{SessionTypes, scalar_function, sql_error};
+use quire_table::execution::errors::datafusion_error;
 use quire_types::{Catalog, SqlType};
 use quire_values::{TimeContext, nested_text};
 
+use super::registry::argument_field;
 use crate::lower::{Lowering, Value};
 
 /// The type that replaces arbitrary-precision numerics in calls of DataFusion's functions, which lack them. A quotient has at least this
@@ -135,6 +137,20 @@ fn constant(arg: &Expr) -> Option<ScalarValue> {
     }
 }
 
+/// Casts arguments to the Arrow types that DataFusion's coercion finds for one of its functions.
+pub(super) fn coerced(function: &impl UDFCoercionExt, args: Vec<Value>) -> Result<Vec<Value>> {
+    let fields = fields_with_udf(&args.iter().map(argument_field).collect::<Vec<_>>(), function).map_err(datafusion_error)?;
+    let cast = |(arg, field): (Value, FieldRef)| -> Result<Value> {
+        let expr = match arg.expr {
+            expr if arg.field.data_type() == field.data_type() => expr,
+            df::Expr::Literal(value, _) => df::Expr::Literal(value.cast_to(field.data_type()).map_err(datafusion_error)?, None),
+            expr => df::cast(expr, field.data_type().clone()),
+        };
+        Ok(Value::new(expr, arg.ty, field))
+    };
+    args.into_iter().zip(fields).map(cast).collect()
+}
+
 impl Lowering<'_> {
     pub(super) fn foreign_call(&mut self, name: &str, args: &[Expr], ty: Type) -> Result<Value> {
         let value = self.foreign_value(name, args, ty)?;
@@ -162,7 +178,7 @@ impl Lowering<'_> {
             };
             values.extend(lowered);
         }
-        let values = self.coerced_for(name, values)?;
+        let values = coerced(self.function_named(name)?.as_ref(), values)?;
         if ty != Type::TEXT {
             return self.kernel(name, values, ty);
         }

@@ -117,7 +117,7 @@ mod tests {
             let fits_kind = match kernel {
                 Kernel::Missing => true,
                 Kernel::Window => state.window_functions().contains_key(name),
-                Kernel::Aggregate(Aggregation::Registered) => state.aggregate_functions().contains_key(name),
+                Kernel::Aggregate(Aggregation::Registered | Aggregation::Variance) => state.aggregate_functions().contains_key(name),
                 Kernel::Aggregate(_) => !matches!(kind, FunctionKind::Scalar | FunctionKind::Window),
                 _ => kind == FunctionKind::Scalar,
             };
@@ -183,6 +183,24 @@ mod tests {
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
         assert!(checked > 500, "only {checked} signatures were checked");
+    }
+
+    #[test]
+    fn registered_aggregates_and_window_functions_need_no_cast() {
+        let (state, mut checked) = (registry(), 0);
+        for signature in builtins::functions() {
+            let Some(fields) = example_fields(signature) else { continue };
+            let wanted = match Builtin::of(signature).kernel {
+                Kernel::Aggregate(Aggregation::Registered) => {
+                    fields_with_udf(&fields, state.aggregate_functions()[signature.name].as_ref())
+                }
+                Kernel::Window => fields_with_udf(&fields, state.window_functions()[signature.name].as_ref()),
+                _ => continue,
+            };
+            assert_eq!(wanted.ok(), Some(fields), "{}", spelled(signature));
+            checked += 1;
+        }
+        assert!(checked > 35, "only {checked} signatures were checked");
     }
 
     #[test]

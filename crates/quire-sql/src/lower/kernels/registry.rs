@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::logical_expr::type_coercion::functions::{UDFCoercionExt, fields_with_udf};
 use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, cast};
 use quire_binder::tree::CastContext;
 use quire_binder::{Result, SqlError, Type};
@@ -32,14 +31,7 @@ impl Lowering<'_> {
         Ok(Value::new(pinned_call(function, args, fields, produced.clone()), ty, produced))
     }
 
-    /// Casts the arguments of a [foreign](super::foreign) scalar function by the function's own signature.
-    pub(super) fn coerced_for(&self, name: &str, args: Vec<Value>) -> Result<Vec<Value>> {
-        let types: Vec<Type> = args.iter().map(|arg| arg.ty).collect();
-        let (exprs, fields) = coerced(self.function_named(name)?.as_ref(), args)?;
-        Ok(exprs.into_iter().zip(types).zip(fields).map(|((expr, ty), field)| Value::new(expr, ty, field)).collect())
-    }
-
-    fn function_named(&self, name: &str) -> Result<Arc<ScalarUDF>> {
+    pub(super) fn function_named(&self, name: &str) -> Result<Arc<ScalarUDF>> {
         self.state.scalar_functions().get(name).cloned().ok_or_else(|| unregistered(name))
     }
 
@@ -91,20 +83,8 @@ pub(super) fn element_type(data_type: &DataType) -> &DataType {
     if let DataType::List(element) = data_type { element.data_type() } else { data_type }
 }
 
-/// Returns the arguments and their fields in the Arrow types that DataFusion's coercion finds for a foreign function, or for an
-/// accumulator of an aggregate or a window function.
-pub(super) fn coerced(function: &impl UDFCoercionExt, args: Vec<Value>) -> Result<(Vec<Expr>, Vec<FieldRef>)> {
-    let fields = fields_with_udf(&args.iter().map(argument_field).collect::<Vec<_>>(), function).map_err(datafusion_error)?;
-    let exprs = args.into_iter().zip(&fields).map(|(Value { expr, field: given, .. }, field)| match expr {
-        expr if given.data_type() == field.data_type() => Ok(expr),
-        Expr::Literal(value, _) => Ok(Expr::Literal(value.cast_to(field.data_type()).map_err(datafusion_error)?, None)),
-        expr => Ok(cast(expr, field.data_type().clone())),
-    });
-    Ok((exprs.collect::<Result<_>>()?, fields))
-}
-
 /// Returns an argument's field, marked if its type is `int2vector` or `oidvector`, so that array functions count its subscripts from 0.
-fn argument_field(arg: &Value) -> FieldRef {
+pub(super) fn argument_field(arg: &Value) -> FieldRef {
     let name = match arg.ty {
         Type::INT2VECTOR => "int2vector",
         Type::OIDVECTOR => "oidvector",

@@ -310,7 +310,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     // Aggregates
     ("count", Aggregate(A::Count)),
     ("bit_and bit_or bit_xor bool_and bool_or corr covar_pop covar_samp every regr_avgx regr_avgy regr_count regr_intercept regr_r2 \
-      regr_slope regr_sxx regr_sxy regr_syy stddev stddev_pop stddev_samp sum(money) var_pop var_samp variance", Aggregate(A::Registered)),
+      regr_slope regr_sxx regr_sxy regr_syy sum(money)", Aggregate(A::Registered)),
+    ("stddev stddev_pop stddev_samp var_pop var_samp variance", Aggregate(A::Variance)),
     ("sum(interval) avg(interval)", Aggregate(A::IntervalSum)),
     ("sum avg", Aggregate(A::Sum)),
     ("min max", Aggregate(A::Extreme)),

@@ -8,7 +8,7 @@ use quire_binder::tree::Aggregate;
 use quire_binder::{Result, Type};
 use quire_functions::functions::with_any_count;
 
-use super::registry::{coerced, unregistered};
+use super::registry::unregistered;
 use crate::lower::{Lowering, Value};
 
 /// A callback that adds a function call with its arguments and its result's field to a window, and returns the call's column.
@@ -25,7 +25,7 @@ impl Lowering<'_> {
         }
         let chosen = args.first().filter(|_| name != "ntile").cloned();
         let function = self.state.window_functions().get(name).ok_or_else(|| unregistered(name))?;
-        let (args, _) = coerced(function.as_ref(), args)?;
+        let args: Vec<Expr> = args.into_iter().map(|arg| arg.expr).collect();
         let function = WindowFunctionDefinition::WindowUDF(with_any_count(function.clone(), &args));
         if let Some(value) = chosen {
             return self.convert(value.with_expr(emit(function, args, value.field.clone())?), window.ty);
