@@ -485,7 +485,8 @@ impl Settings {
         *self = Settings { changed, notices, ..before };
     }
 
-    /// Sets a parameter. Fails with 42704 if it is unknown, 22023 for a bad value, and 55P02 if it cannot be set.
+    /// Sets a parameter. An unknown name with a dot, outside `quire.`, creates a custom parameter. Fails with 42704 for any other unknown
+    /// name, 22023 for a bad value, and 55P02 if no session may change the parameter.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), SqlError> {
         let Some(parameter) = parameter(name) else {
             let name = custom_name(name)?;

@@ -256,6 +256,7 @@ impl<'a> Printer<'a> {
     }
 
     /// Returns the quoted schema of an extension if that schema is not in the search path, so that a user must write it.
+    /// Returns `None` when deparsing a definition for storage in the catalog.
     fn hidden_schema(&self, extension: Option<&str>) -> Option<String> {
         let schema = self.catalog.extension(extension?).filter(|_| !self.is_stored())?;
         let name = self.schema_name(schema);

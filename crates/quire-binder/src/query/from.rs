@@ -114,7 +114,7 @@ impl Binder<'_> {
     }
 
     /// Fails with 42712 if a FROM item from index `right` on has the name of an item between `left` and `right`. Tables of different
-    /// schemas may share a name.
+    /// schemas may share a name. A definition stored in the catalog is not checked.
     pub(super) fn check_item_names(&self, left: usize, right: usize) -> Result<()> {
         let (earlier, later) = self.scope.level().items[left..].split_at(right - left);
         for item in later.iter().filter(|item| item.visibility != Visibility::Hidden) {

@@ -252,6 +252,7 @@ impl ScopeCell {
     }
 
     /// Makes a function's nested session share its caller's state: start times, sequences, advisory locks, notifications and cursors.
+    /// A session that begins a security-restricted operation does not see its caller's cursors.
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
         let begins_restricted = self.is_in_restricted_operation() && !caller.is_in_restricted_operation();
         let cursors = if begins_restricted { Arc::default() } else { caller.listed.cursors.clone() };

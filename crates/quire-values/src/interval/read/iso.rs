@@ -80,7 +80,7 @@ fn packed((whole, fraction): (i64, f64), parts: &mut Parts, half: &Half) -> Read
     parts.add(whole % 100, fraction, third)
 }
 
-/// Parses a signed number with an optional exponent. Returns its whole part and fraction, and the remaining text.
+/// Parses a number with an optional minus sign and exponent. Returns its whole part and fraction, and the remaining text.
 fn number(text: &str) -> Read<((i64, f64), &str)> {
     let bytes = text.as_bytes();
     let digits_from = |at: usize| at + bytes[at..].iter().take_while(|b| b.is_ascii_digit()).count();
