@@ -220,3 +220,28 @@ pub const ASSERT_FAILURE: &str = "P0004";
 // Class XX: internal error.
 pub const INTERNAL_ERROR: &str = "XX000";
 pub const DATA_CORRUPTED: &str = "XX001";
+
+/// The classes of SQLSTATE codes that Quire tests for. A code's first two characters are its class.
+pub mod class {
+    pub const CONNECTION_EXCEPTION: &str = "08";
+    pub const FEATURE_NOT_SUPPORTED: &str = "0A";
+    pub const DATA_EXCEPTION: &str = "22";
+    pub const INTEGRITY_CONSTRAINT_VIOLATION: &str = "23";
+    pub const INVALID_SCHEMA_NAME: &str = "3F";
+    pub const TRANSACTION_ROLLBACK: &str = "40";
+    pub const SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION: &str = "42";
+    pub const INSUFFICIENT_RESOURCES: &str = "53";
+    pub const PROGRAM_LIMIT_EXCEEDED: &str = "54";
+    pub const OBJECT_NOT_IN_PREREQUISITE_STATE: &str = "55";
+    pub const OPERATOR_INTERVENTION: &str = "57";
+    pub const SYSTEM_ERROR: &str = "58";
+    pub const SNAPSHOT_FAILURE: &str = "72";
+    pub const INTERNAL_ERROR: &str = "XX";
+    /// The common prefix of the classes 20 to 2F, which are about values, constraints and the state of cursors or transactions.
+    pub const DATA_OR_STATE: &str = "2";
+}
+
+/// Whether an SQLSTATE code belongs to one of several [classes](class).
+pub fn is_in(code: &str, classes: &[&str]) -> bool {
+    classes.iter().any(|class| code.starts_with(class))
+}

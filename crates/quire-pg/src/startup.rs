@@ -112,7 +112,7 @@ pub(crate) async fn refuse(mut wire: Wire, error: WireError) {
                 wire.flush().await?;
                 wire.close().await;
                 // A client that violated the protocol may still be sending.
-                if error.code.starts_with("08") { wire.discard().await } else { Ok(()) }
+                if error.code.starts_with(sqlstate::class::CONNECTION_EXCEPTION) { wire.discard().await } else { Ok(()) }
             });
             if !matches!(told.await, Ok(Ok(()))) {
                 tracing::debug!("the client did not wait for the reason");

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use parking_lot::Mutex;
-use quire_error::sqlstate;
+use quire_error::sqlstate::{self, class};
 use quire_kit::clock::{self, Instant};
 use quire_pg::{Access, Browser, ConsoleUser, Failure, Server};
 use quire_sql::SqlError;
@@ -118,12 +118,21 @@ async fn call(
 }
 
 pub(crate) fn status_of(sqlstate: &str) -> StatusCode {
+    const SERVER_FAILURES: [&str; 7] = [
+        class::CONNECTION_EXCEPTION,
+        class::INSUFFICIENT_RESOURCES,
+        class::PROGRAM_LIMIT_EXCEEDED,
+        class::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        class::OPERATOR_INTERVENTION,
+        class::SYSTEM_ERROR,
+        class::INTERNAL_ERROR,
+    ];
     match sqlstate {
         sqlstate::INVALID_AUTHORIZATION_SPECIFICATION | sqlstate::INVALID_PASSWORD => StatusCode::UNAUTHORIZED,
         sqlstate::INSUFFICIENT_PRIVILEGE => StatusCode::FORBIDDEN,
         sqlstate::TOO_MANY_CONNECTIONS => StatusCode::TOO_MANY_REQUESTS,
         sqlstate::PROTOCOL_VIOLATION => StatusCode::BAD_REQUEST,
-        _ if ["08", "5", "XX"].iter().any(|class| sqlstate.starts_with(class)) => StatusCode::SERVICE_UNAVAILABLE,
+        _ if sqlstate::is_in(sqlstate, &SERVER_FAILURES) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     }
 }

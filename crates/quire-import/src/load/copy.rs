@@ -46,7 +46,8 @@ fn proves_rollback(error: &DbError) -> bool {
 
 /// Whether a server error is caused by a row's data: a data exception, a constraint violation, or an exception raised by a trigger.
 fn is_about_a_row(error: &DbError) -> bool {
-    ["22", "23", "P0"].iter().any(|class| error.code().code().starts_with(class)) && *error.code() != SqlState::BAD_COPY_FILE_FORMAT
+    let classes = [SqlState::DATA_EXCEPTION, SqlState::INTEGRITY_CONSTRAINT_VIOLATION, SqlState::PLPGSQL_ERROR];
+    classes.iter().any(|class| error.code().code().starts_with(&class.code()[..2])) && *error.code() != SqlState::BAD_COPY_FILE_FORMAT
 }
 
 fn refusal(error: &anyhow::Error) -> Option<&DbError> {

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use quire_kit::clock::TimedOut;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{FromSqlOwned, ToSql};
 use tokio_postgres::{Client, Row};
 
@@ -95,15 +96,21 @@ impl std::fmt::Display for Retry {
 impl std::error::Error for Retry {}
 
 pub(super) fn is_transient(error: &anyhow::Error) -> bool {
-    // Lost connections, conflicts, too many connections, a slot that a dead run holds, shutdowns, unreachable storage, old snapshots.
-    const CODES: [&str; 7] = ["0800", "40", "53300", "55006", "57P0", "58030", "72000"];
     error.chain().any(|cause| {
         cause.is::<Retry>()
             || cause.is::<TimedOut>()
             || cause.is::<std::io::Error>()
             || cause.downcast_ref::<tokio_postgres::Error>().is_some_and(tokio_postgres::Error::is_closed)
-            || cause.downcast_ref::<ServerError>().is_some_and(|sent| CODES.iter().any(|code| sent.code.code().starts_with(code)))
+            || cause.downcast_ref::<ServerError>().is_some_and(|sent| is_transient_code(&sent.code))
     })
+}
+
+fn is_transient_code(code: &SqlState) -> bool {
+    // Each of these stands for the codes that share its first characters: lost connections, conflicts, shutdowns.
+    let families = [(SqlState::CONNECTION_EXCEPTION, 4), (SqlState::TRANSACTION_ROLLBACK, 2), (SqlState::ADMIN_SHUTDOWN, 4)];
+    // The object in use is a replication slot that a dead run holds. The IO error is unreachable storage.
+    let single = [SqlState::TOO_MANY_CONNECTIONS, SqlState::OBJECT_IN_USE, SqlState::IO_ERROR, SqlState::SNAPSHOT_TOO_OLD];
+    single.contains(code) || families.iter().any(|(first, length)| code.code().starts_with(&first.code()[..*length]))
 }
 
 /// Returns the server's message if a statement failed permanently, or `None` if it succeeded. Any other failure is returned as an error.

@@ -7,6 +7,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::stored::{Definition, Site, expression_text, key_type};
 use quire_binder::tree::{Column, Expr, Statement};
 use quire_binder::{Binder, Clause, Dependency, Environment, FunctionArguments, Options, Type};
+use quire_error::sqlstate::{self, class};
 use quire_syntax::parse;
 use quire_types::{ColumnDef, ColumnId, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef};
 
@@ -123,8 +124,10 @@ pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Resul
 /// Turns the error of a stored definition that no longer binds, because an object that it names is gone, into `None`. Such a definition
 /// depends on nothing.
 pub(crate) fn if_still_valid<T>(bound: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+    let invalid =
+        [class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION, class::DATA_EXCEPTION, class::INVALID_SCHEMA_NAME, class::FEATURE_NOT_SUPPORTED];
     match bound {
-        Err(error) if ["42", "22", "3F", "0A"].iter().any(|class| error.code.starts_with(class)) => Ok(None),
+        Err(error) if sqlstate::is_in(error.code, &invalid) => Ok(None),
         other => other.map(Some),
     }
 }

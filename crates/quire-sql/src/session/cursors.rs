@@ -103,7 +103,7 @@ impl Session {
         }
         let rows = match query.try_values(&mut self.statement, transaction, Inputs::default()).await {
             // An error in the data belongs to the FETCH that reaches it.
-            Err(error) if error.code.starts_with('2') => None,
+            Err(error) if error.code.starts_with(sqlstate::class::DATA_OR_STATE) => None,
             ran => ran?,
         };
         let Some(rows) = rows else { return Ok(None) };

@@ -8,6 +8,7 @@ use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
 use quire_error::SqlError;
+use quire_error::sqlstate::{self, class};
 use quire_functions::functions::each_term;
 use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_direct_keys, stored_as, unpack};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
@@ -22,9 +23,17 @@ use crate::indexes::index_settings::IndexSettings;
 const COMPUTED_VERSION: u32 = 2;
 /// The number of rows whose index keys are evaluated between two checks for cancellation.
 const BATCH_ROWS: usize = 8192;
-/// The SQLSTATE classes of errors that say nothing about a row: connections, conflicts, resources, locks, cancellation, the system, old
-/// snapshots, bugs.
-const PASSING_ERRORS: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
+/// The SQLSTATE classes of errors that say nothing about a row.
+const PASSING_ERRORS: [&str; 8] = [
+    class::CONNECTION_EXCEPTION,
+    class::TRANSACTION_ROLLBACK,
+    class::INSUFFICIENT_RESOURCES,
+    class::OBJECT_NOT_IN_PREREQUISITE_STATE,
+    class::OPERATOR_INTERVENTION,
+    class::SYSTEM_ERROR,
+    class::SNAPSHOT_FAILURE,
+    class::INTERNAL_ERROR,
+];
 /// The index key, or sole GIN term, stored for a row on which the index's expression or predicate raises an error. It sorts after all keys
 /// of real values.
 pub(crate) const FAILED_KEY: &[u8] = b"\xff\xfffailed";
@@ -274,7 +283,7 @@ fn evaluated(expr: &CompiledExpr, ty: SqlType, rows: &RecordBatch) -> Result<Arr
 
 /// Whether an error may come from the values of a row. A user's function can raise any SQLSTATE.
 pub(crate) fn is_error_of_row(error: &SqlError) -> bool {
-    !PASSING_ERRORS.iter().any(|class| error.code.starts_with(class))
+    !sqlstate::is_in(error.code, &PASSING_ERRORS)
 }
 
 fn computed_id(index: &IndexForm, keys: Range<usize>, reads: &[&ColumnDef], sql: Option<&IndexExpressions>) -> RunId {

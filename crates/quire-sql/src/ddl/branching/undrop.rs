@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_client::PastPoint;
+use quire_error::sqlstate::class::{INTEGRITY_CONSTRAINT_VIOLATION, SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION};
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
 use quire_syntax::parse::parse;
@@ -138,7 +139,7 @@ async fn try_to_alter(cx: &mut StatementContext, sql: &str, transaction: &mut Tr
         Box::pin(alter_table(cx, alter, transaction)).await
     };
     match Box::pin(altered).await {
-        Err(error) if ["23", "42"].iter().any(|class| error.code.starts_with(class)) => {
+        Err(error) if sqlstate::is_in(error.code, &[INTEGRITY_CONSTRAINT_VIOLATION, SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION]) => {
             *transaction = before;
             Ok(Some(error))
         }

@@ -74,7 +74,8 @@ impl Reader<'_> {
 
     /// Returns an error's detail unchanged if the role may read the key in it. Otherwise returns the detail without the key, or `None`.
     fn key_detail(&self, detail: String, error: &SqlError) -> Option<String> {
-        let names_key = error.code.starts_with("23") && (detail.starts_with("Key (") || detail.starts_with("Partition key"));
+        let names_key = error.code.starts_with(sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION)
+            && (detail.starts_with("Key (") || detail.starts_with("Partition key"));
         let Some((schema, name)) = error.object.schema_id.zip(error.object.table.as_ref()).filter(|_| names_key) else {
             return Some(detail);
         };

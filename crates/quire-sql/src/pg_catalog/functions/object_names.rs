@@ -7,6 +7,7 @@ use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use quire_binder::Type;
+use quire_error::sqlstate::class;
 use quire_error::{quoted, sqlstate};
 use quire_syntax::dialect::PgDialect;
 use quire_syntax::identifiers::{missing_relation, object_name, split};
@@ -45,7 +46,7 @@ fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlEr
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = args[0].as_string_view().iter().map(|name| match name.map(|name| oid_of(&seen, of, name)).transpose() {
-        Err(error) if error.code.starts_with("42") || error.code == sqlstate::INVALID_SCHEMA_NAME => Ok(None),
+        Err(error) if sqlstate::is_in(error.code, &[class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION, class::INVALID_SCHEMA_NAME]) => Ok(None),
         found => found,
     });
     Ok(Arc::new(oids.collect::<Result<Int64Array, _>>()?))

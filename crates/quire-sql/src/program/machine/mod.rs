@@ -135,7 +135,9 @@ impl<'a> Machine<'a> {
         match ended {
             Err(_) if self.has_given_up => Ok(None),
             // The failing value may belong to a row that a later condition or a join drops. DataFusion's plans defer such errors.
-            Err(error) if self.may_give_up && error.code.starts_with("22") && !self.program.scans.is_empty() => Ok(None),
+            Err(error) if self.may_give_up && error.code.starts_with(sqlstate::class::DATA_EXCEPTION) && !self.program.scans.is_empty() => {
+                Ok(None)
+            }
             ended => {
                 self.close_scans();
                 ended.map(|()| Some(std::mem::take(&mut self.result)))

@@ -112,8 +112,8 @@ impl Session {
 
 /// Whether an error may be caused by definitions that have changed since the read view. Types, unlike tables, have no locks.
 fn may_be_outdated(error: &SqlError) -> bool {
-    error.code.starts_with("22")
-        || error.code.starts_with("42")
+    error.code.starts_with(sqlstate::class::DATA_EXCEPTION)
+        || error.code.starts_with(sqlstate::class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION)
         || matches!(error.code, sqlstate::NOT_NULL_VIOLATION | sqlstate::CHECK_VIOLATION)
 }
 

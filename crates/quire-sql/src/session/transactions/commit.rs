@@ -1,6 +1,7 @@
 //! Commits a session's transaction: runs the deferred checks, sends the commit to the log, and retries after rechecking keys.
 
 use quire_client::StorageClient;
+use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
 use quire_types::Outcome;
 
 use crate::SqlError;
@@ -85,7 +86,9 @@ impl Session {
             match Box::pin(recheck_keys(&mut self.statement, &mut transaction)).await {
                 Ok(()) => {}
                 // The transaction would have acted differently had it seen the other transaction's key.
-                Err(error) if error.code.starts_with("23") && transaction.depends_on_absent_keys() => return Err(conflict),
+                Err(error) if error.code.starts_with(INTEGRITY_CONSTRAINT_VIOLATION) && transaction.depends_on_absent_keys() => {
+                    return Err(conflict);
+                }
                 Err(error) => return Err(with_readable_values(&self.statement, error, transaction.catalog())),
             }
         }
