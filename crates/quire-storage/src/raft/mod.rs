@@ -1,4 +1,4 @@
-//! The Raft group: openraft behind one module, its log and state machine in the ordered store.
+//! The Raft group: openraft, with its log and state machine in the ordered store.
 //!
 //! Acknowledged means fsynced on a majority. A proposal is appended to the log, where concurrent ones share an fsync, replicated, and
 //! applied by `state_machine`, which alone decides what it does.

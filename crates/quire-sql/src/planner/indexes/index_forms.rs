@@ -28,12 +28,16 @@ use crate::planner::indexes::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 
-/// Holds the callback that opens the scope in which an index calls user-defined functions, with given run-time parameters. A compiled index
-/// outlives the session that compiled it, so it cannot use that session's scope.
-#[derive(Default)]
-pub(crate) struct IndexScopes(pub(crate) OnceLock<Box<OpenScope>>);
+/// Opens the scopes in which indexes call user-defined functions. A compiled index outlives the session that compiled it, so it cannot use
+/// that session's scope. The engine implements this trait.
+pub(crate) trait OpenIndexScope: Send + Sync {
+    /// Opens a scope with the privileges of the table's owner, and with these run-time parameters.
+    fn open_index_scope(&self, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError>;
+}
 
-type OpenScope = dyn Fn(Arc<Catalog>, &TableDef, SettingValues) -> Result<ScopeCell, SqlError> + Send + Sync;
+/// The session configuration extension through which the compiler of indexes reaches the engine, once the engine has started.
+#[derive(Default)]
+pub(crate) struct IndexScopes(pub(crate) OnceLock<Box<dyn OpenIndexScope>>);
 
 impl StatementContext {
     /// Returns the compiled definition of each index whose sorted entries (runs) a table's segments store.
@@ -160,14 +164,15 @@ fn compile_as_owner(
     read: &IndexSettings,
 ) -> Result<Vec<Arc<dyn PhysicalExpr>>, SqlError> {
     let scopes = state.config().get_extension::<IndexScopes>();
-    let open = scopes.as_ref().and_then(|scopes| scopes.0.get()).ok_or_else(|| SqlError::internal("indexes cannot call functions yet"))?;
+    let engine =
+        scopes.as_ref().and_then(|scopes| scopes.0.get()).ok_or_else(|| SqlError::internal("indexes cannot call functions yet"))?;
     let parameters: SettingValues = std::iter::once(path_setting(&read.search_path)).chain(read.values.iter().cloned()).collect();
     let planning = Settings::new("", &parameters)?.in_force().planning.clone();
     let mut state = state.clone();
     let options = state.config_mut().options_mut();
     options.execution.time_zone = Some(planning.time_zone.to_string());
     options.extensions.insert(SessionStyle(planning.style));
-    row.compile(&state, &open(given.catalog.clone(), given.table, parameters)?)
+    row.compile(&state, &engine.open_index_scope(given.catalog.clone(), given.table, parameters)?)
 }
 
 /// Whether the topmost operation of an expression may raise an error. Only common operations are known not to.

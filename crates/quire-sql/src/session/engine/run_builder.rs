@@ -25,7 +25,7 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 
 use crate::base::errors::client_error;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
-use crate::planner::indexes::index_forms::{IndexScopes, all_indexes};
+use crate::planner::indexes::index_forms::{IndexScopes, OpenIndexScope, all_indexes};
 use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
@@ -42,12 +42,15 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Starts the background task that builds the index data (runs) that segments lack. The task ends with the SQL engine.
 pub(crate) fn start(engine: &Arc<Engine>) {
-    let (for_scopes, for_task) = (Arc::downgrade(engine), Arc::downgrade(engine));
-    let open = move |catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues| {
-        index_scope(&for_scopes.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, parameters)
-    };
-    engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension").0.get_or_init(|| Box::new(open));
-    task::spawn("build runs", run(for_task));
+    let scopes = engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension");
+    scopes.0.get_or_init(|| Box::new(Arc::downgrade(engine)));
+    task::spawn("build runs", run(Arc::downgrade(engine)));
+}
+
+impl OpenIndexScope for Weak<Engine> {
+    fn open_index_scope(&self, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError> {
+        index_scope(&self.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, parameters)
+    }
 }
 
 /// The state of the background index build for one table.
