@@ -20,6 +20,8 @@ pub enum Property {
     Strict,
     /// The function casts its arguments to `text`, so it depends on the same settings as those casts.
     CastsToText,
+    /// The aggregate's result is the same for every order of its input, whatever the argument's type.
+    IgnoresOrder,
 
     /// The function fails for certain values of its last argument that queries commonly guard against with an earlier condition, such as a
     /// divisor of zero.
@@ -42,6 +44,8 @@ pub enum Property {
     ChangesSetting,
     /// The function returns the value of a configuration parameter.
     ReadsSetting,
+    /// The function returns schemas of the search path.
+    ReadsSearchPath,
     /// The function sleeps, like `pg_sleep`.
     Sleeps,
     /// The function returns the time of the call itself.
@@ -96,7 +100,9 @@ const TABLE: &[(&str, &[Property])] = &[
     ("set_limit", &[ChangesSetting]),
     ("current_setting", &[ReadsSetting, Cheap]),
     ("current_user session_user", &[ReadsRoleOrTime, Cheap]),
-    ("current_database current_schema version", &[Cheap]),
+    ("current_database version", &[Cheap]),
+    ("current_schema", &[ReadsSearchPath, Cheap]),
+    ("current_schemas", &[ReadsSearchPath]),
     ("pg_backend_pid", &[SelfContained, Cheap]),
     ("pg_trigger_depth pg_typeof", &[SelfContained]),
     ("pg_notify", &[Varies, Notifies]),
@@ -133,6 +139,8 @@ const TABLE: &[(&str, &[Property])] = &[
     // Arrays and documents
     ("array_position array_remove json_extract_path_text jsonb_extract_path jsonb_extract_path_text jsonb_set", &[Cheap]),
     ("json_array_length jsonb_array_length", &[FailsOnAnyArgument]),
+    // Aggregates
+    ("count min max bool_and bool_or", &[IgnoresOrder]),
     // Casts, and the keys and bounds of comparisons
     ("quire_assign quire_domain", &[FailsOnAnyArgument]),
     ("quire_cast quire_represent quire_canonical quire_key quire_jsonb_key", &[Strict]),

@@ -17,6 +17,7 @@ use quire_optimizer::{contains_expression, is_fence, is_guard, is_once, is_share
 use quire_settings::settings::Distribute;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::ROW_GROUP_ROWS;
+use quire_types::function_properties::{Properties, Property};
 use quire_walk::PlanWalk;
 
 use crate::SqlError;
@@ -144,9 +145,8 @@ fn shares_unstable_part(plan: &Plan, is_in_shared: bool) -> bool {
 fn depends_on_order(operator: &Plan) -> bool {
     let mut calls = aggregate_of(operator.as_ref()).into_iter().flat_map(AggregateExec::aggr_expr);
     let are_exact = calls.all(|call| match call.fun().name() {
-        "count" | "min" | "max" | "bool_and" | "bool_or" => true,
         "sum" => !call.field().data_type().is_floating(),
-        _ => false,
+        name => Properties::of(name).has(Property::IgnoresOrder),
     });
     !are_exact || operator.fetch().is_some() || operator.is::<GlobalLimitExec>() || operator.name().ends_with("WindowAggExec")
 }

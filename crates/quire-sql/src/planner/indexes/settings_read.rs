@@ -207,7 +207,7 @@ impl BodyTokens {
             (name, _) => {
                 self.is_dynamic |= DYNAMIC_WORDS.contains(&name);
                 self.reads_session |= ROLE_KEYWORDS.contains(&name) || Properties::of(name).has(Property::ReadsRoleOrTime);
-                self.reads_path |= matches!(name, "current_schema" | "current_schemas")
+                self.reads_path |= Properties::of(name).has(Property::ReadsSearchPath)
                     || name.starts_with("to_reg")
                     || name.starts_with("reg")
                         && builtins::type_named(name).is_some_and(|_| !matches!(name, "regconfig" | "regdictionary"));
