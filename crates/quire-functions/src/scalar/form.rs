@@ -1,11 +1,9 @@
-//! The scalar forms of operators, functions and casts.
+//! The type of scalar forms, and their constructors.
 
 use std::cmp::Ordering;
 
 use quire_types::SqlType;
 use quire_values::{LazyTimeContext, RowValue};
-
-use super::{arrays, casts, datetime, documents, numbers, strings};
 
 /// The argument and result types of a function call for which a single-row implementation is built.
 pub struct FormCall<'a> {
@@ -20,36 +18,11 @@ pub struct FormCall<'a> {
 /// Builds the single-row implementation of one function; `None` if the function has none for the call's types.
 pub type MakeForm = fn(&FormCall<'_>) -> Option<ScalarForm>;
 
-/// Returns the built-in functions that have single-row implementations: a blank-separated list of names, with the constructor of the
-/// implementation.
-pub fn function_forms() -> impl Iterator<Item = (&'static str, MakeForm)> {
-    [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS].into_iter().flatten().copied()
-}
-
 /// A single-row implementation of a function, operator or cast, which gives the same result as the vectorized one. It captures the settings
 /// with which it was made, but never the current time.
 pub struct ScalarForm(Box<dyn Fn(&[&RowValue]) -> Option<RowValue> + Send + Sync>);
 
 impl ScalarForm {
-    /// Returns the single-row implementation of a built-in operator, if there is one. Comparisons of values of one type use sort keys
-    /// instead.
-    pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
-        numbers::operator(name, operands, result)
-            .or_else(|| arrays::operator(name, operands, result))
-            .or_else(|| strings::operator(name, operands, result, time_context))
-            .or_else(|| datetime::operator(name, operands, time_context))
-            .or_else(|| documents::operator(name, operands))
-    }
-
-    /// Returns the single-row implementation of an explicit, implicit or assignment cast. `second_digits` is the precision of a time or a
-    /// timestamp.
-    pub fn of_cast(from: SqlType, to: SqlType, second_digits: Option<u8>, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
-        match second_digits {
-            None => casts::cast(from, to, time_context),
-            Some(digits) => datetime::rounded(casts::cast(from, to, time_context)?, to, digits),
-        }
-    }
-
     /// Computes a function's result for one row. Returns `None` if the row must be left to the vectorized implementation.
     #[inline]
     pub fn apply(&self, arguments: &[&RowValue]) -> Option<RowValue> {

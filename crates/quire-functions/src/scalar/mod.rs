@@ -4,7 +4,10 @@
 //! and leaves all that is unusual to the kernel, errors included.
 
 mod form;
-pub use form::{Comparison, FormCall, MakeForm, ScalarForm, function_forms};
+pub use form::{Comparison, FormCall, MakeForm, ScalarForm};
+
+mod lookup;
+pub use lookup::function_forms;
 
 mod arrays;
 mod casts;
