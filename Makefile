@@ -41,6 +41,8 @@ LOCKED := $(if $(filter true,$(CI)),--locked)
 BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
+# `make -n` still runs a line that calls make.
+DRY_RUN := $(findstring n,$(firstword -$(MAKEFLAGS)))
 export PYTHONDONTWRITEBYTECODE := 1
 
 # No target is a file.
@@ -74,7 +76,7 @@ setup-tests:
 	@scripts/setup.sh tests
 
 release: checkout ## build the program
-	@$(if $(wildcard $(BIN)),,python3 scripts/first_build.py) $(MAKE) program
+	@$(if $(wildcard $(BIN))$(DRY_RUN),,python3 scripts/first_build.py) $(MAKE) program
 
 program: rocksdb
 	@cargo build $(BUILD) --bin quire

@@ -46,7 +46,7 @@ def main() -> int:
                 break
             except subprocess.TimeoutExpired:
                 done = 1 - seconds_left(parts) / total
-                print(f"== about {done:.0%} built after {(time.monotonic() - started) / 60:.0f} minutes", flush=True)
+                print(f"== about {done:.0%} built after {(time.monotonic() - started) / 60:.0f} min", flush=True)
     if status == 0:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         print(f"== built in {(time.monotonic() - started) / 60:.0f} minutes, {usage.ru_utime + usage.ru_stime:.0f} processor seconds")
