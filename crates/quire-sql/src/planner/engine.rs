@@ -11,6 +11,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use quire_client::{Peers, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
+use quire_kit::Shutdown;
 use quire_node::admission::Admission;
 use quire_node::notifications::Listeners;
 use quire_node::open_sessions::OpenSessions;
@@ -51,6 +52,8 @@ pub struct Engine {
     pub(crate) template: SessionState,
     pub(crate) functions: Functions,
     pub(crate) nested_sessions: Box<dyn NestedSessions>,
+    /// Triggered when the engine closes, which ends the background work that writes to storage.
+    pub(crate) closing: Shutdown,
 }
 
 impl Engine {

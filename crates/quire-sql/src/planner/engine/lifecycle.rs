@@ -58,10 +58,11 @@ impl Engine {
         self.tasks.has_no_guests().boxed()
     }
 
-    /// Shuts the SQL engine down: fails the remaining tasks of distributed queries, and flushes pending writes to the disk cache. Call it
-    /// after the last session has ended.
+    /// Shuts the SQL engine down: stops building indexes, fails the remaining tasks of distributed queries, and flushes pending writes to
+    /// the disk cache. Call it after the last session has ended.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         async move {
+            self.closing.trigger();
             self.tasks.stop();
             self.source.cache().close().await;
         }

@@ -40,11 +40,19 @@ const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 /// The timeout for one table's turn at building index runs, so that a function that never returns does not block the other tables.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Starts the background task that builds the index data (runs) that segments lack. The task ends with the SQL engine.
+/// Starts the background task that builds the index data (runs) that segments lack. The task ends when the SQL engine closes.
 pub(crate) fn start(engine: &Arc<Engine>) {
     let scopes = engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension");
     scopes.0.get_or_init(|| Box::new(Arc::downgrade(engine)));
-    task::spawn("build runs", run(Arc::downgrade(engine)));
+    let (building, closing) = (run(Arc::downgrade(engine)), engine.closing.clone());
+    task::spawn("build runs", async move {
+        // A build that went on would wait for the log's majority, and so hold up a storage group that stops as a whole.
+        tokio::select! {
+            biased;
+            () = closing.triggered() => {}
+            () = building => {}
+        }
+    });
 }
 
 impl OpenIndexScope for Weak<Engine> {

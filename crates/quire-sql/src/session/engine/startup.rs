@@ -113,6 +113,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             template,
             functions,
             nested_sessions: Box::new(FunctionSessions),
+            closing: quire_kit::Shutdown::new(),
         });
         super::warm_up::warm_up(&engine)?;
         super::run_builder::start(&engine);
