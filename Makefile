@@ -6,7 +6,7 @@ SHELL := /bin/bash
 .NOTPARALLEL:
 MAKEFLAGS += --no-print-directory
 
-# A target directory in the user's cache outlives the clone: the libraries take half an hour of two cores.
+# A target directory in the user's cache outlives the clone: the libraries take twenty minutes of two cores.
 # It is used once it exists, and in CI. Set CARGO_TARGET_DIR for another.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quire
 ifndef CARGO_TARGET_DIR

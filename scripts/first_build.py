@@ -10,7 +10,7 @@ import time
 from build_times import RECORDS, part_of, read_record
 
 # Processor seconds on a Xeon at 2 GHz, from `make build-times`.
-SECONDS = {"RocksDB": 500, "other libraries": 1150, "Arrow, Parquet, sqlparser": 700, "DataFusion": 1300, "Quire": 2050}
+SECONDS = {"RocksDB": 290, "other libraries": 950, "Arrow, Parquet, sqlparser": 540, "DataFusion": 900, "Quire": 1600}
 # Crates wait for each other, so more processors than this shorten the build little.
 USEFUL_PROCESSORS_MAX = 4
 REPORT_SECONDS = 60
