@@ -43,8 +43,10 @@ impl Level {
     /// Feature level 9: collations, text search configurations and dictionaries, `regconfig` and `ltree` columns, and SET NULL with a
     /// column list.
     pub const NINTH: Level = Level(9);
+    /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
+    pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
-    pub const NEWEST: Level = Level::NINTH;
+    pub const NEWEST: Level = Level::TENTH;
 
     /// Returns the feature level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {

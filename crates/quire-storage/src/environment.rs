@@ -23,6 +23,17 @@ pub(crate) struct NodeEnvironment {
     pub(crate) connector: Connector,
     pub(crate) objects: Objects,
     pub(crate) space: Arc<DiskMonitor>,
+    /// The safeguard that a simulation has turned off.
+    pub(crate) without: Option<Safeguard>,
+}
+
+/// A safeguard that only a simulation can turn off, to check that it then finds the fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Safeguard {
+    /// A node that starts keeps the promise that its last process may have made to the leader.
+    PromiseAfterStart,
+    /// The log records that a connection has lost its locks before the locks go to others.
+    LoggedExpel,
 }
 
 impl NodeEnvironment {
@@ -34,6 +45,7 @@ impl NodeEnvironment {
             connector: Connector::over_network(options.trust.clone()),
             objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
             space: Arc::new(DiskMonitor::of_disk(options.data_dir.clone())),
+            without: None,
         })
     }
 }

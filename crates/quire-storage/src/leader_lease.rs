@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 
 /// How long the leader may assume that it still leads after Raft has confirmed it. This is half of the margin between
-/// [`crate::node::LEASED_ANSWER_AGE_MAX`] and the longest election timeout.
+/// [`crate::raft::elections::LEASED_ANSWER_AGE_MAX`] and the followers' promise.
 const DURATION: Duration = Duration::from_millis(50);
 /// How long the leader lease is suspended when this node helps in an election, which does not wait for leases. Covers two of Raft's slowest
 /// calls.

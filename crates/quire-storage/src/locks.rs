@@ -1,7 +1,7 @@
 //! The leader's lock table, with holders and waiters. Advisory, table and row locks share one wait-for graph.
 //!
 //! The table is pure: it collects [`Event`]s, and the service delivers them. It is not in the log, so a new leader starts with an empty
-//! table. Locks only order transactions; the log certifies every commit as if there were none.
+//! table, which compute nodes [fill again](reclaim). Locks only order transactions; the log certifies every commit as if there were none.
 //!
 //! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes locally. A request that this mode
 //! blocks revokes it, and the node replies with the locks that it has granted.
@@ -12,10 +12,12 @@ use quire_types::{LockMode, LockName, RowSet, TableId};
 
 mod deadlock;
 mod queue;
+mod reclaim;
 #[cfg(test)]
 mod tests;
 
 use queue::{Hold, Lock, Wait};
+pub(crate) use reclaim::Claim;
 
 /// The maximum number of advisory locks per session, which take some megabytes of the leader's memory. A request for more is refused.
 const ADVISORY_LOCKS_MAX: usize = 10_000;
@@ -166,9 +168,9 @@ impl LockTable {
             && self.owners.get(&id).is_some_and(|owner| owner.holds.iter().any(|(_, name, mode)| !is_weak_table_lock(*name, *mode)))
     }
 
-    /// Whether any transaction holds a lock other than the table locks that queries and DML take (up to ROW EXCLUSIVE).
-    pub(crate) fn has_writers(&self) -> bool {
-        self.owners.keys().any(|owner| self.is_writer(*owner))
+    /// Whether a transaction of a client holds a lock other than the table locks that queries and DML take (up to ROW EXCLUSIVE).
+    pub(crate) fn has_writers(&self, client: ClientId) -> bool {
+        self.owners_of(client).any(|(owner, _)| self.is_writer(*owner))
     }
 
     /// Requests a lock, first cancelling any earlier wait of the owner.
@@ -291,14 +293,19 @@ impl LockTable {
         }
     }
 
-    fn remove_hold(&mut self, owner: OwnerId, (mark, name, mode): (u64, LockName, LockMode)) {
+    fn remove_hold(&mut self, owner: OwnerId, held: (u64, LockName, LockMode)) {
+        self.remove_hold_unsettled(owner, held);
+        self.settle(held.1);
+    }
+
+    /// Removes a hold from its lock, and grants nothing to the lock's waiters yet.
+    fn remove_hold_unsettled(&mut self, owner: OwnerId, (mark, name, mode): (u64, LockName, LockMode)) {
         if let Some(lock) = self.locks.get_mut(&name) {
             lock.holds.retain(|hold| (hold.owner, hold.mark, hold.mode) != (owner, mark, mode));
         }
         if let LockName::RowSet(table, number) = name {
             self.sets.remove(&(table, number));
         }
-        self.settle(name);
     }
 
     /// Releases an owner's locks and removes the owner, as soon as it has no commit in flight.

@@ -25,12 +25,13 @@ use crate::archive::past::HistoricalViews;
 use crate::archive::upload::{ArchiveStatus, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
 use crate::compact::{Compactor, run_compactor};
-use crate::environment::NodeEnvironment;
+use crate::environment::{NodeEnvironment, Safeguard};
 use crate::log_damage::{self, OpenedLog};
 use crate::pages::PageStore;
 use crate::picks::Picker;
 use crate::publish::Publisher;
 use crate::raft::cluster::Cluster;
+use crate::raft::elections::{self, HEARTBEAT, PROMISE, Promise, RAFT_LEASE};
 use crate::raft::follower_lag::FollowerLag;
 use crate::raft::log_store::LogStore;
 use crate::raft::membership_change::MembershipChanger;
@@ -60,16 +61,6 @@ use crate::store::OrderedStore;
 use crate::store_watch::{self, StoreCheck, StoreWatch};
 use crate::{StorageError, StorageOptions, format, known_group, overwrite_check};
 
-/// The interval between the Raft leader's heartbeats, in milliseconds.
-const HEARTBEAT_MS: u64 = 150;
-/// Raft's minimum and maximum election timeouts, in milliseconds. A leader without replies from a majority for the maximum takes no
-/// commits, since another node may lead after that. Followers ask for votes after the maximum plus a random timeout: 1.5 to 2 s, so that
-/// the group recovers within three. That is ten heartbeats, since a busy two-core machine delays a few now and then.
-const ELECTION_MS: (u64, u64) = (500, 1000);
-/// The maximum age of the leader's last message acknowledged by a majority when a [read lease](crate::read_leases) or [leader
-/// lease](crate::leader_lease) begins. Within this bound no other node can lead during the lease.
-pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(ELECTION_MS.1 - 100);
-const _: () = assert!(ELECTION_MS.0 + ELECTION_MS.1 >= 10 * HEARTBEAT_MS, "a late heartbeat is no reason for an election");
 /// The interval between checks that Raft is still running. Polling avoids being woken by Raft's metrics several times per commit.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a clean shutdown waits for requests in flight.
@@ -109,7 +100,7 @@ impl StorageNode {
         shutdown: Shutdown,
     ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let NodeEnvironment { port, connector, objects, space } = environment;
+        let NodeEnvironment { port, connector, objects, space, without } = environment;
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
@@ -145,7 +136,9 @@ impl StorageNode {
         let raft = Raft::new(options.node_id.0, config, network, log, machine);
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
         // Until Raft has loaded its state, the node would report no entries, and others would take the group for a new one.
-        raft.with_raft_state(|_| ()).await.map_err(|e| StorageError::Raft(e.to_string()))?;
+        let term = raft.with_raft_state(|state| state.vote_ref().leader_id.term).await.map_err(|e| StorageError::Raft(e.to_string()))?;
+        let may_have_promised = term > 0 && without != Some(Safeguard::PromiseAfterStart);
+        let promise = Arc::new(Promise::new(raft.clone(), published.agreed().clone(), may_have_promised));
         let gate = RejoinGate::load(store.clone()).map_err(|e| dir_error(e.to_string()))?;
         if let Some(log) = gate.invited_to().map_err(|e| dir_error(e.to_string()))? {
             cluster.await_log(log);
@@ -177,12 +170,13 @@ impl StorageNode {
         let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())), scans);
         let heard = Arc::new(FollowerLag::default());
 
-        let locks = LockService::new(replica.clone(), options.forget_locks_percent);
+        let locks = LockService::new(replica.clone(), promise.clone(), options.forget_locks_percent, without);
         let shutdown = locks.delayed_for_transactions(shutdown);
         let raft_service = RaftService {
             raft: raft.clone(),
             cluster: cluster.clone(),
             gate: gate.clone(),
+            promise: promise.clone(),
             heard: heard.clone(),
             arrived: Arc::default(),
             space: space.clone(),
@@ -210,6 +204,7 @@ impl StorageNode {
                 cluster: cluster.clone(),
                 gate: gate.clone(),
                 published: published.clone(),
+                stopping: shutdown.clone(),
             }))
             .add_service(
                 v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
@@ -217,7 +212,7 @@ impl StorageNode {
             )
             .add_service(v1::indexes_server::IndexesServer::new(indexes).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::tables_server::TablesServer::new(tables))
-            .add_service(v1::locks_server::LocksServer::new(locks.clone()))
+            .add_service(v1::locks_server::LocksServer::new(locks.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
                 replica: replica.clone(),
                 object_store: objects.url().to_string(),
@@ -230,7 +225,10 @@ impl StorageNode {
             }));
         task::spawn("raft watch", stop_when_raft_fails(raft.clone(), published.clone(), shutdown.clone()));
         let leaving = leadership_transfer::leave(replica.clone(), connector.clone(), shutdown.clone());
-        let mut serving = (port.serve)(services, leaving.boxed());
+        // The locks are served for as long as this node leads.
+        let has_left = Shutdown::new();
+        let leaves = has_left.clone();
+        let mut serving = (port.serve)(services, leaving.map(move |()| leaves.trigger()).boxed());
         let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
         let uploader = Uploader {
             replica: replica.clone(),
@@ -271,7 +269,8 @@ impl StorageNode {
             task::spawn("checkpoints", run_checkpointer(checkpointer, shutdown.clone())),
             task::spawn("report", run_reporter(replica.clone(), retired, space.clone(), archived, holds, shutdown.clone())),
             task::spawn("raise the level", level_change::run(replica.clone(), connector.clone(), shutdown.clone())),
-            task::spawn("locks", locks.run(shutdown.clone())),
+            task::spawn("locks", locks.run(has_left)),
+            task::spawn("elections", elections::run(promise, gate.clone(), shutdown.clone())),
             task::spawn(
                 "watch the disk",
                 leadership_transfer::run_room_watch(replica.clone(), connector.clone(), space.clone(), shutdown.clone()),
@@ -423,9 +422,10 @@ fn sized_storage(service: StorageService) -> v1::storage_server::StorageServer<S
 fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
     let config = Config {
         cluster_name: cluster.to_string(),
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
+        heartbeat_interval: HEARTBEAT.as_millis() as u64,
+        // openraft's timer starts an election after its lease, which is the maximum, and a random timeout between these two.
+        election_timeout_min: PROMISE.as_millis() as u64,
+        election_timeout_max: RAFT_LEASE.as_millis() as u64,
         // `log_purge` triggers snapshots, because Raft would count only entries and not bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

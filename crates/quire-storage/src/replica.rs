@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
-use openraft::{LinearizerOption, ReadPolicy};
+use openraft::{LinearizerOption, ServerState};
 use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_log::Level;
@@ -16,11 +16,11 @@ use quire_proto::encode_entry;
 use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
 
 use crate::leader_lease::LeaderLease;
-use crate::node::LEASED_ANSWER_AGE_MAX;
 use crate::persist::delta_key;
 use crate::raft::agreed::SharedLogStatus;
+use crate::raft::elections::LEASED_ANSWER_AGE_MAX;
 use crate::raft::large_entries::LargeEntrySender;
-use crate::raft::{Group, Horizon, Proposal, Raft};
+use crate::raft::{Group, Horizon, Leadership, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{CommitNotifications, NotificationBuffer};
 use crate::store::{Family, OrderedStore, StoreFailure};
@@ -44,6 +44,7 @@ pub(crate) struct PublishedState {
     advanced: tokio::sync::Notify,
     agreed: SharedLogStatus,
     members: Mutex<Members>,
+    lock_connections: Mutex<BTreeSet<u64>>,
     /// Whether this node has been removed from the group.
     left: AtomicBool,
     /// The reason that the node has stopped for good, if a restart would not help.
@@ -134,6 +135,19 @@ impl PublishedState {
     /// The members, as far as this node has applied the log.
     pub(crate) fn members(&self) -> Members {
         self.members.lock().clone()
+    }
+
+    /// Publishes the connections for locks that the log lists.
+    pub(crate) fn set_lock_connections(&self, listed: &BTreeSet<u64>) {
+        let mut shown = self.lock_connections.lock();
+        if *shown != *listed {
+            shown.clone_from(listed);
+        }
+    }
+
+    /// Returns the connections for locks that the log lists, as far as this node has applied the log.
+    pub(crate) fn lock_connections(&self) -> BTreeSet<u64> {
+        self.lock_connections.lock().clone()
     }
 
     /// Returns the ids of the voting members.
@@ -288,6 +302,15 @@ impl Replica {
         self.raft.is_leader()
     }
 
+    /// Returns this node's leadership, if the node believes that it leads and has applied all entries of earlier leaders.
+    pub(crate) fn leadership(&self) -> Option<Leadership> {
+        let applied = self.published.agreed().terms();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let own = Leadership { term: metrics.current_term, node: metrics.id };
+        (metrics.state == ServerState::Leader && own == Leadership { term: applied.term.0, node: applied.leader }).then_some(own)
+    }
+
     /// Checks that this node believes it is the leader. The error names the leader, if known.
     pub(crate) fn check_leads(&self) -> Result<(), ProposeError> {
         if self.is_leader() {
@@ -366,6 +389,16 @@ impl Replica {
         self.write(Proposal::SetTime(at)).await.map(|_| ())
     }
 
+    /// Lists a connection for locks in the log. Needs feature level 10.
+    pub(crate) async fn propose_attach(&self, connection: u64) -> Result<(), ProposeError> {
+        self.write(Proposal::Attach(connection)).await.map(|_| ())
+    }
+
+    /// Removes connections for locks from the log's list. Needs feature level 10.
+    pub(crate) async fn propose_expel(&self, connections: Vec<u64>) -> Result<(), ProposeError> {
+        self.write(Proposal::Expel(connections)).await.map(|_| ())
+    }
+
     async fn write(&self, proposal: Proposal) -> Result<Vec<Outcome>, ProposeError> {
         self.check_leads()?;
         let _changing = self.leases.end().await;
@@ -396,7 +429,7 @@ impl Replica {
     /// Waits until this node's view holds every commit acknowledged before the call. By the leader's lease when it is fresh, else by
     /// asking a majority (Raft dissertation, section 6.4).
     pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
-        if self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await.is_ok() {
+        if self.raft.ensure_linearizable(by_lease()).await.is_ok() {
             return Ok(());
         }
         self.confirm(Some(Duration::ZERO)).await
@@ -419,8 +452,7 @@ impl Replica {
     /// recently enough.
     async fn renew_lease(&self) -> Result<(), ProposeError> {
         let (asked, votes) = (clock::now(), self.votes());
-        let at_once = LinearizerOption::new(Some(LEASED_ANSWER_AGE_MAX), false).with_wait_timeout(Duration::ZERO);
-        if votes && self.raft.ensure_linearizable(at_once).await.is_ok() {
+        if votes && self.raft.ensure_linearizable(by_lease()).await.is_ok() {
             self.leader_lease.renew(asked);
             return Ok(());
         }
@@ -443,6 +475,11 @@ impl Replica {
             Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(fatal.to_string())),
         }
     }
+}
+
+/// Returns the options of a read that succeeds only if a majority has answered recently enough, and sends no message.
+fn by_lease() -> LinearizerOption {
+    LinearizerOption::new(Some(LEASED_ANSWER_AGE_MAX), false).with_wait_timeout(Duration::ZERO)
 }
 
 /// Checks that no entry needs a higher feature level than the one in force.

@@ -26,13 +26,10 @@ use crate::retired::RetiredSegments;
 use crate::space::DiskMonitor;
 use crate::store::{Family, OrderedStore, RocksStore};
 use crate::{RestoreError, RestoreOptions, RestoreSummary, RestoreTarget, StorageError, StorageNode, StorageOptions};
-use crate::{durable_position, log_damage, rpc};
+use crate::{durable_position, log_damage};
 
-pub use crate::environment::Port;
+pub use crate::environment::{Port, Safeguard};
 pub use crate::raft::peer_connections::{Connector, PeerChannel};
-
-/// The maximum size of a client's message to a storage node.
-pub const MESSAGE_BYTES_MAX: usize = rpc::MESSAGE_BYTES_MAX;
 
 /// The simulated port, network, object store and disk of one storage node.
 pub struct Machine {
@@ -43,13 +40,15 @@ pub struct Machine {
     pub objects: Objects,
     /// Returns the simulated disk's free and total bytes.
     pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
+    /// The safeguard to turn off.
+    pub without: Option<Safeguard>,
 }
 
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
-    let Machine { port, connector, objects, disk_bytes } = machine;
+    let Machine { port, connector, objects, disk_bytes, without } = machine;
     let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
-    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, objects, space }, shutdown))
+    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, objects, space, without }, shutdown))
 }
 
 /// Restores a database like [`crate::restore`], from an already opened object store.

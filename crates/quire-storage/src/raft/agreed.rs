@@ -19,6 +19,8 @@ pub(crate) struct LogStatus {
     pub(crate) level: Level,
     /// The Raft term of the last applied entry.
     pub(crate) term: Term,
+    /// The node that wrote the last applied entry.
+    pub(crate) leader: u64,
     /// The time of the last applied entry.
     pub(crate) at: LogTime,
     /// The LSN up to which changes have been removed from the archive queue.

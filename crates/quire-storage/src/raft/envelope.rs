@@ -99,6 +99,8 @@ impl ProtobufCodec for EntryOf<Group> {
             EntryPayload::Normal(Proposal::Archived { through, gap }) => Payload::Archived(v1::Archived { through: through.0, gap: *gap }),
             EntryPayload::Normal(Proposal::Horizon(horizon)) => Payload::Horizon((*horizon).into()),
             EntryPayload::Normal(Proposal::SetTime(at)) => Payload::SetTimeUs(at.0),
+            EntryPayload::Normal(Proposal::Attach(connection)) => Payload::Attach(*connection),
+            EntryPayload::Normal(Proposal::Expel(connections)) => Payload::Expel(v1::Expel { connections: connections.clone() }),
         };
         let v1::RaftLogId { term, node, index } = self.log_id.to_message();
         v1::RaftEntry { term, node, index, payload: Some(payload) }
@@ -118,6 +120,8 @@ impl ProtobufCodec for EntryOf<Group> {
             Payload::Archived(v1::Archived { through, gap }) => EntryPayload::Normal(Proposal::Archived { through: Lsn(through), gap }),
             Payload::Horizon(horizon) => EntryPayload::Normal(Proposal::Horizon(horizon.into())),
             Payload::SetTimeUs(at) => EntryPayload::Normal(Proposal::SetTime(LogTime(at))),
+            Payload::Attach(connection) => EntryPayload::Normal(Proposal::Attach(connection)),
+            Payload::Expel(v1::Expel { connections }) => EntryPayload::Normal(Proposal::Expel(connections)),
         };
         let log_id = LogIdOf::<Group>::from_message(v1::RaftLogId { term: entry.term, node: entry.node, index: entry.index })?;
         Ok(openraft::Entry { log_id, payload })

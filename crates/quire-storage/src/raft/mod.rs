@@ -10,6 +10,7 @@ use quire_proto::v1;
 use quire_types::{LogTime, Lsn, Outcome};
 use serde::{Deserialize, Serialize};
 
+pub(crate) mod elections;
 pub(crate) mod follower_lag;
 pub(crate) mod leadership_transfer;
 pub(crate) mod level_change;
@@ -64,6 +65,23 @@ pub(crate) enum Proposal {
     Horizon(Horizon),
     /// Sets the log's time back after a clock was ahead.
     SetTime(LogTime),
+    /// Lists a compute node's connection for locks, which may then reclaim its locks from a new leader.
+    Attach(u64),
+    /// Removes connections for locks from the list. Only then may their locks go to others.
+    Expel(Vec<u64>),
+}
+
+/// One node's time as the leader. openraft allows several leaders in turn within a term, in the order of their ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Leadership {
+    pub(crate) term: u64,
+    pub(crate) node: u64,
+}
+
+impl From<Leadership> for v1::Leadership {
+    fn from(Leadership { term, node }: Leadership) -> v1::Leadership {
+        v1::Leadership { term, node }
+    }
 }
 
 /// The oldest point as of which the database can be read.
@@ -92,7 +110,13 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_ref(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
-            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) | Proposal::SetTime(_) => &[],
+            Proposal::Name(_)
+            | Proposal::Raise { .. }
+            | Proposal::Archived { .. }
+            | Proposal::Horizon(_)
+            | Proposal::SetTime(_)
+            | Proposal::Attach(_)
+            | Proposal::Expel(_) => &[],
         }
     }
 
@@ -101,7 +125,13 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_mut(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
-            Proposal::Name(_) | Proposal::Raise { .. } | Proposal::Archived { .. } | Proposal::Horizon(_) | Proposal::SetTime(_) => &mut [],
+            Proposal::Name(_)
+            | Proposal::Raise { .. }
+            | Proposal::Archived { .. }
+            | Proposal::Horizon(_)
+            | Proposal::SetTime(_)
+            | Proposal::Attach(_)
+            | Proposal::Expel(_) => &mut [],
         }
     }
 }
@@ -114,6 +144,8 @@ impl fmt::Display for Proposal {
             Proposal::Archived { through, .. } => write!(f, "archived through {through}"),
             Proposal::Horizon(horizon) => write!(f, "horizon {}", horizon.lsn),
             Proposal::SetTime(at) => write!(f, "time {}", at.0),
+            Proposal::Attach(connection) => write!(f, "attach {connection}"),
+            Proposal::Expel(connections) => write!(f, "expel {connections:?}"),
             Proposal::Entry(_) | Proposal::Entries(_) | Proposal::Timed { .. } => {
                 let entries = self.parts();
                 write!(f, "{} entries of {} bytes", entries.len(), entries.iter().map(Bytes::len).sum::<usize>())

@@ -65,6 +65,9 @@ pub(crate) struct Applied {
     /// The oldest point in time as of which the database can be read. Unknown below feature level 5.
     #[serde(skip)]
     pub(super) horizon: Horizon,
+    /// The compute nodes' connections that may reclaim their locks from a new leader.
+    #[serde(skip)]
+    pub(super) lock_connections: BTreeSet<u64>,
 }
 
 impl ProtobufCodec for Applied {
@@ -84,6 +87,7 @@ impl ProtobufCodec for Applied {
             gap_lsn: self.gap.0,
             removed: self.removed.iter().copied().collect(),
             horizon: (self.horizon != Horizon::default()).then(|| self.horizon.into()),
+            lock_connections: self.lock_connections.iter().copied().collect(),
         }
     }
 
@@ -99,6 +103,7 @@ impl ProtobufCodec for Applied {
             gap: Lsn(applied.gap_lsn),
             removed: applied.removed.into_iter().collect(),
             horizon: applied.horizon.map(Into::into).unwrap_or_default(),
+            lock_connections: applied.lock_connections.into_iter().collect(),
         })
     }
 }
@@ -211,8 +216,10 @@ impl StateMachine {
     /// Publishes the applied feature level, time, oldest readable point and archive position to the rest of the node.
     fn agree(&self) {
         let Applied { level, at, archived, gap, horizon, .. } = self.applied;
-        let term = Term(self.applied.last.map_or(0, |last| last.leader_id.term));
-        self.published.agreed().set(LogStatus { level, term, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
+        let (term, leader) = self.applied.last.map_or((Term(0), 0), |last| (Term(last.leader_id.term), last.leader_id.node_id));
+        // The connections come first: a leader reads them as soon as its own first entry is published.
+        self.published.set_lock_connections(&self.applied.lock_connections);
+        self.published.agreed().set(LogStatus { level, term, leader, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
     }
 
     /// Returns a transaction's outcome, if it is still retained.
@@ -253,6 +260,14 @@ impl StateMachine {
             }
             EntryPayload::Normal(Proposal::SetTime(at)) => {
                 self.applied.at = at;
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Attach(connection)) => {
+                self.applied.lock_connections.insert(connection);
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Expel(connections)) => {
+                self.applied.lock_connections.retain(|connection| !connections.contains(connection));
                 vec![]
             }
             EntryPayload::Normal(Proposal::Entry(bytes)) => self.decide_all(vec![bytes], LogTime(0), batch)?,

@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::locks::CommitGuard;
 use super::propose_status;
+use crate::raft::Leadership;
 use crate::replica::Replica;
 
 /// The maximum number of proposals in flight. Further proposals wait, bounded by their callers' deadlines.
@@ -57,21 +58,27 @@ impl Decisions {
     }
 
     /// Returns the outcome of each commit. Commits not yet in flight are proposed together after `delay`. Their locks are held until they
-    /// are decided.
+    /// are decided. Nothing is proposed after the end of `leadership`, under which the locks were checked.
     pub(crate) async fn decide(
         self: &Arc<Self>,
+        leadership: Leadership,
         commits: Vec<(Commit, Option<CommitGuard>)>,
         delay: Duration,
     ) -> Result<Vec<Outcome>, Status> {
         let mut outcomes = Vec::with_capacity(commits.len());
-        for (decision, place) in self.begin(commits, delay) {
+        for (decision, place) in self.begin(leadership, commits, delay) {
             let decided = decision.await?;
             outcomes.push(decided.get(place).cloned().ok_or_else(|| Status::unavailable("the log gave no outcome"))?);
         }
         Ok(outcomes)
     }
 
-    fn begin(self: &Arc<Self>, commits: Vec<(Commit, Option<CommitGuard>)>, delay: Duration) -> Vec<(Decision, usize)> {
+    fn begin(
+        self: &Arc<Self>,
+        leadership: Leadership,
+        commits: Vec<(Commit, Option<CommitGuard>)>,
+        delay: Duration,
+    ) -> Vec<(Decision, usize)> {
         let mut under_way = self.under_way.lock();
         let known: Vec<Option<(Decision, usize)>> = commits.iter().map(|(commit, _)| under_way.get(&commit.txn_id).cloned()).collect();
         let (new, locks): (Vec<_>, Vec<_>) =
@@ -83,7 +90,7 @@ impl Decisions {
         let (this, ends) = (self.clone(), InFlightGuard { decisions: self.clone(), ids: ids.clone() });
         let decision = async move {
             let _ends = ends;
-            let outcomes = this.propose(new, delay).await?;
+            let outcomes = this.propose(leadership, new, delay).await?;
             locks
                 .into_iter()
                 .zip(&outcomes)
@@ -102,7 +109,7 @@ impl Decisions {
         known.into_iter().map(|known| known.unwrap_or_else(|| (decision.clone(), places.next().unwrap_or_default()))).collect()
     }
 
-    async fn propose(&self, commits: Vec<Commit>, delay: Duration) -> Result<Vec<Outcome>, Status> {
+    async fn propose(&self, leadership: Leadership, commits: Vec<Commit>, delay: Duration) -> Result<Vec<Outcome>, Status> {
         if !delay.is_zero() {
             clock::sleep(delay).await;
         }
@@ -116,6 +123,9 @@ impl Decisions {
         }
         let _kept = self.keep_uploads(&commits).await?;
         let _permit = self.proposals.acquire().await.map_err(|_| Status::unavailable("shutting down"))?;
+        if self.replica.leadership() != Some(leadership) {
+            return Err(Status::unavailable("this node's lead has ended"));
+        }
         let brought: Vec<u64> = commits.iter().map(brought).collect();
         let entries: Vec<LogEntry> = commits.into_iter().map(LogEntry::Commit).collect();
         let outcomes = self.replica.propose_all(&entries).await.map_err(propose_status)?;

@@ -1,9 +1,9 @@
-//! The lock service, which runs only on the leader. A session's [advisory locks](advisory) have their own stream; the [locks of
-//! transactions](transactions) belong to their compute node's connection.
+//! The lock service, which runs only on the leader. The [locks of transactions](transactions) belong to their compute node's
+//! [connection](connections), and so do advisory locks if the log lists that connection. Otherwise a session's [advisory locks](advisory)
+//! have their own stream.
 //!
-//! All locks end with the leadership. The log certifies what transaction locks guard, so a new leader grants those at once. A leader that
-//! is told to stop first lets lock-holding transactions finish, and leaves all others to its successor, so a planned restart fails no
-//! transaction.
+//! The locks of a listed connection survive the leader. All others end with the leadership, so a leader that is told to stop first lets
+//! their transactions finish.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -11,19 +11,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use quire_kit::clock::Instant;
 use quire_kit::{Shutdown, clock, task};
 use quire_proto::v1;
-use quire_types::{LockMode, LockName, Term};
+use quire_types::{LockMode, LockName};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::propose_status;
+use crate::environment::Safeguard;
 use crate::locks::{ClientId, Event, ListedLock, LockTable, OwnerId, RequestKey};
+use crate::raft::Leadership;
+use crate::raft::elections::Promise;
 use crate::replica::Replica;
 
 mod advisory;
+mod connections;
 mod transactions;
+use connections::Phase;
 pub(crate) use transactions::CommitGuard;
 
 /// The interval between checks that this node still leads and that compute nodes are not silent.
@@ -45,9 +50,12 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[derive(Clone)]
 pub(crate) struct LockService {
     replica: Arc<Replica>,
+    promise: Arc<Promise>,
     state: Arc<Mutex<State>>,
-    /// For tests: the percentage of lock requests after which the transaction's locks are silently dropped.
+    /// For tests: the percentage of lock requests after which the transaction's locks are silently dropped. The log then lists no
+    /// connection, since a reclaim would bring those locks back.
     forget_percent: u8,
+    without: Option<Safeguard>,
     /// Triggered when the node is told to stop.
     closing: Shutdown,
 }
@@ -56,11 +64,12 @@ pub(crate) struct LockService {
 struct State {
     table: LockTable,
     sessions: BTreeMap<ClientId, advisory::Stream>,
-    nodes: BTreeMap<ClientId, transactions::Node>,
+    nodes: BTreeMap<ClientId, connections::Node>,
     /// When the waiting owners began to wait, in microseconds since 1970.
     waits_since: BTreeMap<OwnerId, u64>,
-    /// The Raft term in which the leader granted the locks in its lock table.
-    term: Term,
+    /// The leadership under which the locks were granted.
+    leadership: Option<Leadership>,
+    phase: Phase,
     /// When this node became the leader, as far as it knows.
     leads_since: Option<Instant>,
 }
@@ -111,14 +120,6 @@ impl State {
         ended.nodes.into_values().for_each(|node| node.end(why));
     }
 
-    /// Drops all locks if they are from an earlier term, since another node may have led in between.
-    fn enter_term(&mut self, term: Term) {
-        if term > self.term {
-            self.end(&Status::unavailable("this node has led with an interruption"));
-            self.term = term;
-        }
-    }
-
     fn listed(&self, ListedLock { name, mode, owner, pid, blockers }: &ListedLock) -> v1::ListedLock {
         let lock = match *name {
             LockName::Advisory { database, key, is_pair } => {
@@ -139,12 +140,12 @@ impl State {
 }
 
 impl LockService {
-    pub(crate) fn new(replica: Arc<Replica>, forget_percent: u8) -> LockService {
-        LockService { replica, state: Arc::default(), forget_percent, closing: Shutdown::new() }
+    pub(crate) fn new(replica: Arc<Replica>, promise: Arc<Promise>, forget_percent: u8, without: Option<Safeguard>) -> LockService {
+        LockService { replica, promise, state: Arc::default(), forget_percent, without, closing: Shutdown::new() }
     }
 
-    /// Returns a shutdown signal that follows `stop` once no transaction holds locks other than ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE
-    /// on tables, or after [`CLOSING_MAX`].
+    /// Returns a shutdown signal that follows `stop` once no transaction of an unlisted connection holds locks other than ACCESS SHARE,
+    /// ROW SHARE and ROW EXCLUSIVE on tables, or after [`CLOSING_MAX`].
     pub(crate) fn delayed_for_transactions(&self, stop: Shutdown) -> Shutdown {
         let (service, delayed) = (self.clone(), Shutdown::new());
         let signal = delayed.clone();
@@ -153,7 +154,7 @@ impl LockService {
                 stop.triggered().await;
                 service.closing.trigger();
                 let began = clock::now();
-                while service.state.lock().table.has_writers() && clock::since(began) < CLOSING_MAX {
+                while service.state.lock().has_unlisted_writers() && clock::since(began) < CLOSING_MAX {
                     clock::sleep(SURRENDER_INTERVAL).await;
                 }
             };
@@ -166,41 +167,35 @@ impl LockService {
         signal
     }
 
-    /// Runs the lock service's background checks: drops all locks when this node stops leading or shuts down, and the locks of silent
-    /// compute nodes.
+    /// Runs the lock service's background work until `shutdown`, and then drops all locks.
     pub(crate) async fn run(self, shutdown: Shutdown) {
-        loop {
-            tokio::select! {
-                biased;
-                () = shutdown.triggered() => break,
-                () = clock::sleep(LOOK_INTERVAL) => {}
-            }
-            // Only advisory locks need certainty: nothing certifies them.
-            let has_sessions = !self.state.lock().sessions.is_empty();
-            let leads = match has_sessions {
-                true => self.confirm().await,
-                false if self.replica.is_leader() => Ok(()),
-                false => Err(Status::unavailable("this node does not lead the log")),
-            };
-            let term = self.replica.term();
-            let mut state = self.state.lock();
-            match leads {
-                Ok(()) => {
-                    state.enter_term(term);
-                    state.leads_since.get_or_insert_with(clock::now);
-                    state.close_silent_nodes();
-                    let State { waits_since, table, .. } = &mut *state;
-                    waits_since.retain(|owner, _| table.waits(*owner));
-                }
-                Err(status) => {
-                    if !state.sessions.is_empty() {
-                        tracing::info!(sessions = state.sessions.len(), reason = status.message(), "advisory locks end with the lead");
-                    }
-                    state.end(&status);
-                }
+        tokio::select! {
+            biased;
+            () = shutdown.triggered() => {}
+            _ = futures::future::join3(self.watch_connections(), self.update_list(), self.watch_streams()) => {}
+        }
+        let mut state = self.state.lock();
+        state.end(&Status::unavailable("this node stops"));
+        state.phase = Phase::Stopped;
+    }
+
+    /// Locks the service's state, after dropping all locks of an earlier leadership. Fails if this node does not lead.
+    fn current(&self) -> Result<MutexGuard<'_, State>, Status> {
+        let mut state = self.state.lock();
+        if state.phase == Phase::Stopped {
+            return Err(Status::unavailable("this node stops"));
+        }
+        let leadership = self.replica.leadership();
+        if leadership != state.leadership {
+            state.end(&Status::unavailable("this node's lead has ended"));
+            if let Some(leadership) = leadership {
+                self.begin_grace(&mut state, leadership);
             }
         }
-        self.state.lock().end(&Status::unavailable("this node stops"));
+        if leadership.is_none() {
+            self.replica.check_leads().map_err(propose_status)?;
+        }
+        Ok(state)
     }
 
     /// Confirms that this node is the leader, within a timeout.
@@ -257,12 +252,19 @@ impl v1::locks_server::Locks for LockService {
     type AttachStream = Replies<v1::LockEvent>;
     type HoldStream = Replies<v1::LockReply>;
 
-    async fn attach(&self, _: Request<v1::AttachRequest>) -> Result<Response<Self::AttachStream>, Status> {
-        self.confirm().await?;
-        if self.closing.is_triggered() {
-            return Err(Status::unavailable("this node stops"));
-        }
-        Ok(Response::new(self.open_connection()))
+    async fn attach(&self, request: Request<v1::AttachRequest>) -> Result<Response<Self::AttachStream>, Status> {
+        let v1::AttachRequest { can_reclaim, reclaim } = request.into_inner();
+        self.replica.linearize().await.map_err(propose_status)?;
+        let events = match reclaim {
+            Some(reclaim) => self.resume_connection(reclaim).await?,
+            None => self.open_connection(can_reclaim).await?,
+        };
+        Ok(Response::new(events))
+    }
+
+    async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewReply>, Status> {
+        self.renew_connection(request.into_inner()).await?;
+        Ok(Response::new(v1::RenewReply {}))
     }
 
     async fn hold(&self, request: Request<Streaming<v1::LockRequest>>) -> Result<Response<Self::HoldStream>, Status> {
@@ -271,6 +273,7 @@ impl v1::locks_server::Locks for LockService {
 
     async fn list(&self, request: Request<v1::ListLocksRequest>) -> Result<Response<v1::ListLocksReply>, Status> {
         self.confirm().await?;
+        self.opened().await?;
         if request.into_inner().with_cached {
             changing(&self.state, LockTable::revoke_all);
             let began = clock::now();

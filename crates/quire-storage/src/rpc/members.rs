@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use futures::stream::{self, BoxStream, StreamExt};
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use quire_kit::Shutdown;
 use quire_log::Level;
 use quire_proto::v1;
 use quire_types::NodeId;
@@ -22,10 +26,31 @@ pub(crate) struct MembersService {
     pub(crate) cluster: Cluster,
     pub(crate) gate: RejoinGate,
     pub(crate) published: Arc<PublishedState>,
+    /// The shutdown signal, which ends the streaming calls.
+    pub(crate) stopping: Shutdown,
 }
 
 #[tonic::async_trait]
 impl v1::members_server::Members for MembersService {
+    type WatchLeadershipStream = BoxStream<'static, Result<v1::Leadership, Status>>;
+
+    async fn watch_leadership(&self, _: Request<v1::WatchLeadershipRequest>) -> Result<Response<Self::WatchLeadershipStream>, Status> {
+        let leaderships = stream::unfold((self.raft.server_metrics(), None), |(mut changes, sent)| async move {
+            loop {
+                let own = {
+                    let server = changes.borrow_watched();
+                    (server.state == ServerState::Leader).then(|| v1::Leadership { term: server.vote.leader_id.term, node: server.id })
+                };
+                if let Some(own) = own.filter(|own| Some(*own) != sent) {
+                    return Some((Ok(own), (changes, Some(own))));
+                }
+                changes.changed().await.ok()?;
+            }
+        });
+        let stopping = self.stopping.clone();
+        Ok(Response::new(leaderships.take_until(async move { stopping.triggered().await }).boxed()))
+    }
+
     async fn begin_anew(&self, request: Request<v1::BeginAnewRequest>) -> Result<Response<v1::BeginAnewReply>, Status> {
         let v1::BeginAnewRequest { cluster, log, node_id } = request.into_inner();
         self.cluster.check(GroupIdentity { cluster, log })?;

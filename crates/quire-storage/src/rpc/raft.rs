@@ -10,12 +10,13 @@ use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 
 use super::until_stopped;
 use crate::leader_lease::LeaderLease;
 use crate::raft::cluster::{Cluster, GroupIdentity};
 use crate::raft::codec::{ProtobufCodec, RaftEncoding, decode, encode};
+use crate::raft::elections::Promise;
 use crate::raft::envelope::SnapshotHead;
 use crate::raft::follower_lag::FollowerLag;
 use crate::raft::large_entries::{LargeEntryBuffer, carried_mut};
@@ -34,6 +35,7 @@ pub(crate) struct RaftService {
     pub(crate) raft: Raft,
     pub(crate) cluster: Cluster,
     pub(crate) gate: RejoinGate,
+    pub(crate) promise: Arc<Promise>,
     /// Tracks this follower's lag behind the leader.
     pub(crate) heard: Arc<FollowerLag>,
     /// The buffer of large log entries that the leader has sent before their Raft appends.
@@ -50,8 +52,10 @@ impl RaftService {
     async fn take_entries(&self, request: AppendEntriesRequest<Group>, form: RaftEncoding) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_entries(request.vote.leader_id.term)?;
         let committed = request.leader_commit.map(|id| id.index);
+        let hearing = self.promise.hear().await;
         let answer = self.raft.append_entries(request).await.map_err(stopped)?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            hearing.renew();
             let applied = self.raft.metrics().borrow_watched().last_applied.map(|id| id.index);
             self.heard.hear(committed, applied);
         }
@@ -136,7 +140,9 @@ impl v1::raft_server::Raft for RaftService {
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_vote()?;
-        let (request, form) = self.open(request.into_inner())?;
+        let (request, form): (VoteRequest<Group>, _) = self.open(request.into_inner())?;
+        // A leader that names its successor has given up its lease.
+        let _turn = if request.leadership_transfer { None } else { Some(self.promise.admit_vote().await?) };
         self.lease.suspend(clock::now());
         self.close(&self.raft.vote(request).await.map_err(stopped)?, form)
     }
@@ -144,6 +150,7 @@ impl v1::raft_server::Raft for RaftService {
     async fn pre_vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_vote()?;
         let (request, form) = self.open(request.into_inner())?;
+        let _turn = self.promise.admit_vote().await?;
         self.close(&self.raft.pre_vote(request).await.map_err(stopped)?, form)
     }
 
@@ -172,7 +179,9 @@ impl v1::raft_server::Raft for RaftService {
         let ((vote, meta), form) = header.ok_or_else(|| Status::invalid_argument("a snapshot without header"))?;
         self.gate.admit_entries(vote.leader_id.term)?;
         let snapshot = spool.into_bytes();
+        let hearing = self.promise.hear().await;
         let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(stopped)?;
+        hearing.renew();
         self.close(&answer, form)
     }
 }

@@ -84,7 +84,10 @@ impl StorageService {
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
         let connection = request.locks.as_ref().map(|operations| operations.connection);
-        let locks = request.locks.and_then(|operations| self.locks.operate(operations));
+        let locks = match request.locks {
+            Some(operations) => self.locks.operate(operations).await?,
+            None => None,
+        };
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
         let since = since.ok_or_else(|| Status::unavailable("the log is being set up"))?;
         connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn));
@@ -158,28 +161,29 @@ impl StorageService {
         if bytes > COMMIT_BYTES_MAX {
             return Err(Status::out_of_range(format!("a commit of {bytes} bytes is larger than {COMMIT_BYTES_MAX}")));
         }
-        self.replica.check_leads().map_err(propose_status)?;
+        // A commit must not pass before the holders of locks have reclaimed them.
+        let leadership = self.locks.opened().await?;
         self.guards.space.check().map_err(Status::resource_exhausted)?;
         let mut delays = self.delays(&commits, &waited);
         let commits: Vec<_> = commits.into_iter().zip(locks).collect();
         let with_locks = |(mut commit, locks): (Commit, v1::CommitLocks)| {
-            let committing = self.locks.begin_commit(&mut commit, &locks);
-            (commit, committing)
+            self.locks.begin_commit(leadership, &mut commit, &locks).map(|committing| (commit, committing))
         };
         if !lets_wait {
             while commits.iter().any(|(commit, locks)| self.locks.holds_up(commit, locks)) {
                 clock::sleep(HELD_UP_DELAY).await;
             }
             let longest = delays.into_iter().max().unwrap_or_default();
-            let outcomes = self.decisions.decide(commits.into_iter().map(with_locks).collect(), longest).await?;
+            let outcomes =
+                self.decisions.decide(leadership, commits.into_iter().map(with_locks).collect::<Result<_, _>>()?, longest).await?;
             return Ok(outcomes.into_iter().map(Answer::Decided).collect());
         }
         // The caller resends the blocked commits, so that no commit waits for another's table.
         for (delay, _) in delays.iter_mut().zip(&commits).filter(|(_, (commit, locks))| self.locks.holds_up(commit, locks)) {
             *delay = HELD_UP_DELAY.max(*delay);
         }
-        let now = commits.into_iter().zip(&delays).filter(|(_, delay)| delay.is_zero()).map(|(commit, _)| with_locks(commit)).collect();
-        let mut outcomes = self.decisions.decide(now, Duration::ZERO).await?.into_iter();
+        let now = commits.into_iter().zip(&delays).filter(|(_, delay)| delay.is_zero()).map(|(commit, _)| with_locks(commit));
+        let mut outcomes = self.decisions.decide(leadership, now.collect::<Result<_, _>>()?, Duration::ZERO).await?.into_iter();
         let answer = |delay: Duration| match delay.is_zero() {
             true => outcomes.next().map(Answer::Decided),
             false => Some(Answer::Waits(delay)),

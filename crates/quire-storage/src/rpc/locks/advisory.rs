@@ -1,4 +1,4 @@
-//! Advisory locks, with one stream per session.
+//! Advisory locks with one stream per session, for compute nodes of earlier versions and for logs below feature level 10.
 //!
 //! Leadership passes between nodes without a handshake, so each side ensures that two leaders never grant the same lock. The old leader
 //! ends its streams as soon as it no longer leads or cannot confirm that it does. The new leader grants nothing for a while.
@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{CONFIRM_MAX, LOOK_INTERVAL, LockService, Replies};
+use super::{CONFIRM_MAX, LOOK_INTERVAL, LockService, Phase, Replies};
 use crate::locks::{Answer, ClientId, Policy, RequestKey, Session};
 
-/// How long a new leader grants no advisory locks. A partitioned leader notices after a second (its lease) and one more check and
-/// confirmation; an election takes at least 1.5 s.
-const SETTLING: Duration = Duration::from_secs(1);
-const _: () = assert!(1000 + LOOK_INTERVAL.as_millis() + CONFIRM_MAX.as_millis() < 1500 + SETTLING.as_millis(), "two may grant one lock");
+/// How long a new leader grants no advisory locks. A partitioned leader's lease ends before the election, and it notices after one more
+/// check and confirmation.
+const SETTLING: Duration = Duration::from_millis(1200);
+const _: () = assert!(LOOK_INTERVAL.as_millis() + CONFIRM_MAX.as_millis() < SETTLING.as_millis(), "two may grant one lock");
 /// How long a caller waits for a new leader to start granting advisory locks before it looks for another leader.
 const BEGIN_MAX: Duration = Duration::from_secs(2);
 
@@ -53,15 +53,35 @@ pub(super) fn outcome(status: v1::lock_answer::Status) -> v1::LockOutcome {
 impl LockService {
     pub(super) async fn open_stream(&self, requests: Streaming<v1::LockRequest>) -> Result<Replies<v1::LockReply>, Status> {
         self.settled().await?;
+        self.opened().await?;
         let ((replies, outgoing), (is_open, ended)) = (mpsc::unbounded_channel(), oneshot::channel());
         let client = ClientId(random::u64());
-        let mut state = self.state.lock();
-        if state.leads_since.is_none() {
+        let mut state = self.current()?;
+        if state.phase != Phase::Open {
             return Err(Status::unavailable("this node does not lead any more"));
         }
         state.sessions.insert(client, Stream { replies, _is_open: is_open });
         task::spawn("session's locks", self.clone().serve(client, requests, ended));
         Ok(Box::pin(UnboundedReceiverStream::new(outgoing)))
+    }
+
+    /// Ends all streams whenever this node cannot confirm that it leads, since nothing certifies advisory locks.
+    pub(super) async fn watch_streams(&self) {
+        loop {
+            clock::sleep(LOOK_INTERVAL).await;
+            if self.state.lock().sessions.is_empty() {
+                continue;
+            }
+            let Err(status) = self.confirm().await else { continue };
+            let mut state = self.state.lock();
+            let sessions = std::mem::take(&mut state.sessions);
+            tracing::info!(sessions = sessions.len(), reason = status.message(), "advisory locks end with the lead");
+            // All streams are gone before a lock is released, so no waiter among them is told of a grant.
+            for (client, stream) in sessions {
+                stream.end(&status);
+                state.close(client, None);
+            }
+        }
     }
 
     /// Waits until this node has led for long enough to grant locks.

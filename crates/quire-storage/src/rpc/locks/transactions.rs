@@ -1,86 +1,19 @@
-//! The locks of transactions. A compute node has one connection for all of them: its lock operations come with its snapshot requests, and
-//! the ends of waits go back as events. Its locks end with that event stream, or when it is silent while others may wait for it.
+//! The lock operations of transactions, which come with a compute node's snapshot requests, and the locks of commits.
 
 use std::sync::Arc;
 
-use futures::StreamExt;
 use parking_lot::Mutex;
-use prost::Message;
 use quire_kit::random;
-use quire_log::Level;
 use quire_proto::v1::lock_answer::Status as Stopped;
 use quire_proto::v1::lock_operation::Operation;
 use quire_proto::v1::take_locks::Policy as WirePolicy;
 use quire_proto::{Malformed, decode_rows, v1};
-use quire_types::{Commit, LockMode, LockName, Lsn, Outcome, RowId, TableId};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use quire_types::{Commit, LockMode, LockName, Outcome, RowId, TableId};
 use tonic::Status;
 
-use super::{LockService, Replies, State, changing};
+use super::{LockService, Phase, State, changing};
 use crate::locks::{Answer, ClientId, LockTable, OwnerId, Policy, RequestKey, Session, is_weak_table_lock};
-use crate::replica::PublishedState;
-use crate::rpc::parts;
-
-/// The number of liveness checks without a request, about 3.5 s, after which a compute node loses its locks. A node with locks sends a
-/// request every half second. Checks are counted instead of time, so that a stalled leader does not blame the node.
-const SILENT_LOOKS_MAX: u32 = 35;
-/// The maximum number of log entries in a snapshot update that is sent with a lock grant. Other events wait behind it.
-const GRANT_ENTRIES_MAX: u64 = 256;
-const GRANT_BYTES_MAX: usize = 256 << 10;
-
-/// A compute node's connection to the lock service.
-pub(super) struct Node {
-    /// The node's event channel. It is unbounded because there is at most one event per wait and per cached lock.
-    events: mpsc::UnboundedSender<Result<v1::LockEvent, Status>>,
-    /// The sequence number of the node's last message with lock operations.
-    sequence: u64,
-    silent_looks: u32,
-    /// A reference count of the node's requests that have arrived but are not processed yet.
-    requests: Arc<()>,
-    /// The LSN of the last snapshot sent to the node.
-    sent_lsn: Lsn,
-}
-
-impl Node {
-    pub(super) fn tell(&self, event: v1::lock_event::Event) {
-        // Sending fails only if the node has disconnected.
-        let _gone = self.events.send(Ok(v1::LockEvent { event: Some(event) }));
-    }
-
-    pub(super) fn revoke(&self, table: TableId) {
-        self.tell(v1::lock_event::Event::Revoke(table.0));
-    }
-
-    pub(super) fn end(self, why: &Status) {
-        let _gone = self.events.send(Err(why.clone()));
-    }
-}
-
-/// A guard that closes a compute node's lock connection when its event stream is dropped.
-struct ConnectionGuard(Arc<Mutex<State>>, ClientId);
-
-impl ConnectionGuard {
-    /// Returns the LSN of the node's last snapshot and the changes since, if they are small. Sent with a grant, they save the next holder
-    /// of a contended row a round trip.
-    fn next_snapshot(&self, published: &PublishedState) -> Option<(Lsn, v1::SnapshotReply)> {
-        let from = self.0.lock().nodes.get(&self.1)?.sent_lsn;
-        if from == Lsn(0) || published.view().lsn.0 > from.0 + GRANT_ENTRIES_MAX {
-            return None;
-        }
-        let since = published.since(&published.log_name()?, from, true).filter(|since| !since.full)?;
-        let rows = parts::inline_rows(&since);
-        let snapshot = parts::of(since, rows).next().filter(|part| !part.continues && part.encoded_len() <= GRANT_BYTES_MAX)?;
-        self.0.lock().note_snapshot(self.1, Lsn(snapshot.lsn));
-        Some((from, snapshot))
-    }
-}
-
-impl Drop for ConnectionGuard {
-    fn drop(&mut self) {
-        self.0.lock().close(self.1, None);
-    }
-}
+use crate::raft::Leadership;
 
 /// A guard that keeps a transaction's locks while its commit is in flight, even if its compute node disconnects.
 pub(crate) struct CommitGuard {
@@ -102,85 +35,32 @@ impl Drop for CommitGuard {
     }
 }
 
-impl State {
-    fn note_snapshot(&mut self, client: ClientId, lsn: Lsn) {
-        if let Some(node) = self.nodes.get_mut(&client) {
-            node.sent_lsn = node.sent_lsn.max(lsn);
-        }
-    }
-
-    pub(super) fn close_silent_nodes(&mut self) {
-        let mut silent = vec![];
-        for (client, node) in &mut self.nodes {
-            node.silent_looks =
-                if Arc::strong_count(&node.requests) == 1 && self.table.depends_on(*client) { node.silent_looks + 1 } else { 0 };
-            silent.extend((node.silent_looks > SILENT_LOOKS_MAX).then_some(*client));
-        }
-        for client in silent {
-            tracing::info!(connection = client.0, "a compute node is silent and loses its locks");
-            metrics::counter!("quire_storage_silent_lock_holders_total").increment(1);
-            self.close(client, Some(&Status::deadline_exceeded("the compute node was silent for too long")));
-        }
-    }
-}
-
 impl LockService {
-    pub(super) fn open_connection(&self) -> Replies<v1::LockEvent> {
-        let (events, outgoing) = mpsc::unbounded_channel();
-        let (node, outgoing) = (
-            Node { events, sequence: 0, silent_looks: 0, requests: Arc::default(), sent_lsn: Lsn(0) },
-            UnboundedReceiverStream::new(outgoing),
-        );
-        if self.replica.published().agreed().level() < Level::SEVENTH {
-            node.tell(v1::lock_event::Event::Connected(0));
-            return Box::pin(outgoing);
-        }
-        let (client, term) = (ClientId(random::u64().max(1)), self.replica.term());
-        node.tell(v1::lock_event::Event::Connected(client.0));
-        let mut state = self.state.lock();
-        state.enter_term(term);
-        state.nodes.insert(client, node);
-        let attached = ConnectionGuard(self.state.clone(), client);
-        let replica = Arc::downgrade(&self.replica);
-        Box::pin(outgoing.map(move |mut event| {
-            if let Ok(v1::LockEvent { event: Some(v1::lock_event::Event::Answer(answer)) }) = &mut event
-                && answer.status() == Stopped::Done
-                && let Some(replica) = replica.upgrade()
-                && let Some((from, snapshot)) = attached.next_snapshot(replica.published())
+    /// Executes a compute node's lock operations, after a new leader's grace period. Returns `None` if the connection is not attached in
+    /// this epoch, or is detached because the message is malformed.
+    pub(crate) async fn operate(&self, message: v1::LockOperations) -> Result<Option<v1::LockAnswers>, Status> {
+        loop {
             {
-                (answer.snapshot_from, answer.snapshot) = (from.0, snapshot.encode_to_vec().into());
+                let mut state = self.current()?;
+                let is_attached = state.attached(ClientId(message.connection), message.epoch).is_some();
+                if !is_attached || message.operations.is_empty() || state.phase == Phase::Open {
+                    return Ok(self.operate_now(&mut state, message));
+                }
             }
-            event
-        }))
+            self.opened().await?;
+        }
     }
 
-    /// Records that the snapshot at `lsn` is being sent to a compute node.
-    pub(crate) fn note_snapshot(&self, connection: u64, lsn: Lsn) {
-        self.state.lock().note_snapshot(ClientId(connection), lsn);
-    }
-
-    /// Returns a guard that keeps a compute node from counting as unresponsive while its lock request waits, such as behind a large log
-    /// entry.
-    pub(crate) fn hear(&self, message: &v1::LockOperations) -> Option<Arc<()>> {
-        self.state.lock().nodes.get(&ClientId(message.connection)).map(|node| node.requests.clone())
-    }
-
-    /// Executes a compute node's lock operations. Returns `None` if the node has lost its connection, or loses it because the message is
-    /// malformed.
-    pub(crate) fn operate(&self, message: v1::LockOperations) -> Option<v1::LockAnswers> {
-        let (client, term) = (ClientId(message.connection), self.replica.term());
-        let mut state = self.state.lock();
-        state.enter_term(term);
-        let node = state.nodes.get_mut(&client)?;
+    fn operate_now(&self, state: &mut State, message: v1::LockOperations) -> Option<v1::LockAnswers> {
+        let client = ClientId(message.connection);
+        let node = state.attached(client, message.epoch)?;
         node.silent_looks = 0;
         if message.operations.is_empty() {
             return Some(v1::LockAnswers::default());
         }
         node.sequence += 1;
         let answers: Result<Vec<_>, Malformed> = match node.sequence == message.sequence {
-            true => {
-                message.operations.into_iter().filter_map(|operation| self.carry_out(&mut state, client, operation).transpose()).collect()
-            }
+            true => message.operations.into_iter().filter_map(|operation| self.carry_out(state, client, operation).transpose()).collect(),
             false => Err(Malformed("locks.sequence")),
         };
         match answers {
@@ -189,18 +69,19 @@ impl LockService {
                 Some(v1::LockAnswers { answers })
             }
             Err(malformed) => {
-                state.close(client, Some(&Status::aborted(malformed.to_string())));
+                state.detach(client, &Status::aborted(malformed.to_string()));
                 None
             }
         }
     }
 
     fn carry_out(&self, state: &mut State, client: ClientId, operation: v1::LockOperation) -> Result<Option<v1::LockAnswer>, Malformed> {
+        let is_leaving = self.closing.is_triggered() && !state.is_listed(client);
         let table = &mut state.table;
         match operation.operation.ok_or(Malformed("lock_operation"))? {
             Operation::Take(take) => {
                 let asked = RequestKey { owner: register_owner(table, client, take.owner)?, request: take.request, mark: take.mark };
-                if self.closing.is_triggered() && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
+                if is_leaving && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
                     // The request waits until its connection ends, and then goes to the next leader.
                     return Ok(Some(v1::LockAnswer { request: asked.request, status: Stopped::Queued.into(), ..Default::default() }));
                 }
@@ -245,12 +126,20 @@ impl LockService {
     }
 
     /// Pins the locks of a commit that is about to be proposed. A commit that lacks a required lock is emptied and marked, but still goes
-    /// into the log: an earlier attempt with its id may have committed, and only the log knows.
-    pub(crate) fn begin_commit(&self, commit: &mut Commit, locks: &v1::CommitLocks) -> Option<CommitGuard> {
-        let (client, term) = (ClientId(locks.connection), self.replica.term());
-        let owner = owner_id(client, locks.owner).ok()?;
+    /// into the log: an earlier attempt with its id may have committed, and only the log knows. Fails if
+    /// `leadership`, whose grace period must be over, has ended.
+    pub(crate) fn begin_commit(
+        &self,
+        leadership: Leadership,
+        commit: &mut Commit,
+        locks: &v1::CommitLocks,
+    ) -> Result<Option<CommitGuard>, Status> {
+        let client = ClientId(locks.connection);
+        let Ok(owner) = owner_id(client, locks.owner) else { return Ok(None) };
         let mut state = self.state.lock();
-        state.enter_term(term);
+        if state.leadership != Some(leadership) {
+            return Err(Status::unavailable("this node's lead has ended"));
+        }
         let is_connected = state.nodes.contains_key(&client);
         let table = &mut state.table;
         let has_its_locks = is_connected && table.has_its_locks(owner);
@@ -260,14 +149,14 @@ impl LockService {
             let (catalog, writes, reads, needs, notifications) = Default::default();
             *commit = Commit { catalog, writes, reads, needs, notifications, lacks_locks: true, ..*commit };
         }
-        table.knows(owner).then(|| {
+        Ok(table.knows(owner).then(|| {
             table.begin_commit(owner);
             CommitGuard { state: self.state.clone(), owner, is_committed: false }
-        })
+        }))
     }
 }
 
-fn owner_id(client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
+pub(super) fn owner_id(client: ClientId, owner: Option<v1::LockOwner>) -> Result<OwnerId, Malformed> {
     owner.filter(|owner| owner.number > 0).map(|owner| OwnerId { client, number: owner.number }).ok_or(Malformed("lock_owner"))
 }
 
@@ -277,10 +166,10 @@ fn register_owner(table: &mut LockTable, client: ClientId, owner: Option<v1::Loc
     Ok(id)
 }
 
-/// Parses a lock's name and mode, rejecting those that a transaction may not request.
-fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> {
+/// Parses a lock's name and mode, rejecting those that a compute node may not request by name.
+pub(super) fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> {
     match lock.try_into()? {
-        (LockName::Advisory { .. } | LockName::RowSet(..), _) | (_, LockMode::Cached) => Err(Malformed("lock")),
+        (LockName::RowSet(..), _) | (_, LockMode::Cached) => Err(Malformed("lock")),
         named => Ok(named),
     }
 }
