@@ -9,7 +9,7 @@ use crate::commit::Commits;
 use crate::earlier_points::PastViewCache;
 use crate::leader::Leader;
 use crate::lock_connection::LockConnections;
-use crate::node::Node;
+use crate::node::{Dialer, Node};
 use crate::nodes::Nodes;
 use crate::recent_rows::RecentRows;
 use crate::snapshot::Snapshots;
@@ -51,7 +51,7 @@ pub(crate) struct Inner {
     /// The storage nodes, which serve pages, deltas and uploads.
     pub(crate) nodes: Arc<Nodes>,
     /// Tracks which storage node is believed to be the leader.
-    pub(crate) leader: Leader,
+    pub(crate) leader: Arc<Leader>,
     /// The last read view, and the callers that wait for the next one.
     pub(crate) snapshots: Snapshots,
     /// The connection to the leader's lock table, with the locks of this node's transactions.
@@ -86,14 +86,19 @@ impl StorageClient {
 
     /// Creates a client for the storage nodes at `addresses` that uses mutual TLS if `trust` is given.
     pub fn trusting(addresses: Vec<String>, trust: Option<Arc<Trust>>) -> StorageClient {
-        StorageClient::with_deadlines(addresses, trust, DEADLINES)
+        StorageClient::dialing(addresses, Dialer::over_network(trust))
     }
 
-    pub(crate) fn with_deadlines(addresses: Vec<String>, trust: Option<Arc<Trust>>, deadlines: Deadlines) -> StorageClient {
-        let nodes = Arc::new(Nodes::new(addresses.iter().map(|a| Arc::new(Node::new(a, trust.clone()))).collect()));
+    /// Creates a client that reaches the storage nodes at `addresses` through `dialer`.
+    pub fn dialing(addresses: Vec<String>, dialer: Dialer) -> StorageClient {
+        StorageClient::with_deadlines(addresses, dialer, DEADLINES)
+    }
+
+    pub(crate) fn with_deadlines(addresses: Vec<String>, dialer: Dialer, deadlines: Deadlines) -> StorageClient {
+        let nodes = Arc::new(Nodes::new(addresses.iter().map(|a| Arc::new(Node::new(a, dialer.clone()))).collect()));
         let inner = Inner {
             deadlines,
-            leader: Leader::new(nodes.clone()),
+            leader: Arc::new(Leader::new(nodes.clone())),
             snapshots: Snapshots::default(),
             locks: LockConnections::default(),
             scans_paused_until: parking_lot::Mutex::default(),

@@ -84,7 +84,8 @@ impl StorageClient {
     pub async fn commit_holding(&self, commit: Commit, locks: Option<&TransactionLocks>) -> Result<Outcome, ClientError> {
         let moves_only = |change: &CatalogChange| matches!(change, CatalogChange::MoveSequence { .. });
         let defines = !commit.catalog.iter().all(moves_only) || commit.writes.iter().any(|write| write.truncate);
-        let outcome = self.send_commit(commit, locks.map(TransactionLocks::for_commit).unwrap_or_default()).await;
+        let held = locks.map(|locks| locks.for_commit(commit.txn_id)).unwrap_or_default();
+        let outcome = self.send_commit(commit, held).await;
         if let (Ok(Outcome::Committed(_)), Some(locks)) = (&outcome, locks) {
             locks.committed();
         }
@@ -175,7 +176,7 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
         let (count, began) = (waiting.len(), clock::now());
         metrics::histogram!("quire_client_commits_per_request").record(count as f64);
         Box::pin(send_together(&inner, &log_id, waiting)).await;
-        inner.commits.queue.lock().last = (count, began.elapsed());
+        inner.commits.queue.lock().last = (count, clock::since(began));
     }
 }
 

@@ -1,8 +1,9 @@
 //! Finds the leader, and retries a call until it answers or the deadline passes.
 //!
-//! A slow leader is not asked a second time, because it may be executing the request. After a period of silence, the other nodes are asked
-//! whether one of them now leads, since the leader may hang or be cut off.
+//! A slow leader is not asked a second time, because it may be executing the request. A call moves on when another node
+//! [announces](crate::leader_watch) that it leads, since the leader may hang or be cut off.
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quire_kit::{Backoff, clock};
 use quire_proto::v1;
+use tokio::sync::Notify;
 use tonic::{Code, Status};
 
 use crate::error::{RetryVerdict, never_sent, reason};
@@ -20,11 +22,10 @@ use crate::nodes::Nodes;
 
 /// The most leader hints followed in a row before backing off. Nodes that disagree about the leader can send a caller in circles.
 const HINTS_FOLLOWED_MAX: u32 = 3;
-/// The initial backoff between attempts to reach the leader. An election takes a second or two.
+/// The initial backoff between attempts to reach the leader. The announcement of a new leader ends a backoff.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(300);
-/// How long the leader may be silent before the other nodes are asked whether one of them leads. The group elects a leader within two
-/// seconds.
+/// How long the leader may be silent before the other nodes are asked whether one of them leads.
 const SILENCE: Duration = Duration::from_millis(700);
 /// The interval between two polls of the other nodes for a new leader.
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,6 +36,26 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Leader {
     nodes: Arc<Nodes>,
     believed: Mutex<PresumedLeader>,
+    announced: Notify,
+}
+
+/// One node's time as the leader. Later leaderships are greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Leadership {
+    term: u64,
+    node: u64,
+}
+
+impl From<v1::Leadership> for Leadership {
+    fn from(v1::Leadership { term, node }: v1::Leadership) -> Leadership {
+        Leadership { term, node }
+    }
+}
+
+impl From<Leadership> for v1::Leadership {
+    fn from(Leadership { term, node }: Leadership) -> v1::Leadership {
+        v1::Leadership { term, node }
+    }
 }
 
 #[derive(Debug)]
@@ -44,8 +65,8 @@ struct PresumedLeader {
     next: usize,
     /// A leader at an address that is not among the known members, because it is new or advertises another address.
     other: Option<Arc<Node>>,
-    /// The latest Raft term for which a leader is known.
-    term: u64,
+    /// The latest leadership that a node has announced.
+    leadership: Leadership,
 }
 
 /// The failure of a call to the leader, after all retries.
@@ -74,8 +95,8 @@ impl Leader {
     pub(crate) fn new(nodes: Arc<Nodes>) -> Leader {
         // A node that has never had to repeat a call shows a zero.
         metrics::counter!("quire_client_leader_retries_total").increment(0);
-        let belief = PresumedLeader { node: nodes.configured().first().cloned(), next: 1, other: None, term: 0 };
-        Leader { nodes, believed: Mutex::new(belief) }
+        let belief = PresumedLeader { node: nodes.configured().first().cloned(), next: 1, other: None, leadership: Leadership::default() };
+        Leader { nodes, believed: Mutex::new(belief), announced: Notify::new() }
     }
 
     /// The node believed to lead; `None` when no address is configured.
@@ -113,27 +134,50 @@ impl Leader {
         belief.node = Some(other);
     }
 
-    /// Records that `node` is the leader in `term`, in place of the unresponsive node `from`.
-    fn succeed(&self, from: &Arc<Node>, node: Arc<Node>, term: u64) {
+    /// Records that `node` has said that it leads, unless a later leadership is known.
+    pub(crate) fn announce(&self, node: &Arc<Node>, leadership: Leadership) {
         let mut belief = self.believed.lock();
-        belief.term = belief.term.max(term);
-        if belief.node.as_ref().is_some_and(|node| Arc::ptr_eq(node, from)) {
-            belief.node = Some(node);
+        if leadership >= belief.leadership {
+            (belief.node, belief.leadership) = (Some(node.clone()), leadership);
+            self.announced.notify_waiters();
         }
     }
 
-    /// Waits until a node other than `silent` has become the leader, and returns that node and its term.
-    async fn successor(&self, silent: &Arc<Node>) -> (Arc<Node>, u64) {
+    /// Returns the latest leadership that a node has announced.
+    pub(crate) fn leadership(&self) -> Leadership {
+        self.believed.lock().leadership
+    }
+
+    /// Waits until a later leadership than `known` has been announced.
+    pub(crate) async fn later_than(&self, known: Leadership) {
+        loop {
+            let announced = self.announced.notified();
+            if self.leadership() > known {
+                return;
+            }
+            announced.await;
+        }
+    }
+
+    /// Waits until a node other than `silent` has announced that it leads.
+    async fn replaced(&self, silent: &Arc<Node>) {
+        loop {
+            self.announced.notified().await;
+            if self.believed().is_some_and(|node| !Arc::ptr_eq(&node, silent)) {
+                return;
+            }
+        }
+    }
+
+    /// Asks the other nodes again and again whether one of them leads, for nodes that announce nothing by themselves.
+    pub(crate) async fn ask_others(&self, silent: &Arc<Node>) -> Infallible {
         clock::sleep(SILENCE).await;
         loop {
-            let known = self.believed.lock().term;
             let members = self.nodes.members();
             let others = members.iter().map(|member| &member.node).filter(|node| !Arc::ptr_eq(node, silent));
-            let mut answers: FuturesUnordered<_> = others.map(|node| async move { (node, leads_in(node).await) }).collect();
-            while let Some((node, term)) = answers.next().await {
-                if let Some(term) = term.filter(|term| *term > known) {
-                    return (node.clone(), term);
-                }
+            let mut answers: FuturesUnordered<_> = others.map(|node| async move { (node, leadership_of(node).await) }).collect();
+            while let Some((node, leadership)) = answers.next().await {
+                leadership.into_iter().for_each(|leadership| self.announce(node, leadership));
             }
             clock::sleep(ASK_INTERVAL).await;
         }
@@ -150,6 +194,7 @@ impl Leader {
         let mut hints_followed = 0;
         let mut failed = LeaderCallError { reason: String::new(), without_effect: true, kind: FailedKind::Deadline, not_yet: false };
         loop {
+            let known = self.leadership();
             let Some(node) = self.believed() else {
                 failed.reason = "no storage address is configured".to_string();
                 return Err(failed);
@@ -162,12 +207,12 @@ impl Leader {
             let answer = tokio::select! {
                 biased;
                 answer = clock::timeout(left, attempt(node.clone())) => answer,
-                (successor, term) = self.successor(&node) => {
-                    tracing::debug!(silent = node.address(), successor = successor.address(), term, "another node leads by now");
+                never = self.ask_others(&node) => match never {},
+                () = self.replaced(&node) => {
+                    tracing::debug!(silent = node.address(), "another node leads by now");
                     metrics::counter!("quire_client_leader_retries_total").increment(1);
                     failed.without_effect = false; // it may yet do it
                     failed.reason = format!("{}: no answer, and another node leads", node.address());
-                    self.succeed(&node, successor, term);
                     continue;
                 }
             };
@@ -184,6 +229,7 @@ impl Leader {
             tracing::debug!(node = node.address(), status = %status.code(), reason = failed.reason, "the leader was not reached");
             metrics::counter!("quire_client_leader_retries_total").increment(1);
             match verdict {
+                RetryVerdict::NotLeader(_) | RetryVerdict::Elsewhere if self.leadership() > known => continue,
                 RetryVerdict::NotLeader(Some(address)) if address != node.address() && hints_followed < HINTS_FOLLOWED_MAX => {
                     hints_followed += 1;
                     self.follow(&node, &address);
@@ -199,14 +245,15 @@ impl Leader {
             }
             hints_followed = 0;
             let left = end.saturating_duration_since(clock::now());
-            clock::sleep(backoff.next_delay().min(left)).await;
+            // Either a new leader or the end of the backoff is a reason to try again.
+            let _either = clock::timeout(backoff.next_delay().min(left), self.later_than(known)).await;
         }
     }
 }
 
-/// Asks a node for its status, and returns its Raft term if it considers itself the leader.
-async fn leads_in(node: &Node) -> Option<u64> {
+/// Asks a node for its status, and returns its leadership if it considers itself the leader.
+async fn leadership_of(node: &Node) -> Option<Leadership> {
     let mut client = node.admin().ok()?;
     let status = clock::timeout(ASK_TIMEOUT, client.status(v1::StatusRequest {})).await.ok()?.ok()?.into_inner();
-    (status.leader != 0 && status.leader == status.node_id).then_some(status.term)
+    (status.leader != 0 && status.leader == status.node_id).then_some(Leadership { term: status.term, node: status.node_id })
 }

@@ -24,6 +24,7 @@ mod status;
 pub use status::{Hold, MemberStatus, NodeStatus};
 
 mod node;
+pub use node::{Dialer, Line};
 
 mod nodes;
 
@@ -31,6 +32,7 @@ mod members;
 pub use members::{CatchingUp, MembershipChange};
 
 mod leader;
+mod leader_watch;
 
 mod snapshot;
 mod snapshot_calls;
@@ -44,9 +46,16 @@ pub use earlier_points::PastPoint;
 mod commit;
 
 mod locks;
-pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost, SessionLocks};
+pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
 
+mod advisory_stream;
+
+mod session_locks;
+pub use session_locks::SessionLocks;
+
+mod lock_attachment;
 mod lock_connection;
+pub use lock_connection::LostLocks;
 
 mod transaction_locks;
 pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockWaitOptions, TransactionLocks, WantedLock};

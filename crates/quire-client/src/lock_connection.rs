@@ -1,70 +1,86 @@
 //! The node's connection to the leader's lock table, which all its transactions share.
 //!
 //! Operations wait here for the next request for a snapshot, so a statement that knows its rows locks them without a round trip of its own.
-//! The ends of waits arrive on a stream of events. When that stream or a request fails, all locks of the connection are lost: the
-//! transactions go on, and the log certifies them. The next request for a lock opens a new connection.
+//! The connection records every lock that its owners hold, so that it can [reclaim](crate::lock_attachment) them from the next leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use quire_kit::clock::{self, Instant};
+use quire_kit::clock::Instant;
 use quire_proto::v1;
-use quire_proto::v1::lock_event::Event;
 use quire_proto::v1::lock_operation::{Held, Operation, Surrender};
-use quire_types::{LockMode, LockName, Lsn, TableId};
-use tokio::sync::oneshot;
-use tonic::{Status, Streaming};
+use quire_proto::v1::take_locks::Policy;
+use quire_types::{LockMode, LockName, Lsn, TableId, TxnId};
+use tokio::sync::{Notify, oneshot};
 
-use crate::client::Inner;
-use crate::error::ClientError;
-use crate::leader::FailedKind;
-use crate::node::Node;
-use crate::snapshot;
+use crate::client::StorageClient;
 
-/// The heartbeat interval of a node whose transactions hold locks. The leader's timeout is seven times as long.
-const HEARTBEAT: Duration = Duration::from_millis(500);
-/// The retry interval for a lock connection while the log is below feature level 7. A new group reaches that level within moments.
-const LEVEL_RETRY: Duration = Duration::from_millis(50);
-/// The retry interval for a lock connection when the storage node runs an earlier version.
-const VERSION_RETRY: Duration = Duration::from_secs(5);
+/// The most locks in one request. The leader's lock table does nothing else for the millisecond or two that they take.
+pub(crate) const REQUEST_LOCKS_MAX: usize = 4096;
+
+/// A connection's id and epoch. What the leader has answered in one epoch means nothing in the next.
+pub(crate) type Attachment = (u64, u64);
+
+/// The report that a session has lost locks which others may take next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LostLocks {
+    /// The session's backend pid.
+    pub pid: i32,
+    /// Whether the locks are advisory locks, and not those of a transaction.
+    pub are_advisory: bool,
+}
+
+struct LossHandler(Box<dyn Fn(LostLocks) + Send + Sync>);
+
+impl std::fmt::Debug for LossHandler {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LossHandler")
+    }
+}
 
 /// The client's connection to the leader's lock table, with the state for reopening it.
 #[derive(Debug, Default)]
 pub(crate) struct LockConnections {
     pub(crate) current: Mutex<Option<Connection>>,
     /// A lock held while a connection is opened. It stores the time until which storage is assumed not to support transaction locks.
-    opening: tokio::sync::Mutex<Option<Instant>>,
+    pub(crate) opening: tokio::sync::Mutex<Option<Instant>>,
     /// Whether the last answer to a request for a lock connection showed the log at feature level 7 or above, which has transaction locks.
-    is_supported: AtomicBool,
+    pub(crate) is_supported: AtomicBool,
     /// The last id assigned to a transaction or a lock request.
     pub(crate) numbers: AtomicU64,
     /// Counts the transactions that wait for a lock: each holds a clone of this `Arc`.
     pub(crate) waiters: Arc<()>,
+    /// Notified when the connection is attached, detached or lost.
+    pub(crate) changed: Arc<Notify>,
+    on_loss: OnceLock<LossHandler>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Connection {
     pub(crate) id: u64,
+    /// The number of times that the connection has been detached.
+    epoch: u64,
+    /// Whether a leader knows the connection in this epoch.
+    pub(crate) is_attached: bool,
+    /// Whether the log lists the connection, so that its locks survive the leader.
+    pub(crate) is_listed: bool,
     sequence: u64,
     operations: Vec<Operation>,
     /// Tables on which the leader has revoked this node's right to grant locks locally. The node surrenders that right with its next
     /// request, after it has read the answer that may have granted it.
-    revoked: Vec<TableId>,
+    pub(crate) revoked: Vec<TableId>,
     /// The tables on which this node grants ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE locks without asking the leader, each with the LSN of
     /// the snapshot that came with that permission.
     pub(crate) cached: HashMap<TableId, Lsn>,
     pub(crate) owners: BTreeMap<u64, Owner>,
     /// The channels of the callers that await the leader's answer to a lock request, by request id.
-    pub(crate) answers: HashMap<u64, oneshot::Sender<v1::LockAnswer>>,
+    pub(crate) answers: BTreeMap<u64, oneshot::Sender<v1::LockAnswer>>,
     /// The channels of the callers that await the end of a lock wait, by request id. A grant comes with the LSN of a later snapshot, if the
     /// client has one.
-    pub(crate) events: HashMap<u64, oneshot::Sender<(v1::LockAnswer, Option<Lsn>)>>,
-    /// Dropping this sender with the connection ends the task that reads lock events.
-    _is_open: oneshot::Sender<()>,
+    pub(crate) events: BTreeMap<u64, oneshot::Sender<(v1::LockAnswer, Option<Lsn>)>>,
 }
 
 /// The locks of one transaction.
@@ -82,6 +98,10 @@ pub(crate) struct Owner {
     /// The id of the transaction's last lock request that no caller awaits, unless it was answered before the commit.
     pub(crate) unawaited: Option<u64>,
     pub(crate) reserved: UncertainLocks,
+    /// The rows that the transaction has locked by their ids.
+    pub(crate) sets: Vec<v1::reclaim::RowSet>,
+    /// The id of the transaction's last commit.
+    pub(crate) commit: Option<TxnId>,
 }
 
 /// Locks that the leader may have granted to a transaction without this node having recorded them as held. A statement that takes one of
@@ -128,6 +148,8 @@ impl Owner {
             was_surrendered: false,
             unawaited: None,
             reserved: UncertainLocks::default(),
+            sets: vec![],
+            commit: None,
         }
     }
 
@@ -135,8 +157,11 @@ impl Owner {
         (name, LockMode::AccessShare)..=(name, LockMode::Cached)
     }
 
-    /// Whether the transaction holds the lock in this mode or a stronger one.
+    /// Whether the transaction holds the lock in this mode or a stronger one. Each mode of an advisory lock is taken and released by itself.
     pub(crate) fn holds(&self, name: LockName, mode: LockMode) -> bool {
+        if matches!(name, LockName::Advisory { .. }) {
+            return self.held.contains_key(&(name, mode));
+        }
         self.held.range(Owner::modes(name)).any(|((_, held), _)| held.covers(mode))
     }
 
@@ -146,9 +171,82 @@ impl Owner {
             grant
         });
     }
+
+    /// Returns the report for the owner's session if the loss of its locks would let others pass it. After its commit nothing is lost.
+    fn loss(&self) -> Option<LostLocks> {
+        let is_weak = |(name, mode): &(LockName, LockMode)| matches!(name, LockName::Table(_)) && mode.is_weak();
+        let are_advisory = self.held.keys().next().is_some_and(|(name, _)| matches!(name, LockName::Advisory { .. }));
+        let has_strong = !self.sets.is_empty() || !self.held.keys().all(is_weak);
+        (has_strong && self.commit.is_none()).then_some(LostLocks { pid: self.wire.pid, are_advisory })
+    }
+
+    fn claim(&self) -> v1::reclaim::Claim {
+        let mut by_mark: BTreeMap<u64, Vec<v1::Lock>> = BTreeMap::new();
+        for (lock, grant) in &self.held {
+            by_mark.entry(grant.mark).or_default().push((*lock).into());
+        }
+        v1::reclaim::Claim {
+            owner: Some(self.wire),
+            held: by_mark.into_iter().map(|(mark, locks)| Held { owner: None, mark, locks }).collect(),
+            sets: self.sets.clone(),
+            txn_id: self.commit.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default(),
+        }
+    }
 }
 
 impl Connection {
+    /// Creates an attached connection without locks.
+    pub(crate) fn new(id: u64, is_listed: bool) -> Connection {
+        Connection { id, is_listed, is_attached: true, ..Connection::default() }
+    }
+
+    pub(crate) fn attachment(&self) -> Attachment {
+        (self.id, self.epoch)
+    }
+
+    /// Whether some session relies on its locks to keep others out.
+    pub(crate) fn has_strong_locks(&self) -> bool {
+        self.owners.values().any(|owner| owner.loss().is_some())
+    }
+
+    /// Queues requests for those locks that are free. No caller reads the answers.
+    pub(crate) fn reserve(&mut self, numbers: &AtomicU64, owner: v1::LockOwner, mark: u64, locks: &[v1::Lock]) {
+        for part in locks.chunks(REQUEST_LOCKS_MAX) {
+            let (request, enough) = (numbers.fetch_add(1, Ordering::Relaxed) + 1, part.len() as u32);
+            let (policy, locks) = (Policy::Skip.into(), part.to_vec());
+            self.push(Operation::Take(v1::TakeLocks { request, owner: Some(owner), mark, locks, policy, enough, ..Default::default() }));
+            self.answers.insert(request, oneshot::channel().0);
+            if let Some(owner) = self.owners.get_mut(&owner.number) {
+                (owner.is_remote, owner.unawaited) = (true, Some(request));
+            }
+        }
+    }
+
+    /// Begins a new epoch, in which no leader knows the connection yet. Unanswered requests are dropped, and their callers repeat them.
+    /// Queued releases are dropped too, since the owners no longer record those locks.
+    pub(crate) fn detach(&mut self) {
+        let (id, epoch, is_listed, owners) = (self.id, self.epoch + 1, self.is_listed, std::mem::take(&mut self.owners));
+        *self = Connection { id, epoch, is_listed, owners, ..Connection::default() };
+    }
+
+    /// Detaches the connection, and returns all its locks for a leader to take over, those that this node has granted by itself included.
+    pub(crate) fn reclaim(&mut self, numbers: &AtomicU64, leadership: v1::Leadership) -> v1::Reclaim {
+        self.detach();
+        let (mut claims, mut reserved) = (vec![], vec![]);
+        for owner in self.owners.values_mut().filter(|owner| owner.is_remote || !owner.held.is_empty()) {
+            owner.held.values_mut().for_each(|grant| grant.is_local = false);
+            (owner.is_remote, owner.was_surrendered) = (true, true);
+            claims.push(owner.claim());
+            if owner.commit.is_none() {
+                reserved.extend(owner.reserved.by_mark.iter().map(|(mark, locks)| (owner.wire, *mark, locks.clone())));
+            }
+        }
+        for (owner, mark, locks) in reserved {
+            self.reserve(numbers, owner, mark, &locks.into_iter().map(Into::into).collect::<Vec<_>>());
+        }
+        v1::Reclaim { connection: self.id, epoch: self.epoch, leadership: Some(leadership), claims }
+    }
+
     /// Queues a lock operation for the next request to the leader.
     pub(crate) fn push(&mut self, operation: Operation) {
         self.operations.push(operation);
@@ -179,7 +277,7 @@ impl LockConnections {
     /// Takes the queued lock operations, as the message to send with the next snapshot request.
     pub(crate) fn next_message(&self) -> Option<v1::LockOperations> {
         let mut current = self.current.lock();
-        let connection = current.as_mut()?;
+        let connection = current.as_mut().filter(|connection| connection.is_attached)?;
         // Surrenders come last, because they report what the node holds after all releases so far. A request in the same message caches no
         // revoked table.
         let surrenders: Vec<Operation> =
@@ -187,15 +285,18 @@ impl LockConnections {
         let operations: Vec<_> =
             connection.operations.drain(..).chain(surrenders).map(|operation| v1::LockOperation { operation: Some(operation) }).collect();
         connection.sequence += u64::from(!operations.is_empty());
-        Some(v1::LockOperations { connection: connection.id, sequence: connection.sequence, operations })
+        Some(v1::LockOperations { connection: connection.id, sequence: connection.sequence, operations, epoch: connection.epoch })
     }
 
     /// Delivers the leader's answers to lock requests, which came with the snapshot at the given LSN. If there are none, the connection
-    /// counts as lost.
-    pub(crate) fn answered(&self, id: u64, answers: Option<(v1::LockAnswers, Lsn)>) {
-        let Some((answers, lsn)) = answers else { return self.lose(id, "the leader does not answer for it") };
+    /// is detached.
+    pub(crate) fn answered(&self, attachment: Attachment, answers: Option<(v1::LockAnswers, Lsn)>) {
         let mut current = self.current.lock();
-        let Some(connection) = current.as_mut().filter(|connection| connection.id == id) else { return };
+        let Some(connection) = current.as_mut().filter(|connection| connection.attachment() == attachment) else { return };
+        let Some((answers, lsn)) = answers else {
+            connection.detach();
+            return self.changed.notify_waiters();
+        };
         for answer in answers.answers {
             for table in &answer.cached {
                 connection.cached.entry(TableId(*table)).or_insert(lsn);
@@ -207,100 +308,25 @@ impl LockConnections {
         }
     }
 
-    fn lose(&self, id: u64, reason: &str) {
+    /// Gives a connection up with all its locks. If the log listed the connection, its sessions relied on those locks and are reported.
+    pub(crate) fn lose(&self, id: u64, reason: &str) {
         let Some(lost) = self.current.lock().take_if(|connection| connection.id == id) else { return };
+        if let Some(on_loss) = self.on_loss.get().filter(|_| lost.is_listed) {
+            lost.owners.values().filter_map(Owner::loss).for_each(&on_loss.0);
+        }
+        self.changed.notify_waiters();
         let transactions = lost.owners.values().filter(|owner| owner.is_remote).count();
         if transactions > 0 {
-            tracing::info!(transactions, reason, "the connection for locks has ended; open transactions go on without theirs");
+            tracing::info!(transactions, reason, "the connection for locks has ended, and open transactions have lost theirs");
             metrics::counter!("quire_client_lost_locks_total").increment(transactions as u64);
         }
     }
 }
 
-/// Opens a connection to the leader's lock table if there is none. Returns false while storage does not support transaction locks.
-pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
-    let locks = &inner.locks;
-
-    let deadline = inner.deadlines.snapshot;
-    let late = |_| ClientError::Unavailable { reason: format!("no connection for locks within {} s", deadline.as_secs()) };
-    let mut not_before = clock::timeout(deadline, locks.opening.lock()).await.map_err(late)?;
-    if locks.current.lock().is_some() || not_before.is_some_and(|time| clock::now() < time) {
-        return Ok(locks.current.lock().is_some());
-    }
-    let retry = match inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
-        Ok((0, _)) => LEVEL_RETRY,
-        Ok((id, events)) => {
-            let (is_open, closed) = oneshot::channel();
-            let (operations, revoked, cached, owners, answers, events_awaited) = Default::default();
-            let connection =
-                Connection { id, sequence: 0, operations, revoked, cached, owners, answers, events: events_awaited, _is_open: is_open };
-            *locks.current.lock() = Some(connection);
-            locks.is_supported.store(true, Ordering::Relaxed);
-            quire_kit::threads::serve("lock events", listen(Arc::downgrade(inner), id, events, closed));
-            return Ok(true);
-        }
-        // With mutual TLS, an unknown call is rejected as not permitted.
-        Err(failed) if failed.kind == FailedKind::Refused => VERSION_RETRY,
-        Err(failed) => return Err(ClientError::Unavailable { reason: failed.reason }),
-    };
-    locks.is_supported.store(false, Ordering::Relaxed);
-    *not_before = Some(clock::now() + retry);
-    Ok(false)
-}
-
-async fn open(node: &Node) -> Result<(u64, Streaming<v1::LockEvent>), Status> {
-    let mut events = node.locks()?.attach(v1::AttachRequest {}).await?.into_inner();
-    match events.message().await?.and_then(|first| first.event) {
-        Some(Event::Connected(id)) => Ok((id, events)),
-        _ => Err(Status::unavailable("the connection for locks has ended at once")),
-    }
-}
-
-/// Reads the events of a lock connection, and sends its heartbeats.
-async fn listen(inner: Weak<Inner>, id: u64, mut events: Streaming<v1::LockEvent>, mut closed: oneshot::Receiver<()>) {
-    let mut heartbeat = pin!(clock::sleep(HEARTBEAT));
-    loop {
-        let next = tokio::select! {
-            biased;
-            _ = &mut closed => return,
-            () = &mut heartbeat => None,
-            next = events.message() => Some(next),
-        };
-        let Some(inner) = inner.upgrade() else { return };
-        let event = match next {
-            Some(Ok(Some(event))) => event.event,
-            Some(Ok(None)) => return inner.locks.lose(id, "the storage node has ended it"),
-            Some(Err(status)) => return inner.locks.lose(id, status.message()),
-            None => {
-                heartbeat.set(clock::sleep(HEARTBEAT));
-                None
-            }
-        };
-        let seen = match &event {
-            Some(Event::Answer(answer)) => match snapshot::take_granted(&inner, answer) {
-                Ok(seen) => seen,
-                Err(status) => return inner.locks.lose(id, status.message()),
-            },
-            _ => None,
-        };
-        let mut current = inner.locks.current.lock();
-        let Some(connection) = current.as_mut().filter(|connection| connection.id == id) else { return };
-        let is_due = match event {
-            Some(Event::Answer(answer)) => {
-                let caller = connection.events.remove(&answer.request);
-                // A caller that gave up has told the leader so.
-                let _gone = caller.map(|caller| caller.send((answer, seen)));
-                false
-            }
-            Some(Event::Revoke(table)) => {
-                connection.revoked.push(TableId(table));
-                true
-            }
-            Some(Event::Connected(_)) | None => connection.owners.values().any(|owner| owner.is_remote),
-        };
-        drop(current);
-        if is_due {
-            snapshot::ask_soon(&inner);
-        }
+impl StorageClient {
+    /// Sets the function that is called for each session that loses its locks. The call comes before the leader gives those locks to others,
+    /// unless this process was stalled. Only the first function counts.
+    pub fn on_lost_locks(&self, handler: impl Fn(LostLocks) + Send + Sync + 'static) {
+        self.inner.locks.on_loss.get_or_init(|| LossHandler(Box::new(handler)));
     }
 }

@@ -14,7 +14,10 @@ use quire_proto::v1::pages_client::PagesClient;
 use quire_proto::v1::storage_client::StorageClient;
 use quire_proto::v1::tables_client::TablesClient;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::body::Body;
+use tonic::transport::Endpoint;
+use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
 
 /// The size limit of a gRPC message in either direction. It fits the largest commit with the manifest entries of some billion loaded rows,
 /// or a page enlarged by one huge value.
@@ -30,6 +33,31 @@ const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// The largest HTTP/2 frame. A frame is one system call for the sender, and fits one part of a page.
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 
+/// A gRPC channel to one storage node, which connects on first use and reconnects after a failure.
+pub type Line = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// Makes the channels to storage nodes. Cheap to clone.
+#[derive(Clone)]
+pub struct Dialer(Arc<dyn Fn(&str) -> Result<Line, String> + Send + Sync>);
+
+impl Dialer {
+    /// Creates a dialer from a function, such as a simulated network. The function's error says why an address is invalid.
+    pub fn by(dial: impl Fn(&str) -> Result<Line, String> + Send + Sync + 'static) -> Dialer {
+        Dialer(Arc::new(dial))
+    }
+
+    /// Creates a dialer for the real network, which uses mutual TLS if `trust` is given.
+    pub(crate) fn over_network(trust: Option<Arc<Trust>>) -> Dialer {
+        Dialer::by(move |address| connect_lazily(address, trust.clone()))
+    }
+}
+
+impl std::fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Dialer")
+    }
+}
+
 /// The error for a malformed storage address.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -39,21 +67,21 @@ pub(crate) struct BadAddress(String);
 #[derive(Debug)]
 pub(crate) struct Node {
     address: String,
-    trust: Option<Arc<Trust>>,
+    dialer: Dialer,
     /// The channel for snapshots and commits, which must never wait behind bulk data.
-    control: OnceLock<Result<Channel, String>>,
+    control: OnceLock<Result<Line, String>>,
     /// The channel for pages, deltas and uploads.
-    bulk: OnceLock<Result<Channel, String>>,
+    bulk: OnceLock<Result<Line, String>>,
     pub(crate) snapshots: ReusableCall<v1::SnapshotRequest, v1::SnapshotReply>,
     pub(crate) commits: ReusableCall<v1::CommitRequest, v1::CommitReply>,
 }
 
 impl Node {
-    pub(crate) fn new(address: &str, trust: Option<Arc<Trust>>) -> Node {
+    pub(crate) fn new(address: &str, dialer: Dialer) -> Node {
         let address = address.trim().to_string();
         Node {
             address,
-            trust,
+            dialer,
             control: OnceLock::new(),
             bulk: OnceLock::new(),
             snapshots: ReusableCall::default(),
@@ -63,68 +91,66 @@ impl Node {
 
     /// Creates a handle for another node of the group, with the same TLS configuration.
     pub(crate) fn beside(&self, address: &str) -> Node {
-        Node::new(address, self.trust.clone())
+        Node::new(address, self.dialer.clone())
     }
 
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    pub(crate) fn storage(&self) -> Result<StorageClient<Channel>, Status> {
+    pub(crate) fn storage(&self) -> Result<StorageClient<Line>, Status> {
         Ok(sized_storage(StorageClient::new(self.channel(&self.control)?)))
     }
 
     /// Returns a storage service client on the bulk connection, for deltas.
-    pub(crate) fn storage_bulk(&self) -> Result<StorageClient<Channel>, Status> {
+    pub(crate) fn storage_bulk(&self) -> Result<StorageClient<Line>, Status> {
         Ok(sized_storage(StorageClient::new(self.channel(&self.bulk)?)))
     }
 
-    pub(crate) fn pages(&self) -> Result<PagesClient<Channel>, Status> {
+    pub(crate) fn pages(&self) -> Result<PagesClient<Line>, Status> {
         let client = PagesClient::new(self.channel(&self.bulk)?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub(crate) fn admin(&self) -> Result<AdminClient<Channel>, Status> {
+    pub(crate) fn admin(&self) -> Result<AdminClient<Line>, Status> {
         Ok(AdminClient::new(self.channel(&self.control)?))
     }
 
-    pub(crate) fn members(&self) -> Result<MembersClient<Channel>, Status> {
+    pub(crate) fn members(&self) -> Result<MembersClient<Line>, Status> {
         Ok(MembersClient::new(self.channel(&self.control)?))
     }
 
     /// Returns a members service client on the bulk connection. A request through it opens that connection.
-    pub(crate) fn members_bulk(&self) -> Result<MembersClient<Channel>, Status> {
+    pub(crate) fn members_bulk(&self) -> Result<MembersClient<Line>, Status> {
         Ok(MembersClient::new(self.channel(&self.bulk)?))
     }
 
-    pub(crate) fn locks(&self) -> Result<LocksClient<Channel>, Status> {
-        Ok(LocksClient::new(self.channel(&self.control)?))
+    pub(crate) fn locks(&self) -> Result<LocksClient<Line>, Status> {
+        Ok(LocksClient::new(self.channel(&self.control)?).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub(crate) fn directory(&self) -> Result<DirectoryClient<Channel>, Status> {
+    pub(crate) fn directory(&self) -> Result<DirectoryClient<Line>, Status> {
         Ok(DirectoryClient::new(self.channel(&self.control)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub(crate) fn tables(&self) -> Result<TablesClient<Channel>, Status> {
+    pub(crate) fn tables(&self) -> Result<TablesClient<Line>, Status> {
         Ok(TablesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub(crate) fn indexes(&self) -> Result<IndexesClient<Channel>, Status> {
+    pub(crate) fn indexes(&self) -> Result<IndexesClient<Line>, Status> {
         Ok(IndexesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    fn channel(&self, slot: &OnceLock<Result<Channel, String>>) -> Result<Channel, Status> {
-        slot.get_or_init(|| connect_lazily(&self.address, self.trust.clone()))
-            .clone()
-            .map_err(|reason| Status::from_error(Box::new(BadAddress(reason))))
+    fn channel(&self, slot: &OnceLock<Result<Line, String>>) -> Result<Line, Status> {
+        slot.get_or_init(|| (self.dialer.0)(&self.address)).clone().map_err(|reason| Status::from_error(Box::new(BadAddress(reason))))
     }
 }
 
-fn sized_storage(client: StorageClient<Channel>) -> StorageClient<Channel> {
+fn sized_storage(client: StorageClient<Line>) -> StorageClient<Line> {
     client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-fn connect_lazily(address: &str, trust: Option<Arc<Trust>>) -> Result<Channel, String> {
+fn connect_lazily(address: &str, trust: Option<Arc<Trust>>) -> Result<Line, String> {
     let uri = if address.contains("://") { address.to_string() } else { format!("http://{address}") };
     let endpoint = Endpoint::from_shared(uri).map_err(|e| format!("{address:?} is no address: {e}"))?;
     if endpoint.uri().host().is_none_or(str::is_empty) {
@@ -140,5 +166,5 @@ fn connect_lazily(address: &str, trust: Option<Arc<Trust>>) -> Result<Channel, S
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX);
-    Ok(quire_link::dial(&endpoint, trust))
+    Ok(Line::new(quire_link::dial(&endpoint, trust).map_err(|error| Status::from_error(error.into()))))
 }

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_proto::v1;
 use quire_proto::v1::members_client::MembersClient;
-use tonic::transport::Channel;
 
 use crate::client::StorageClient;
-use crate::node::Node;
+use crate::leader_watch::LeaderWatches;
+use crate::node::{Line, Node};
 use crate::page_queue::PageQueue;
 
 /// The interval between polls of the group's membership. A client loses the group if all nodes that it knows leave between two polls.
@@ -111,7 +111,7 @@ impl Nodes {
     }
 }
 
-async fn ask(mut client: MembersClient<Channel>) -> Option<v1::ListMembersReply> {
+async fn ask(mut client: MembersClient<Line>) -> Option<v1::ListMembersReply> {
     Some(clock::timeout(ASK_TIMEOUT, client.list(v1::ListMembersRequest {})).await.ok()?.ok()?.into_inner())
 }
 
@@ -125,12 +125,16 @@ impl StorageClient {
         }
     }
 
-    /// Returns a future that polls the storage group's membership for as long as the client exists.
+    /// Returns a future that polls the storage group's membership, and listens to each member for news of the leader, for as long as the
+    /// client exists.
     pub fn follow_members(&self) -> impl Future<Output = ()> + Send + 'static {
         let inner = Arc::downgrade(&self.inner);
         async move {
+            let mut watches = LeaderWatches::default();
             while let Some(inner) = inner.upgrade() {
+                watches.cover(&inner);
                 inner.nodes.look().await;
+                watches.cover(&inner);
                 drop(inner);
                 clock::sleep(LOOK_INTERVAL).await;
             }
@@ -141,6 +145,7 @@ impl StorageClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::Dialer;
 
     fn reply(node_id: u64, as_of: u64, members: &[(u64, &str)]) -> v1::ListMembersReply {
         let member = |(node_id, address): &(u64, &str)| v1::MemberAddress { node_id: *node_id, address: (*address).to_string() };
@@ -153,7 +158,8 @@ mod tests {
 
     #[test]
     fn the_members_are_those_of_the_latest_answer() {
-        let configured: Vec<Arc<Node>> = ["near-1", "near-2"].iter().map(|address| Arc::new(Node::new(address, None))).collect();
+        let configured: Vec<Arc<Node>> =
+            ["near-1", "near-2"].iter().map(|address| Arc::new(Node::new(address, Dialer::over_network(None)))).collect();
         let nodes = Nodes::new(configured.clone());
         let (old, new) = ([(1, "far-1"), (2, "far-2")], [(1, "far-1"), (3, "far-3"), (4, "far-4")]);
         nodes.learn(vec![(configured[0].clone(), reply(1, 7, &old)), (configured[1].clone(), reply(2, 7, &old))]);

@@ -106,7 +106,10 @@ mod tests {
 
     #[test]
     fn row_groups_spread_evenly_and_one_stays_together() {
-        let nodes: Vec<_> = ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"].iter().map(|a| Arc::new(Node::new(a, None))).collect();
+        let nodes: Vec<_> = ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"]
+            .iter()
+            .map(|a| Arc::new(Node::new(a, crate::Dialer::over_network(None))))
+            .collect();
         let members = Nodes::new(nodes.clone()).members();
         let mut first = [0usize; 3];
         for segment in 0..300u64 {

@@ -176,7 +176,7 @@ impl StorageClient {
     }
 
     /// The log's id, if a snapshot has been taken.
-    pub(crate) fn log_id(&self) -> Option<String> {
+    pub fn log_id(&self) -> Option<String> {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.log_id.clone())
     }
 }
@@ -237,7 +237,7 @@ async fn serve(inner: Arc<Inner>) {
 
 /// Requests the changes since the last view from the leader, and stores and returns the resulting view.
 async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
-    // Every attempt carries the same operations. A leader that gets them twice ends their connection.
+    // Every attempt carries the same operations. A leader that gets them twice, or does not know their epoch, has the locks reclaimed.
     let locks = &inner.locks.next_message();
     let attempt = |node: Arc<Node>| async move {
         let (known, definitions) = {
@@ -256,7 +256,9 @@ async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
     let deadline = inner.deadlines.snapshot;
     let mut result = inner.leader.call(deadline, attempt).await;
     if let Some(locks) = locks {
-        inner.locks.answered(locks.connection, result.as_mut().ok().and_then(|(view, answers)| Some((answers.take()?, view.lsn))));
+        inner
+            .locks
+            .answered((locks.connection, locks.epoch), result.as_mut().ok().and_then(|(view, answers)| Some((answers.take()?, view.lsn))));
     }
     match result {
         Ok((view, _)) => Ok(view),

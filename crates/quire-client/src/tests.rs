@@ -112,7 +112,7 @@ async fn commits_share_a_call_where_the_node_keeps_it_open() {
 #[tokio::test]
 async fn an_answer_that_was_given_up_is_not_taken_for_the_next() {
     let node = Fake::start().await;
-    let client = StorageClient::with_deadlines(vec![node.address()], None, SHORT);
+    let client = StorageClient::with_deadlines(vec![node.address()], crate::Dialer::over_network(None), SHORT);
     client.snapshot().await.unwrap();
     node.hold_snapshots.store(true, SeqCst);
     assert!(client.snapshot().await.is_err());
@@ -213,7 +213,8 @@ async fn a_leader_that_hangs_is_left_for_the_one_that_leads_by_now() {
 async fn a_leader_that_takes_long_is_asked_once() {
     let (first, second) = (Fake::start().await, Fake::start().await);
     let nodes = vec![first.address(), second.address()];
-    let client = StorageClient::with_deadlines(nodes, None, Deadlines { commit: Duration::from_secs(2), ..SHORT });
+    let client =
+        StorageClient::with_deadlines(nodes, crate::Dialer::over_network(None), Deadlines { commit: Duration::from_secs(2), ..SHORT });
     client.snapshot().await.unwrap();
     first.fault(Fault::NeverAnswerCommits);
     assert!(matches!(client.commit(commit(5)).await, Err(ClientError::Unknown(TxnId(5)))));
@@ -252,7 +253,8 @@ async fn storage_out_of_reach_is_an_error_and_no_hang() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
-    let client = StorageClient::with_deadlines(vec![address.clone(), "not an address".to_string()], None, SHORT);
+    let client =
+        StorageClient::with_deadlines(vec![address.clone(), "not an address".to_string()], crate::Dialer::over_network(None), SHORT);
     let start = quire_kit::clock::now();
     let error = client.snapshot().await.unwrap_err();
     assert!(matches!(&error, ClientError::Unavailable { .. }), "{error}");
@@ -267,7 +269,7 @@ async fn storage_out_of_reach_is_an_error_and_no_hang() {
 #[tokio::test]
 async fn a_commit_that_was_never_sent_is_not_in_doubt_and_one_that_was_is() {
     let node = Fake::start().await;
-    let client = StorageClient::with_deadlines(vec![node.address()], None, SHORT);
+    let client = StorageClient::with_deadlines(vec![node.address()], crate::Dialer::over_network(None), SHORT);
     client.snapshot().await.unwrap();
     node.fault(Fault::NeverAnswerCommits);
     assert!(matches!(client.commit(commit(3)).await, Err(ClientError::Unknown(TxnId(3)))));

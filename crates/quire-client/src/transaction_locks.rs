@@ -4,22 +4,22 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quire_kit::clock;
 use quire_proto::v1::lock_answer::Status;
 use quire_proto::v1::lock_operation::{Held, Operation};
 use quire_proto::v1::take_locks::Policy;
 use quire_proto::{encode_rows, v1};
-use quire_types::{LockMode, LockName, Lsn, RowId, RowSet, TableId};
+use quire_types::{LockMode, LockName, Lsn, RowId, RowSet, TableId, TxnId};
 use tokio::sync::oneshot;
 
 use crate::client::StorageClient;
 use crate::error::ClientError;
-use crate::lock_connection::{self, Connection, Grant, Owner};
+use crate::lock_attachment;
+use crate::lock_connection::{Attachment, Connection, Grant, Owner, REQUEST_LOCKS_MAX};
 use crate::locks::{ListedLock, LockSession, milliseconds};
 use crate::snapshot;
 
-/// The most locks in one request. The leader's lock table does nothing else for the millisecond or two that they take.
-const REQUEST_LOCKS_MAX: usize = 4096;
-/// The most attempts of a lock request whose connection to the leader keeps being lost.
+/// The most attempts in a row of a lock request that no leader answers.
 const CONNECTIONS_MAX: usize = 16;
 
 /// A lock that a transaction asks for.
@@ -108,8 +108,8 @@ pub enum LockError {
     Client(#[from] ClientError),
 }
 
-/// The locks of one transaction. They are released by its commit, by [`TransactionLocks::end`], or when the node's connection to the leader
-/// ends. Below feature level 7, every request succeeds at once and locks nothing.
+/// The locks of one transaction. They are released by its commit, by [`TransactionLocks::end`], or when the node's connection for locks is
+/// lost. Below feature level 7, every request succeeds at once and locks nothing.
 #[derive(Debug)]
 pub struct TransactionLocks {
     client: StorageClient,
@@ -129,7 +129,7 @@ pub struct TransactionLocks {
 /// A guard for a lock request without a final answer. If dropped early, it cancels the request at the leader.
 struct LockRequestGuard<'a> {
     locks: &'a TransactionLocks,
-    connection: u64,
+    attachment: Attachment,
     request: u64,
     is_over: bool,
 }
@@ -137,7 +137,7 @@ struct LockRequestGuard<'a> {
 impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
         let mut current = self.locks.client.inner.locks.current.lock();
-        let Some(connection) = current.as_mut().filter(|connection| connection.id == self.connection) else { return };
+        let Some(connection) = current.as_mut().filter(|connection| connection.attachment() == self.attachment) else { return };
         connection.answers.remove(&self.request);
         connection.events.remove(&self.request);
         if !self.is_over {
@@ -227,22 +227,9 @@ impl TransactionLocks {
         // At the leader, a new request would end the owner's current wait.
         let Ok(_asking) = self.asking.try_lock() else { return };
         self.with(|connection| {
-            for part in wanted.chunks(REQUEST_LOCKS_MAX) {
-                let request = self.client.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
-                connection.push(Operation::Take(v1::TakeLocks {
-                    request,
-                    owner: Some(self.wire),
-                    mark,
-                    locks: part.iter().map(wire_lock).collect(),
-                    policy: Policy::Skip.into(),
-                    enough: part.len() as u32,
-                    ..Default::default()
-                }));
-                connection.answers.insert(request, oneshot::channel().0);
-                let owner = self.owner(connection);
-                (owner.is_remote, owner.unawaited) = (true, Some(request));
-                part.iter().for_each(|lock| owner.reserved.add((lock.name, lock.mode), mark));
-            }
+            let owner = self.owner(connection);
+            wanted.iter().for_each(|lock| owner.reserved.add((lock.name, lock.mode), mark));
+            connection.reserve(&self.client.inner.locks.numbers, self.wire, mark, &wanted.iter().map(wire_lock).collect::<Vec<_>>());
         });
     }
 
@@ -262,31 +249,58 @@ impl TransactionLocks {
         self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], encode_rows(rows), patience).await
     }
 
-    async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
+    async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, mut patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
         let _asking = self.asking.lock().await;
-        for _ in 0..CONNECTIONS_MAX {
-            let is_connected = self.client.inner.locks.current.lock().is_some();
+        let mut unanswered = 0;
+        while unanswered < CONNECTIONS_MAX {
+            let is_connected = self.client.inner.locks.current.lock().as_ref().is_some_and(|connection| connection.is_attached);
             // Opening a connection is rare, and its future is large.
-            let is_connected = is_connected || Box::pin(lock_connection::connect(&self.client.inner)).await?;
+            let is_connected = is_connected || Box::pin(lock_attachment::connect(&self.client.inner)).await?;
             if !is_connected || self.has_ended.load(Ordering::Relaxed) {
                 let done = if let IfLocked::Skip { enough } = patience.if_locked { enough.min(wanted.len()) } else { wanted.len() };
                 return Ok(AcquiredLocks { done, ..AcquiredLocks::default() });
             }
-            if let Some(taken) = self.take_on_one_connection(wanted, &rows, patience).await? {
+            let mut waited = None;
+            if let Some(taken) = self.take_on_one_connection(wanted, &rows, patience, &mut waited).await? {
                 return Ok(taken);
             }
+            unanswered = if waited.is_some() { 0 } else { unanswered + 1 };
+            patience.timeout = patience.timeout.map(|timeout| timeout.saturating_sub(waited.unwrap_or_default()));
         }
-        Err(ClientError::Unavailable { reason: "the connection for locks ends again and again".to_string() }.into())
+        Err(ends_again().into())
     }
 
-    /// Acquires locks on the current connection. Returns `None` if the connection is lost meanwhile.
+    /// Checks with the leader that no lock has been lost. By then the leader has processed all earlier requests and releases.
+    pub async fn confirm(&self) -> Result<bool, ClientError> {
+        let inner = &self.client.inner;
+        for _ in 0..CONNECTIONS_MAX {
+            if !lock_attachment::is_attached(inner).await || self.has_lost_locks() {
+                return Ok(!self.has_lost_locks());
+            }
+            let ((answered, answer), request) = (oneshot::channel(), inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1);
+            self.with(|connection| {
+                connection.push(Operation::Take(v1::TakeLocks { request, owner: Some(self.wire), ..Default::default() }));
+                connection.answers.insert(request, answered);
+                self.owner(connection).is_remote = true;
+            });
+            self.client.ask_leader().await?;
+            if answer.await.is_ok() {
+                return Ok(!self.has_lost_locks());
+            }
+        }
+        Err(ends_again())
+    }
+
+    /// Acquires locks in the connection's current epoch. Returns `None` if the epoch ends meanwhile, and sets `waited` to the length of a
+    /// wait that was cut short.
     async fn take_on_one_connection(
         &self,
         wanted: &[WantedLock],
         rows: &Bytes,
         patience: LockWaitOptions<'_>,
+        waited: &mut Option<Duration>,
     ) -> Result<Option<AcquiredLocks>, LockError> {
-        let (mut taken, first) = (AcquiredLocks::default(), self.with(|connection| connection.id));
+        let (mut taken, first) = (AcquiredLocks::default(), self.with(|connection| connection.attachment()));
         loop {
             let enough = match patience.if_locked {
                 IfLocked::Skip { enough } => enough - (taken.done - taken.skipped.len()),
@@ -298,7 +312,7 @@ impl TransactionLocks {
             let ((answered, answer), (ended, event)) = (oneshot::channel(), oneshot::channel());
             let request = self.client.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
             let asked = self.with(|connection| {
-                if Some(connection.id) != first {
+                if Some(connection.attachment()) != first || !connection.is_attached {
                     return None;
                 }
                 let places = self.missing(connection, wanted, &mut taken, patience.if_locked);
@@ -314,25 +328,34 @@ impl TransactionLocks {
                     connection.events.insert(request, ended);
                     self.owner(connection).is_remote = true;
                 }
-                Some((connection.id, places))
+                Some((connection.attachment(), places))
             });
-            let Some((connection, places)) = asked.flatten() else { return Ok(None) };
+            let Some((attachment, places)) = asked.flatten() else { return Ok(None) };
             if places.is_empty() {
                 return Ok(Some(AcquiredLocks { done: wanted.len(), ..taken }));
             }
-            let mut pending = LockRequestGuard { locks: self, connection, request, is_over: false };
+            let mut pending = LockRequestGuard { locks: self, attachment, request, is_over: false };
             let view = self.client.ask_leader().await?;
             let Ok(mut answer) = answer.await else { return Ok(None) };
             (taken.since, taken.has_asked, taken.has_waited) = (view.lsn, true, false);
             let done = (answer.done as usize).min(places.len());
-            self.note_answer(connection, wanted, (&places[..done], &answer), patience.if_locked, &mut taken);
+            let granted = (wanted, rows, patience.if_locked);
+            if !self.note_answer(attachment, granted, (&places[..done], &answer), &mut taken) {
+                return Ok(None);
+            }
             let next = places.get(done).copied();
             if let (Some(next), status @ (Status::Queued | Status::QueuedForSet)) = (next, answer.status()) {
                 let _waiting = ((patience.on_wait)(wanted[next].name), self.client.inner.locks.waiters.clone());
-                let Ok((event, seen)) = event.await else { return Ok(None) };
+                let began = clock::now();
+                let Ok((event, seen)) = event.await else {
+                    *waited = Some(clock::since(began));
+                    return Ok(None);
+                };
                 answer = event;
                 if status == Status::Queued && answer.status() == Status::Done {
-                    self.note_answer(connection, wanted, (&[next], &answer), patience.if_locked, &mut taken);
+                    if !self.note_answer(attachment, granted, (&[next], &answer), &mut taken) {
+                        return Ok(None);
+                    }
                     (taken.since, taken.has_waited) = (seen.unwrap_or(taken.since), seen.is_none());
                 }
             }
@@ -386,30 +409,42 @@ impl TransactionLocks {
         }
     }
 
-    /// Records the locks at `places` that the leader's answer granted or skipped.
+    /// Records the locks at `places` that the leader's answer granted or skipped. Returns false if the attachment has ended: the locks were
+    /// then not reclaimed, and must be requested again.
     fn note_answer(
         &self,
-        id: u64,
-        wanted: &[WantedLock],
+        attachment: Attachment,
+        (wanted, rows, if_locked): (&[WantedLock], &Bytes, IfLocked),
         (places, answer): (&[usize], &v1::LockAnswer),
-        if_locked: IfLocked,
         taken: &mut AcquiredLocks,
-    ) {
-        let Some(last) = places.last() else { return };
+    ) -> bool {
+        let Some(last) = places.last() else { return true };
         taken.done = last + 1;
         taken.skipped.extend(answer.skipped.iter().filter_map(|at| places.get(*at as usize)));
-        if let LockName::RowSet(table, _) = wanted[*last].name {
-            taken.contended = answer.contended.iter().map(|hash| LockName::Key(table, *hash)).collect();
-        } else if if_locked != IfLocked::Outwait {
-            let grant = Grant { mark: self.mark.load(Ordering::Relaxed), is_local: false };
-            let granted = places.iter().filter(|place| taken.skipped.binary_search(place).is_err()).map(|place| &wanted[*place]);
-            self.with(|connection| {
-                if connection.id == id {
-                    let owner = self.owner(connection);
-                    granted.for_each(|lock| owner.add(lock.name, lock.mode, grant));
-                }
-            });
-        }
+        let noted = self.with(|connection| {
+            if connection.attachment() != attachment {
+                return false;
+            }
+            let (owner, mark) = (self.owner(connection), self.mark.load(Ordering::Relaxed));
+            if let LockName::RowSet(table, _) = wanted[*last].name {
+                taken.contended = answer.contended.iter().map(|hash| LockName::Key(table, *hash)).collect();
+                owner.sets.push(v1::reclaim::RowSet { lock: Some(wire_lock(&wanted[*last])), mark, rows: rows.clone() });
+            } else if if_locked != IfLocked::Outwait {
+                let granted = places.iter().filter(|place| taken.skipped.binary_search(place).is_err()).map(|place| &wanted[*place]);
+                granted.for_each(|lock| owner.add(lock.name, lock.mode, Grant { mark, is_local: false }));
+            }
+            true
+        });
+        noted.unwrap_or(false)
+    }
+
+    /// Releases a lock that was requested, whether or not the leader has granted it.
+    pub(crate) fn abandon(&self, lock: (LockName, LockMode)) {
+        self.with(|connection| {
+            self.owner(connection).held.remove(&lock);
+            connection.push(Operation::Release(Held { owner: Some(self.wire), mark: 0, locks: vec![lock.into()] }));
+        });
+        snapshot::ask_soon(&self.client.inner);
     }
 
     /// Releases locks that the leader granted and that turned out to be unnecessary. Locks also requested through
@@ -419,6 +454,12 @@ impl TransactionLocks {
             let owner = self.owner(connection);
             let needless = locks.into_iter().filter(|lock| owner.held.remove(lock).is_some() && !owner.reserved.contains(lock));
             let locks: Vec<v1::Lock> = needless.map(Into::into).collect();
+            // A session may take and release advisory locks for ever.
+            if owner.order.len() > 2 * owner.held.len() {
+                let Owner { order, held, .. } = owner;
+                order.retain(|(_, name, mode)| held.contains_key(&(*name, *mode)));
+                order.dedup();
+            }
             (!locks.is_empty()).then(|| connection.push(Operation::Release(Held { owner: Some(self.wire), mark: 0, locks })))
         });
         if is_due.flatten().is_some() {
@@ -441,6 +482,7 @@ impl TransactionLocks {
         let is_due = self.with(|connection| {
             let owner = connection.owners.get_mut(&self.wire.number)?;
             owner.reserved.forget_since(mark);
+            owner.sets.retain(|set| set.mark < mark);
             while let Some((taken_at, name, mode)) = owner.order.pop_if(|(taken_at, ..)| *taken_at >= mark) {
                 if owner.held.get(&(name, mode)).is_some_and(|grant| grant.mark == taken_at) {
                     owner.held.remove(&(name, mode));
@@ -477,14 +519,14 @@ impl TransactionLocks {
         self.locks_keys_at_commit.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the lock information to send with the transaction's commit.
-    pub(crate) fn for_commit(&self) -> v1::CommitLocks {
+    /// Returns the lock information to send with the transaction's commit `txn_id`.
+    pub(crate) fn for_commit(&self, txn_id: TxnId) -> v1::CommitLocks {
         let (needed, locks_keys) = (self.needed_connection.load(Ordering::Relaxed), self.locks_keys_at_commit.load(Ordering::Relaxed));
         let current = self.with(|connection| {
             let unawaited = self.owner(connection).unawaited;
             let unanswered = unawaited.filter(|request| connection.answers.contains_key(request));
             let owner = self.owner(connection);
-            owner.unawaited = unanswered;
+            (owner.unawaited, owner.commit) = (unanswered, Some(txn_id));
             owner.is_remote |= locks_keys;
             connection.id
         });
@@ -512,6 +554,10 @@ impl Drop for TransactionLocks {
             self.end();
         }
     }
+}
+
+fn ends_again() -> ClientError {
+    ClientError::Unavailable { reason: "the connection for locks ends again and again".to_string() }
 }
 
 fn wire_lock(lock: &WantedLock) -> v1::Lock {
