@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
@@ -132,6 +132,8 @@ pub struct OpenSession {
     settings: SharedSettings,
     cancel: CancelHandle,
     is_to_end: Shutdown,
+    /// The error with which the session ends, unless an administrator has ended it.
+    end_reason: OnceLock<SqlError>,
     doing: Mutex<SessionActivity>,
     /// What the session's running statement is waiting for, if anything.
     waits_for: Mutex<Option<Wait>>,
@@ -259,6 +261,7 @@ impl OpenSession {
             settings,
             cancel,
             is_to_end: Shutdown::new(),
+            end_reason: OnceLock::new(),
             doing: Mutex::new(SessionActivity { since: began, ..SessionActivity::default() }),
             waits_for: Mutex::default(),
             progress: Mutex::default(),
@@ -359,6 +362,16 @@ impl OpenSession {
         self.cancel.interrupt();
     }
 
+    /// Ends the session because its locks may go to others. A statement outside a transaction block goes on without its row and table
+    /// locks: its client has seen nothing that they protect, and the log certifies its commit.
+    pub fn lose_locks(&self, are_advisory: bool) {
+        let doing = self.doing();
+        if are_advisory || doing.state != State::Active || doing.transaction_began != doing.statement_began {
+            self.end_reason.get_or_init(|| if are_advisory { lost_advisory_locks() } else { lost_transaction_locks() });
+            self.end();
+        }
+    }
+
     /// Completes when the session must terminate, with the error for its client. A commit under way first gets time to finish and be
     /// reported.
     pub async fn is_to_end(&self) -> SqlError {
@@ -371,7 +384,7 @@ impl OpenSession {
         }
         match commits {
             true => unknown_outcome(),
-            false => terminated(),
+            false => self.end_reason.get().cloned().unwrap_or_else(terminated),
         }
     }
 }
@@ -379,6 +392,18 @@ impl OpenSession {
 /// Builds the error 57P01 for a session that an administrator has terminated.
 pub fn terminated() -> SqlError {
     SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+}
+
+/// Builds the error 57P01 for a session whose advisory locks may be held by others.
+pub fn lost_advisory_locks() -> SqlError {
+    SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its advisory locks were lost")
+}
+
+/// Builds the error for a session whose transaction has lost its locks. It is 40001, as when a PostgreSQL standby ends a session, so that
+/// applications repeat the transaction.
+fn lost_transaction_locks() -> SqlError {
+    SqlError::new(sqlstate::SERIALIZATION_FAILURE, "terminating connection because the locks of its transaction were lost")
+        .with_hint("In a moment you should be able to reconnect to the database and repeat your command.")
 }
 
 /// A session's entry in the node's registry, which is removed when this is dropped.

@@ -64,6 +64,7 @@ impl Engine {
         async move {
             self.closing.trigger();
             self.tasks.stop();
+            self.client.close_locks().await;
             self.source.cache().close().await;
         }
         .boxed()

@@ -93,6 +93,14 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
         let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
         let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
         task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
+        let holders = Arc::downgrade(&open_sessions);
+        client.on_lost_locks(move |lost| {
+            holders
+                .upgrade()
+                .and_then(|sessions| sessions.find(lost.pid))
+                .into_iter()
+                .for_each(|session| session.lose_locks(lost.are_advisory));
+        });
         let engine = Arc::new(Engine {
             client,
             source,

@@ -1,6 +1,6 @@
 //! A session's advisory locks, which it shares with the nested sessions of its functions.
 //!
-//! The storage leader keeps the locks for as long as the session's stream lives (`quire_client::SessionLocks`). A release is sent at once
+//! The storage leader keeps the locks for as long as the session's `quire_client::SessionLocks` live. A release is sent at once
 //! without waiting, also after an error. The end of the statement waits for the leader's reply.
 
 use std::pin::pin;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
+use quire_node::open_sessions::lost_advisory_locks;
 use quire_settings::settings::EffectiveSettings;
 use quire_types::LockName;
 use tokio::sync::Notify;
@@ -109,7 +110,7 @@ impl AdvisoryLocks {
 
     /// Returns the error that terminates the session if it has lost its advisory locks, since it must not continue without them.
     pub(crate) fn lost(&self) -> Option<SqlError> {
-        self.shared.state.lock().is_lost.then(lost_locks)
+        self.shared.state.lock().is_lost.then(lost_advisory_locks)
     }
 
     /// Confirms with the leader that the session still holds its advisory locks. Fails with 57P01 if they were lost.
@@ -323,10 +324,6 @@ impl AdvisoryLocks {
 
     fn lose(&self) -> SqlError {
         self.shared.state.lock().is_lost = true;
-        lost_locks()
+        lost_advisory_locks()
     }
-}
-
-fn lost_locks() -> SqlError {
-    SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its advisory locks were lost")
 }
