@@ -34,7 +34,9 @@ pub(crate) fn packages() -> Result<BTreeMap<String, Package>> {
         let name = package["name"].as_str().context("a package without a name")?;
         let manifest = Path::new(package["manifest_path"].as_str().context("a package without a manifest")?);
         let dependencies = package["dependencies"].as_array().context("a package without dependencies")?;
-        let uses = dependencies.iter().filter_map(|d| d["name"].as_str()).map(str::to_string).collect();
+        // The simulation of storage runs the real client.
+        let is_simulated = |d: &&serde_json::Value| package["name"] == "quire-storage" && d["name"] == "quire-client" && d["kind"] == "dev";
+        let uses = dependencies.iter().filter(|d| !is_simulated(d)).filter_map(|d| d["name"].as_str()).map(str::to_string).collect();
         packages
             .insert(name.to_string(), Package { directory: manifest.parent().context("a manifest has a directory")?.to_path_buf(), uses });
     }

@@ -23,7 +23,7 @@ const WORLD: &[&str] = &[
 
 /// The crates of a storage group, in which a simulation's seed must decide everything. `select!` polls its branches in random order unless
 /// told not to, and an instant's `elapsed` reads the machine's clock.
-const SIMULATED: &[&str] = &["quire-storage", "quire-objects", "quire-kit"];
+const SIMULATED: &[&str] = &["quire-storage", "quire-client", "quire-objects", "quire-kit"];
 
 /// The ways into DataFusion's own SQL front end, whose rules for names and types are not PostgreSQL's.
 const OTHER_FRONT_END: &[&str] = &[

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quire_client::StorageClient;
 use quire_kit::clock;
 use quire_storage::simulation::Archive;
 
-use super::client::Client;
+use super::compute;
 use super::group::Group;
 use super::ledger::Ledger;
 use super::network::{Name, Network};
@@ -25,10 +26,10 @@ pub(super) async fn tell() {
     for name in group.names() {
         group.start(name).await;
     }
-    let mut writer = Client::new(network, WRITER);
-    let ledger = Ledger::begin(&mut writer).await;
+    let writer = compute::start(&network, WRITER);
+    let ledger = Ledger::begin(&writer).await;
 
-    commit_for(FIRST_SECONDS, &mut writer, &ledger).await;
+    commit_for(FIRST_SECONDS, &writer, &ledger).await;
     let early = Archive::list(group.bucket.objects(), ledger.log()).await.unwrap();
     let count = early.changes().len() as u64;
     assert!((100..=FIRST_SECONDS + 2).contains(&count), "{count} objects in {FIRST_SECONDS} s");
@@ -38,14 +39,14 @@ pub(super) async fn tell() {
     // In the simulation's time. Two rounds, each of which may have a slow request of 2 s; one after the other they take 7 s on average.
     assert!(clock::since(requests_began) < Duration::from_millis(4500), "{:?}", clock::since(requests_began));
 
-    commit_for(ALL_SECONDS - FIRST_SECONDS, &mut writer, &ledger).await;
+    commit_for(ALL_SECONDS - FIRST_SECONDS, &writer, &ledger).await;
     let late = Archive::list(group.bucket.objects(), ledger.log()).await.unwrap();
     let newest = *late.checkpoints().last().unwrap();
     let behind = late.changes().iter().filter(|last| **last > newest).count();
     assert!(newest > replayed && behind < 100, "{behind} objects after the checkpoint of LSN {newest}");
 }
 
-async fn commit_for(seconds: u64, writer: &mut Client, ledger: &Ledger) {
+async fn commit_for(seconds: u64, writer: &StorageClient, ledger: &Ledger) {
     let began = clock::now();
     while clock::since(began).as_secs() < seconds {
         ledger.insert_row(writer).await;

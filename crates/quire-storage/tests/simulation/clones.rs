@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow::array::{Int64Array, RecordBatch, StringViewArray};
+use quire_client::StorageClient;
 use quire_kit::{clock, random};
 use quire_storage::simulation::{self, State};
 use quire_storage::{RestoreOptions, RestoreTarget};
@@ -12,7 +13,7 @@ use quire_types::{
     CatalogChange, Commit, Lsn, Outcome, RowId, SegmentMeta, Share, SharedSegment, TableDef, TableId, TableWrite, TxnId, View,
 };
 
-use super::client::Client;
+use super::compute;
 use super::group::{Group, RETENTION};
 use super::ledger::{self, Ledger};
 use super::network::{Name, Network};
@@ -32,8 +33,7 @@ type Tables = BTreeMap<TableId, Rows>;
 
 struct World {
     group: Group,
-    client: Client,
-    log: String,
+    client: StorageClient,
     committed: Lsn,
     tables: Tables,
     /// The read view and the expected rows before each step of the simulation.
@@ -45,9 +45,9 @@ pub(super) async fn tell() -> Vec<String> {
     let network = Network::new(BYTES_PER_SECOND, None);
     let mut group = Group::new(network.clone());
     group.heal().await;
-    let mut client = Client::new(network.clone(), CLIENT);
-    let log = Ledger::begin(&mut client).await.log();
-    let mut world = World { group, client, log, committed: Lsn(1), tables: [(T, Rows::new())].into(), past: vec![] };
+    let client = compute::start(&network, CLIENT);
+    Ledger::begin(&client).await;
+    let mut world = World { group, client, committed: Lsn(1), tables: [(T, Rows::new())].into(), past: vec![] };
     for step in 1..=STEPS {
         if random::below(5) == 0 {
             happen(&mut world.group).await;
@@ -132,11 +132,11 @@ impl World {
     /// Commits a transaction, and heals the group if it cannot answer.
     async fn commit(&mut self, catalog: Vec<CatalogChange>, writes: Vec<TableWrite>) -> Outcome {
         let commit = Commit { catalog, writes, ..ledger::commit(TxnId(random::u128()), self.committed, TableWrite::default()) };
-        let outcome = match clock::timeout(2 * PAUSE, self.client.commit(&self.log, &commit)).await {
+        let outcome = match clock::timeout(2 * PAUSE, compute::commit(&self.client, commit.clone(), None)).await {
             Ok(Some(outcome)) => outcome,
             _ => {
                 self.group.heal().await;
-                self.client.commit(&self.log, &commit).await.expect("a healed group answers")
+                self.client.commit(commit).await.expect("a healed group answers")
             }
         };
         self.group.network.note(format_args!("outcome {outcome:?}"));
@@ -166,7 +166,7 @@ impl World {
 
     async fn restore(&self) {
         self.group.archived().await;
-        let (data_dir, log) = (self.group.place("restored"), Some(self.log.clone()));
+        let (data_dir, log) = (self.group.place("restored"), Some(self.client.log_id().unwrap()));
         let options = RestoreOptions {
             object_store: String::new(),
             data_dir: data_dir.clone(),

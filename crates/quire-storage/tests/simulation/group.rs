@@ -12,7 +12,7 @@ use quire_kit::simulation::Process;
 use quire_kit::{Shutdown, clock};
 use quire_objects::simulation::Bucket;
 use quire_proto::v1;
-use quire_storage::simulation::{self, Dump, Inspector, Machine};
+use quire_storage::simulation::{self, Dump, Inspector, Machine, Safeguard};
 use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
 use quire_types::NodeId;
 
@@ -55,6 +55,10 @@ struct Running {
 pub(super) struct Group {
     pub(super) network: Network,
     pub(super) bucket: Bucket,
+    /// The safeguard that nodes are started without.
+    pub(super) without: Option<Safeguard>,
+    /// The percentage of lock requests after which a leader forgets the transaction's locks.
+    pub(super) forget_locks_percent: u8,
     /// The current and prospective members of the simulated storage group.
     members: BTreeMap<Name, Member>,
     /// The last node id in use. Ids are not reused.
@@ -66,7 +70,7 @@ impl Group {
     /// Creates a group of nodes with empty disks, none of them started.
     pub(super) fn new(network: Network) -> Group {
         let members = FIRST.map(|name| (name, Member::default())).into();
-        Group { network, bucket: Bucket::new(), members, last: FIRST[2], disks: disk::place() }
+        Group { network, bucket: Bucket::new(), without: None, forget_locks_percent: 0, members, last: FIRST[2], disks: disk::place() }
     }
 
     /// Returns the addresses of the simulated storage group's current and prospective members.
@@ -118,7 +122,7 @@ impl Group {
             compact: CompactOptions::default(),
             keep: KeepOptions { retention: RETENTION, ..KeepOptions::default() },
             pressure: PressureOptions::default(),
-            forget_locks_percent: 5,
+            forget_locks_percent: self.forget_locks_percent,
         }
     }
 
@@ -154,6 +158,7 @@ impl Group {
             connector: self.network.connector(name),
             objects: self.bucket.objects(),
             disk_bytes: Box::new(room),
+            without: self.without,
         };
         let starting = process.spawn(simulation::start(options, machine, shutdown.clone()));
         let node = starting.await.unwrap().unwrap();

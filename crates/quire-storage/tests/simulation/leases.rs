@@ -1,14 +1,13 @@
 //! A snapshot with a lease is the latest for as long as that says, whatever becomes of the leader.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use quire_kit::clock::{self, Instant};
-use quire_kit::{random, task};
-use quire_types::Lsn;
+use quire_client::StorageClient;
+use quire_kit::{clock, random, task};
 
-use super::client::Client;
+use super::compute;
 use super::group::Group;
 use super::ledger::Ledger;
 use super::network::{Name, Network};
@@ -27,10 +26,10 @@ pub(super) async fn tell() {
     for name in group.names() {
         group.start(name).await;
     }
-    let mut writer = Client::new(network.clone(), WRITER);
-    let ledger = Ledger::begin(&mut writer).await;
-    let leases: Arc<Mutex<Vec<(Lsn, Instant)>>> = Arc::default();
-    let reading = task::spawn("reader", read(Client::new(network.clone(), READER), ledger.clone(), leases.clone()));
+    let writer = compute::start(&network, WRITER);
+    let ledger = Ledger::begin(&writer).await;
+    let (reader, leases) = (compute::start(&network, READER), Arc::new(AtomicUsize::new(0)));
+    let reading = task::spawn("reader", read(reader.clone(), ledger.clone(), leases.clone()));
     let mut rounds_with_leases = 0;
     for round in 0..ROUNDS {
         clock::sleep(BETWEEN).await;
@@ -40,22 +39,15 @@ pub(super) async fn tell() {
                 0 => {}
                 1 => group.stop(leader).await,
                 2 => group.kill(leader, None),
-                _ => {
-                    for other in group.names() {
-                        network.cut(leader, other);
-                        network.cut(other, leader);
-                    }
-                }
+                _ => network.isolate(leader, &group.names()),
             }
         };
         let commit = async {
             clock::sleep(Duration::from_micros(random::below(3000))).await;
-            ledger.transact(&mut Client::at(network.clone(), WRITER, network.after(leader))).await;
-            let (known, now) = (ledger.known(), clock::now());
-            let leases = std::mem::take(&mut *leases.lock());
-            let broken = leases.iter().find(|(lsn, until)| *lsn < known && now < *until);
-            assert!(broken.is_none(), "round {round}: {known} is acknowledged at {now:?}, in spite of {broken:?}");
-            !leases.is_empty()
+            ledger.transact(&writer).await;
+            let (known, leased) = (ledger.known(), reader.leased_view().map(|view| view.lsn));
+            assert!(leased.is_none_or(|lsn| lsn >= known), "round {round}: {known} is acknowledged in spite of a lease on {leased:?}");
+            leases.swap(0, Ordering::Relaxed) > 0
         };
         rounds_with_leases += usize::from(tokio::join!(biased; trouble, commit).1);
         group.heal().await;
@@ -66,12 +58,13 @@ pub(super) async fn tell() {
     assert!(rounds_with_leases >= ROUNDS / 2, "leases in {rounds_with_leases} rounds");
 }
 
-async fn read(mut client: Client, ledger: Ledger, leases: Arc<Mutex<Vec<(Lsn, Instant)>>>) {
+/// Takes snapshots without a pause, and counts those that came with a lease.
+async fn read(client: StorageClient, ledger: Ledger, leases: Arc<AtomicUsize>) {
     loop {
         let known = ledger.known();
-        if let Some((lsn, until)) = client.leased_snapshot(&ledger.log(), known).await {
-            assert!(lsn >= known, "a snapshot of {lsn} lacks {known}");
-            leases.lock().extend(until.map(|until| (lsn, until)));
+        if let Ok(view) = client.ask_leader().await {
+            assert!(view.lsn >= known, "a snapshot of {} lacks {known}", view.lsn);
+            leases.fetch_add(usize::from(client.leased_view().is_some()), Ordering::Relaxed);
         }
         clock::sleep(Duration::from_millis(1)).await;
     }

@@ -10,13 +10,16 @@ use std::time::Duration;
 use arrow::array::{Int64Array, RecordBatch, StringViewArray};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use quire_client::{LockSession, StorageClient, WantedLock};
 use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::Objects;
 use quire_storage::simulation;
-use quire_types::{CatalogChange, Commit, Isolation, KeyAssert, LockName, Lsn, Outcome, RowId, SegmentMeta, TableId, TableWrite, TxnId};
+use quire_types::{
+    CatalogChange, Commit, Isolation, KeyAssert, LockMode, LockName, Lsn, Outcome, RowId, SegmentMeta, TableId, TableWrite, TxnId,
+};
 
-use super::client::Client;
+use super::compute;
 use crate::two_columns::{self, Rows, T, table};
 
 /// A simulated client's transaction, as the test oracle records it.
@@ -43,7 +46,7 @@ enum Guard {
 
 /// The usual maximum time for which a transaction holds its lock.
 const HOLDS: Duration = Duration::from_millis(200);
-/// How long one in fifty simulated transactions hangs: long enough for the leader to take its lock away.
+/// How long one in fifty simulated transactions hangs: long enough for a leader to change meanwhile.
 const HANGS: Duration = Duration::from_secs(5);
 
 impl Guard {
@@ -70,11 +73,15 @@ struct State {
 
 impl Ledger {
     /// Creates the table and an empty ledger.
-    pub(super) async fn begin(client: &mut Client) -> Ledger {
-        let (log, _) = client.snapshot("", Lsn(0)).await.expect("the group begins");
+    pub(super) async fn begin(client: &StorageClient) -> Ledger {
+        // On slow links the first election may take longer than one call waits.
+        if client.snapshot().await.is_err() {
+            client.snapshot().await.expect("the group begins");
+        }
+        let log = client.log_id().unwrap();
         let create = Commit { catalog: vec![CatalogChange::CreateTable(table())], ..commit(TxnId(1), Lsn(0), TableWrite::default()) };
         let create = Commit { writes: vec![], ..create };
-        assert_eq!(client.commit(&log, &create).await, Some(Outcome::Committed(Lsn(1))));
+        assert_eq!(compute::commit(client, create, None).await, Some(Outcome::Committed(Lsn(1))));
         let state = State { log, done: vec![], known: Lsn(1), rows: 0, last: clock::now(), silence: Duration::ZERO };
         Ledger(Arc::new(Mutex::new(state)))
     }
@@ -103,41 +110,57 @@ impl Ledger {
     }
 
     /// Commits one small row.
-    pub(super) async fn insert_row(&self, client: &mut Client) {
+    pub(super) async fn insert_row(&self, client: &StorageClient) {
         let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![], locked: None };
-        client.commit(&self.log(), &transaction.commit(self.known())).await.unwrap().committed().unwrap();
+        let lsn = client.commit(transaction.commit(self.known())).await.unwrap().committed().unwrap();
+        self.0.lock().known = lsn;
+    }
+
+    /// Tries to commit one small row.
+    pub(super) async fn transact_small(&self, client: &StorageClient) {
+        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![], locked: None };
+        let outcome = compute::commit(client, transaction.commit(self.known()), None).await;
+        self.note(transaction, outcome);
     }
 
     /// Runs one random transaction, with any outcome.
-    pub(super) async fn transact(&self, client: &mut Client) {
+    pub(super) async fn transact(&self, client: &StorageClient) {
         let (transaction, snapshot) = {
             let state = self.0.lock();
             (Transaction::any(state.rows), state.known)
         };
-        let outcome = client.commit(&self.log(), &transaction.commit(snapshot)).await;
+        let outcome = compute::commit(client, transaction.commit(snapshot), None).await;
         let known = self.note(transaction, outcome);
         if random::below(8) == 0
-            && let Some((_, lsn)) = client.snapshot(&self.log(), known).await
+            && let Ok(lsn) = client.snapshot().await.map(|view| view.lsn)
         {
             assert!(lsn >= known, "a snapshot of {lsn} lacks what was acknowledged before, at {known}");
         }
     }
 
     /// Runs one transaction that waits for a key's lock, and checks the key at a later LSN than its snapshot.
-    pub(super) async fn transact_with_lock(&self, client: &mut Client) {
-        let (log, snapshot) = (self.log(), self.known());
+    pub(super) async fn transact_with_lock(&self, client: &StorageClient) {
+        let (snapshot, locks) = (self.known(), client.transaction_locks(LockSession::new(0)));
         let guard = [Guard::Log, Guard::Lock, Guard::Both][random::below(3) as usize];
-        let Some(held) = client.lock(&log, snapshot, LockName::of_key(T, guard.key())).await else { return };
-        let (locks, checked_at) = (held.for_commit(guard != Guard::Log), held.lsn);
+        let wanted = WantedLock::new(LockName::of_key(T, guard.key()), LockMode::Update);
+        let Ok(taken) = locks.take(&[wanted], compute::waiting()).await else { return };
+        if guard != Guard::Log {
+            locks.need_at_commit();
+        }
+        let checked_at = match taken.has_waited {
+            true => client.ask_leader().await.map(|view| view.lsn),
+            false => Ok(taken.since),
+        };
+        // Below feature level 7 a request succeeds without locking.
+        let Some(checked_at) = checked_at.ok().filter(|_| taken.has_asked) else { return };
         let holds = if random::below(50) == 0 { HANGS } else { Duration::from_micros(random::below(HOLDS.as_micros() as u64)) };
         clock::sleep(holds).await;
         let inserted = vec![(guard as i64, String::new())];
         let transaction = Transaction { id: TxnId(random::u128()), inserted, deleted: vec![], locked: Some((guard, checked_at)) };
-        let outcome = client.commit_holding(&log, &transaction.commit(snapshot), vec![locks]).await;
+        let outcome = compute::commit(client, transaction.commit(snapshot), Some(&locks)).await;
         let is_conflict = matches!(outcome, Some(Outcome::KeyConflict { .. }));
         assert!(!is_conflict || guard == Guard::Log, "{transaction:?} has held its lock, and meets a conflict");
         self.note(transaction, outcome);
-        drop(held);
     }
 
     fn note(&self, transaction: Transaction, outcome: Option<Outcome>) -> Lsn {
@@ -153,14 +176,11 @@ impl Ledger {
     }
 
     /// Returns all committed transactions, asking the log for the outcome of commits that got no answer.
-    pub(super) async fn history(&self, client: &mut Client) -> History {
-        let (log, done) = {
-            let state = self.0.lock();
-            (state.log.clone(), state.done.clone())
-        };
+    pub(super) async fn history(&self, client: &StorageClient) -> History {
+        let done = self.0.lock().done.clone();
         let mut committed = BTreeMap::new();
         for (transaction, told) in done {
-            let outcome = client.outcome(&log, transaction.id).await;
+            let outcome = compute::outcome(client, transaction.id).await;
             assert!(told.is_none() || told == outcome, "{transaction:?} was told {told:?}, and now {outcome:?}");
             if let Some(lsn) = outcome.as_ref().and_then(Outcome::committed) {
                 let other = committed.insert(lsn, transaction);

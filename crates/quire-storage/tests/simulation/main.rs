@@ -9,26 +9,29 @@
 #![allow(clippy::unwrap_used)]
 
 mod archive_pace;
-mod client;
 mod clones;
+mod compute;
 mod cures;
 mod disk;
+mod failovers;
 mod group;
 mod leases;
 mod ledger;
 mod network;
+mod restarted_voter;
 mod story;
 mod successors;
 #[path = "../../src/tests/two_columns.rs"]
 mod two_columns;
 
 use std::ops::Range;
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_kit::{clock, random, simulation, telemetry};
+use quire_storage::simulation::Safeguard;
 
 use cures::Cure;
 
@@ -43,11 +46,12 @@ const SEED_MAX: u64 = 1 << 32;
 /// The first seed whose simulation has clients that take locks. Lower seeds have none; they serve to show that disabling a safeguard causes
 /// a failure.
 const LOCKS_FROM: u64 = 100_000;
-/// The seed from which every fourth simulation has tables that are cloned and dropped.
+/// The seed from which every fourth simulation has tables that are cloned and dropped, and every fourth has
+/// holders of locks during failovers.
 const CLONES_FROM: u64 = 200_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
-const GOES_ON_WITHIN: Duration = Duration::from_secs(3);
+const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
 /// The message delay of a slow link or a busy machine, multiplied by up to ten: answers come after 0.2 to 2 s.
 const SLOW: Duration = Duration::from_millis(100);
 /// The time limit for a simulated storage group with high latency to resume committing. No client gives up earlier.
@@ -77,6 +81,8 @@ impl Drop for Running {
 fn run(seed: u64) -> Vec<String> {
     if seed >= CLONES_FROM && seed.is_multiple_of(4) {
         run_story(seed, clones::tell())
+    } else if seed >= CLONES_FROM && seed % 4 == 1 {
+        run_story(seed, failovers::tell(failovers::ALL, None))
     } else {
         run_story(seed, story::tell(None, seed >= LOCKS_FROM))
     }
@@ -136,6 +142,34 @@ fn faults_are_found_again_without_their_cures() {
         println!("without {cure:?}, seed {found} finds: {fault}");
         // With it, the same story has a good end.
         run(found);
+    }
+}
+
+/// Checks that a story finds `fault` without a safeguard, and nothing with it.
+fn is_needed<F: Future>(safeguard: Safeguard, fault: &str, story: impl Fn(Option<Safeguard>) -> F) {
+    let is_found = |seed: &u64| {
+        let found = catch_unwind(AssertUnwindSafe(|| simulation::run(*seed, Box::pin(story(Some(safeguard)))))).err();
+        found.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|said| said.contains(fault)))
+    };
+    let found = (1..=FOUND_WITHIN).find(is_found).unwrap_or_else(|| panic!("without {safeguard:?} nobody finds: {fault}"));
+    println!("without {safeguard:?}, seed {found} finds: {fault}");
+    run_story(found, story(None));
+}
+
+#[test]
+fn a_follower_that_restarts_keeps_its_promise() {
+    is_needed(Safeguard::PromiseAfterStart, "lacks what was acknowledged before", restarted_voter::tell);
+}
+
+#[test]
+fn an_expelled_node_reclaims_nothing() {
+    is_needed(Safeguard::LoggedExpel, "two hold", |without| failovers::tell(&[failovers::Faults::Resets], without));
+}
+
+#[test]
+fn locks_survive_the_leader() {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)) {
+        run_story(seed, failovers::tell(failovers::ALL, None));
     }
 }
 

@@ -18,7 +18,7 @@ use http_body_util::{BodyExt, BodyStream, Full, StreamBody};
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::simulation::Process;
-use quire_kit::{random, task};
+use quire_kit::{Shutdown, random, task};
 use quire_storage::simulation::{Connector, PeerChannel, Port};
 use quire_types::page_checksum;
 use tonic::body::Body;
@@ -39,6 +39,9 @@ const LOOK: Duration = Duration::from_millis(20);
 /// The size from which a message queues behind earlier large messages on a simulated network link. Smaller messages do not queue.
 const BULK_BYTES: usize = 64 << 10;
 
+/// The calls that stay open, whose messages travel one by one.
+const STREAMS: [&str; 6] = ["Appends", "Snapshots", "Commits", "Attach", "Hold", "WatchLeadership"];
+
 /// The address of a node or client.
 pub(super) type Name = u8;
 
@@ -55,6 +58,10 @@ struct State {
     nodes: BTreeSet<Name>,
     ports: BTreeMap<Name, Open>,
     cut: BTreeSet<Way>,
+    /// The processes whose calls are refused at once.
+    refused: BTreeSet<Name>,
+    /// For each process, the signal that resets its open streams.
+    resets: BTreeMap<Name, Shutdown>,
     /// The bandwidth of each link.
     bytes_per_second: u64,
     /// The added latency of each message between simulated nodes. See [`Network::delay`].
@@ -100,7 +107,16 @@ impl Network {
     }
 
     pub(super) fn mend(&self) {
-        self.0.lock().cut.clear();
+        let mut state = self.0.lock();
+        state.cut.clear();
+        state.refused.clear();
+    }
+
+    /// Resets a process's open streams and refuses its calls, as a firewall or a proxy does.
+    pub(super) fn refuse(&self, from: Name) {
+        let mut state = self.0.lock();
+        state.refused.insert(from);
+        state.resets.remove(&from).into_iter().for_each(|reset| reset.trigger());
     }
 
     /// Records an event, so that two runs can be compared.
@@ -114,11 +130,17 @@ impl Network {
         std::mem::take(&mut self.0.lock().trace)
     }
 
-    /// Returns the node that follows `name`, in a cycle.
-    pub(super) fn after(&self, name: Name) -> Name {
-        let state = self.0.lock();
-        let next = state.nodes.range(name + 1..).next().or(state.nodes.first());
-        *next.expect("there are nodes")
+    /// Returns every storage node that has ever been started.
+    pub(super) fn nodes(&self) -> Vec<Name> {
+        self.0.lock().nodes.iter().copied().collect()
+    }
+
+    /// Cuts the links between a process and each of `others`, in both directions.
+    pub(super) fn isolate(&self, name: Name, others: &[Name]) {
+        for other in others {
+            self.cut(name, *other);
+            self.cut(*other, name);
+        }
     }
 
     /// Opens the port of a process.
@@ -150,21 +172,23 @@ impl Network {
     /// Returns the connector by which a process reaches the others.
     pub(super) fn connector(&self, from: Name) -> Connector {
         let network = self.clone();
-        Connector::by(move |address| match address.parse::<SocketAddr>().ok()? {
-            SocketAddr::V4(address) => Some(network.line(from, address.ip().octets()[3])),
-            SocketAddr::V6(_) => None,
-        })
+        Connector::by(move |address| network.dial(from, address))
     }
 
-    pub(super) fn line(&self, from: Name, to: Name) -> PeerChannel {
-        let network = self.clone();
-        PeerChannel::new(tower::service_fn(move |request| network.clone().call((from, to), request)))
+    /// Returns a channel from a process to an address; `None` if the address is invalid.
+    pub(super) fn dial(&self, from: Name, address: &str) -> Option<PeerChannel> {
+        let (network, SocketAddr::V4(address)) = (self.clone(), address.parse().ok()?) else { return None };
+        let to = address.ip().octets()[3];
+        Some(PeerChannel::new(tower::service_fn(move |request| network.clone().call((from, to), request))))
     }
 
     async fn call(self, way: Way, request: Request<Body>) -> Result<Response<Body>, Status> {
+        if self.0.lock().refused.contains(&way.0) {
+            return Err(Status::unavailable("connection refused"));
+        }
         let without = self.0.lock().without;
         let most = without.map_or(Ok(None), |cure| cure.without(name_of(&request)))?;
-        if name_of(&request) == "Appends" {
+        if STREAMS.contains(&name_of(&request)) {
             return self.carry_stream(way, request).await;
         }
         match time_limit(request.headers()).into_iter().chain(most).min() {
@@ -183,20 +207,17 @@ impl Network {
         self.note(format_args!("{from}>{to} {call} {message}"));
         let port = self.0.lock().ports.get(&to).cloned();
         let Open { process, mut routes, calls } = port.ok_or_else(|| Status::unavailable("connection refused"))?;
-        // The events of a connection for locks never end. They reach the client at once, also over a link that is cut.
-        let is_endless = call == "Attach";
         let answer = process.spawn(async move {
             let _under_way = calls;
             let answer = routes.call(Request::from_parts(head, message.into_body())).await;
             let (head, body) = answer.unwrap_or_else(|never| match never {}).into_parts();
-            let (body, events) = if is_endless { (Body::empty(), Some(body)) } else { (body, None) };
-            Ok::<_, Status>((head, Message::of(body).await?, events))
+            Ok::<_, Status>((head, Message::of(body).await?))
         });
         let answer = Asked { answer, gives_up: random::below(2) == 0 };
-        let (head, message, events) = answer.await?;
+        let (head, message) = answer.await?;
         self.travel((to, from), &message).await?;
         self.note(format_args!("{from}<{to} {call} {message}"));
-        Ok(Response::from_parts(head, events.unwrap_or_else(|| message.into_body())))
+        Ok(Response::from_parts(head, message.into_body()))
     }
 
     /// Carries a streaming gRPC call over the simulated network.
@@ -208,17 +229,35 @@ impl Network {
         // The first message has travelled with the headers.
         let request = request.map(|body| self.relayed((from, to), body, true));
         let ((answered, head), (sent, frames)) = (oneshot::channel(), mpsc::unbounded());
+        let (network, (is_read, is_dropped)) = (self.clone(), oneshot::channel::<()>());
+        let refusal = self.0.lock().resets.entry(from).or_default().clone();
         process.spawn(async move {
             let _under_way = calls;
-            let (head, body) = routes.call(request).await.unwrap_or_else(|never| match never {}).into_parts();
-            if answered.send(head).is_ok() {
-                let _caller_is_gone = BodyStream::new(body).map(Ok).forward(sent).await;
+            let served = async {
+                let (head, body) = routes.call(request).await.unwrap_or_else(|never| match never {}).into_parts();
+                if answered.send(head).is_ok() {
+                    let _caller_is_gone = BodyStream::new(body).map(Ok).forward(sent).await;
+                }
+            };
+            // The server learns that the caller has dropped the call when the reset arrives, or the connection counts as dead.
+            let reset = async {
+                let _dropped = is_dropped.await;
+                let _either = network.travel((from, to), &headers).await;
+            };
+            tokio::select! {
+                biased;
+                () = served => {}
+                () = reset => {}
+                () = refusal.triggered() => {}
             }
         });
         let reset = || Status::unavailable("connection reset");
         let head = head.await.map_err(|_| reset())?;
         // A caller reads no further than the trailers, so only the call of a killed process ends with this error.
-        let body = Body::new(StreamBody::new(frames.chain(stream::iter([Err(reset())]))));
+        let body = Body::new(StreamBody::new(frames.chain(stream::once(async move {
+            drop(is_read);
+            Err(reset())
+        }))));
         Ok(Response::from_parts(head, self.relayed((to, from), body, false)))
     }
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quire_client::MembershipChange;
 use quire_kit::{clock, random, task};
-use quire_proto::v1;
 use quire_storage::simulation::{self, State};
 use quire_storage::{RestoreOptions, RestoreTarget};
-use quire_types::Lsn;
+use quire_types::{Lsn, NodeId};
 
-use super::client::Client;
+use super::compute;
 use super::cures::Cure;
 use super::disk::Damage;
 use super::group::Group;
@@ -40,22 +40,24 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> {
     let network = Network::new(any(&RATES), without);
     let mut group = Group::new(network.clone());
+    // Only a leader that forgets no lock lets the log list connections.
+    group.forget_locks_percent = if has_locks { any(&[0, 5]) } else { 0 };
     for name in group.names() {
         group.start(name).await;
     }
-    let mut client = Client::new(network.clone(), FIRST_CLIENT);
-    let ledger = Ledger::begin(&mut client).await;
+    let client = compute::start(&network, FIRST_CLIENT);
+    let ledger = Ledger::begin(&client).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let mut clients: Vec<_> = (1..=if has_locks { CLIENTS + LOCKING_CLIENTS } else { CLIENTS })
         .map(|number| {
-            let mut client = Client::new(network.clone(), FIRST_CLIENT + number);
+            let client = compute::start(&network, FIRST_CLIENT + number);
             let (ledger, is_over) = (ledger.clone(), is_over.clone());
             task::spawn("client", async move {
                 while !is_over.load(Ordering::Relaxed) {
                     if number <= CLIENTS {
-                        ledger.transact(&mut client).await;
+                        ledger.transact(&client).await;
                     } else {
-                        Box::pin(ledger.transact_with_lock(&mut client)).await;
+                        Box::pin(ledger.transact_with_lock(&client)).await;
                     }
                     clock::sleep(Duration::from_millis(random::below(200))).await;
                 }
@@ -89,7 +91,7 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
         client.await.unwrap();
     }
     group.compare().await;
-    let history = ledger.history(&mut client).await;
+    let history = ledger.history(&client).await;
     assert_eq!(history.check_locked_keys() > 0, has_locks, "transactions with locks commit");
     let expected = history.rows(Lsn(u64::MAX));
     let objects = group.bucket.objects();
@@ -197,14 +199,14 @@ async fn change_members(group: &mut Group, last: Option<Change>) -> Option<Chang
         (2, Some(reader)) => (false, Some(reader), false),
         _ => (true, Some(any(&voters)), false),
     };
-    let mut wish = v1::ChangeMembersRequest { remove: goes.into_iter().map(Into::into).collect(), readers, ..Default::default() };
+    let mut wish = MembershipChange { add: vec![], remove: goes.into_iter().map(|name| NodeId(name.into())).collect(), readers };
     if comes {
         let node = group.start_another(!readers).await;
-        wish.add.push(v1::MemberAddress { node_id: node.into(), address: address(node).to_string() });
+        wish.add.push((NodeId(node.into()), address(node).to_string()));
     }
     group.network.note(format_args!("change {wish:?}"));
-    let mut admin = Client::new(group.network.clone(), ADMIN);
-    Some(Change { asking: task::spawn("admin", async move { admin.change_members(wish).await }), goes })
+    let admin = compute::start(&group.network, ADMIN);
+    Some(Change { asking: task::spawn("admin", async move { compute::change_members(&admin, &wish).await }), goes })
 }
 
 /// Chooses the damage to a killed process's disk. Only one node at a time may lose entries that it has acknowledged.

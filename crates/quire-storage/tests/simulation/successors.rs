@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quire_kit::clock;
 
-use super::client::Client;
+use super::compute;
 use super::group::Group;
 use super::ledger::Ledger;
 use super::network::{Name, Network};
@@ -25,11 +25,11 @@ pub(super) async fn tell(delay: Duration, goes_on_within: Duration) {
     for name in group.names() {
         group.start(name).await;
     }
-    let mut client = Client::new(network, CLIENT);
-    let ledger = Ledger::begin(&mut client).await;
+    let client = compute::start(&network, CLIENT);
+    let ledger = Ledger::begin(&client).await;
     for _ in 0..KILLS {
         for _ in 0..TRANSACTIONS {
-            ledger.transact(&mut client).await;
+            ledger.transact(&client).await;
             clock::sleep(PAUSE).await;
         }
         let leader = group.leader().expect("somebody leads");
@@ -37,7 +37,7 @@ pub(super) async fn tell(delay: Duration, goes_on_within: Duration) {
         ledger.silence();
         let before = ledger.committed();
         while ledger.committed() == before {
-            ledger.transact(&mut client).await;
+            ledger.transact(&client).await;
         }
         let silence = ledger.silence();
         println!("after {delay:?}: {silence:?}");
