@@ -170,6 +170,9 @@ packages-slice:
 chaos: setup build ## kill, stop, cut off and replace nodes, and damage their disks, under load
 	@QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-600} cargo test $(BUILD) --test chaos -- --nocapture
 
+failover: setup build ## kill and stop the storage leader under load, and time the pauses; TIMES=30
+	@QUIRE_FAILOVERS=$(or $(TIMES),30) cargo test $(BUILD) --test e2e a_failover_fails_nobody -- --nocapture
+
 sim: checkout rocksdb ## run the storage group in a deterministic simulation; SEEDS= repeats one
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
 		cargo test $(BUILD) --test simulation no_seed_finds_anything -- --nocapture

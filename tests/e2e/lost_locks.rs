@@ -1,4 +1,4 @@
-//! Locks are lost when a compute node dies or hangs, and when the leader changes. That may cost an error, never an anomaly or a commit.
+//! Locks are lost when a compute node dies, hangs or reaches no leader. That may cost an error, never an anomaly or a commit.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -34,6 +34,16 @@ async fn fails_to_commit(client: &Client) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the server has closed an idle session's connection.
+async fn is_ended(client: &Client) -> Result<()> {
+    let closed = async {
+        while !client.is_closed() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, closed).await.context("the session goes on without its locks")
+}
+
 #[tokio::test]
 async fn a_killed_node_frees_its_row_key_and_table_locks() -> Result<()> {
     let mut cluster = three_nodes().start().await?;
@@ -60,8 +70,8 @@ async fn a_hung_node_loses_its_locks_and_cannot_commit_over_others() -> Result<(
     let updated = update.rows().await;
     cluster.compute(0).resume()?;
     ensure!(updated? == ["1"]);
-    fails_to_commit(&holder).await?;
-    ensure!(lines(&holder, INCREMENT).await? == ["2"]);
+    is_ended(&holder).await?;
+    ensure!(lines(&cluster.connect(0).await?, INCREMENT).await? == ["2"]);
     let mut silent = 0;
     for node in 0..3 {
         silent += program::metric(&cluster.storage(node).metrics().await?, "quire_storage_silent_lock_holders_total", &[]);
@@ -71,24 +81,17 @@ async fn a_hung_node_loses_its_locks_and_cannot_commit_over_others() -> Result<(
 }
 
 #[tokio::test]
-async fn after_a_change_of_leader_only_transactions_in_conflict_fail() -> Result<()> {
-    let mut cluster = three_nodes().allow_log("\"level\":\"WARN\"").start().await?;
-    let (holder, waiter) = two_sessions(&cluster).await?;
-    let (reader, bystander) = (cluster.connect(2).await?, cluster.connect(2).await?);
+async fn an_idle_block_is_ended_when_no_leader_answers() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).allow_log("\"level\":\"WARN\"").start().await?;
+    let (holder, reader) = two_sessions(&cluster).await?;
     holder.batch_execute("BEGIN; UPDATE t SET n = n + 10 WHERE id = 1").await?;
-    reader.batch_execute("BEGIN; SELECT FROM t WHERE id = 2 FOR UPDATE; INSERT INTO t VALUES (4, 0)").await?;
-    bystander.batch_execute("BEGIN; UPDATE t SET n = 5 WHERE id = 3").await?;
-    let update = blocked(&waiter, INCREMENT, &holder).await?;
-    let (leader, _) = cluster.leader_and_follower().await?;
-    cluster.storage(leader).kill9()?;
-    ensure!(update.rows().await? == ["1"]);
-    waiter.batch_execute("BEGIN; SELECT FROM t WHERE id = 2 FOR UPDATE; COMMIT").await?;
-    fails_to_commit(&holder).await?;
-    fails_to_commit(&reader).await?;
-    bystander.batch_execute("COMMIT").await?;
-    let rows = lines(&holder, "SELECT id, n FROM t ORDER BY id").await?;
-    ensure!(rows == ["1|1", "2|0", "3|5"], "{rows:?}");
-    Ok(())
+    reader.batch_execute("BEGIN; SELECT FROM t").await?;
+    cluster.storage(0).pause()?;
+    let ended = is_ended(&holder).await;
+    cluster.storage(0).resume()?;
+    ended?;
+    ensure!(lines(&reader, INCREMENT).await? == ["1"]);
+    Ok(reader.batch_execute("COMMIT").await?)
 }
 
 #[tokio::test]
@@ -138,8 +141,7 @@ enum Fault {
 /// Runs the ticket workload with eight clients on three compute nodes, and injects `fault` at the leader halfway through.
 async fn draw(cluster: ClusterBuilder, fault: Fault) -> Result<Drawn> {
     let mut cluster = cluster.start().await?;
-    let expected: &[&str] = if fault == Fault::Killed { &["58030", "08007"] } else { &[] };
-    let clients = Clients { addresses: cluster.addresses(), count: 8, seed: 7, isolation: "READ COMMITTED", expected };
+    let clients = Clients { addresses: cluster.addresses(), count: 8, seed: 7, isolation: "READ COMMITTED", expected: &[] };
     workload::make_tickets(&clients.addresses[0]).await?;
     let (observer, stop) = (cluster.connect(0).await?, Stop::default());
     let conduct = async {
@@ -174,12 +176,14 @@ async fn locks_forgotten_at_random_give_errors_and_no_anomaly() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_change_of_leader_under_load_gives_no_anomaly() -> Result<()> {
-    draw(three_nodes().allow_log("\"level\":\"WARN\""), Fault::Killed).await.map(drop)
+async fn a_leader_that_is_killed_under_load_fails_nobody() -> Result<()> {
+    let drawn = draw(three_nodes().allow_log("\"level\":\"WARN\""), Fault::Killed).await?;
+    ensure!(!drawn.errors.contains_key("40001"), "{drawn:?}");
+    Ok(())
 }
 
 #[tokio::test]
-async fn a_leader_that_stops_lets_transactions_end_first() -> Result<()> {
+async fn a_leader_that_stops_under_load_fails_nobody() -> Result<()> {
     let drawn = draw(three_nodes().allow_log("\"level\":\"WARN\""), Fault::Stopped).await?;
     ensure!(!drawn.errors.contains_key("40001"), "{drawn:?}");
     Ok(())

@@ -27,6 +27,7 @@ mod described;
 mod distributed;
 mod earlier_copies;
 mod explain;
+mod failover;
 mod fairness;
 mod faults;
 mod first_lookups;
