@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quire_kit::clock;
 use quire_proto::v1;
-use quire_types::{COMMIT_BYTES_MAX, CatalogChange, Commit, Outcome, TxnId};
+use quire_types::{COMMIT_BYTES_MAX, CatalogChange, Commit, Lsn, Outcome, TxnId};
 use tokio::sync::{Notify, oneshot};
 use tonic::Status;
 
@@ -115,7 +115,7 @@ impl StorageClient {
             });
         }
         if alone || bytes > SHARED_BYTES_MAX {
-            return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id)).await;
+            return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id, None)).await;
         }
         let (answer, answered) = oneshot::channel();
         enqueue(&self.inner, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, answer });
@@ -201,8 +201,10 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
             waited.push(place as u32);
         }
     }
-    let request = v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited, locks: all_locks };
-    match ask(inner, &request).await {
+    let request =
+        v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited, locks: all_locks, first_sent_after: None };
+    let sent_after = inner.snapshots.known_lsn();
+    match ask(inner, &request, sent_after).await {
         Ok(answers) => {
             for (((commit, locks), (txn_id, answer)), told) in request.commits.into_iter().zip(request.locks).zip(callers).zip(answers) {
                 match told {
@@ -219,8 +221,9 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
         }
         // A commit that storage rejects must not fail the others, so each is resent alone.
         Err(failed) if failed.kind == FailedKind::Refused && callers.len() > 1 => {
+            let first_sent_after = (!failed.without_effect).then_some(sent_after);
             for (commit, (txn_id, answer)) in request.commits.into_iter().zip(request.locks).zip(callers) {
-                let _gone = answer.send(send_one(inner, log_id.to_string(), commit, txn_id).await);
+                let _gone = answer.send(send_one(inner, log_id.to_string(), commit, txn_id, first_sent_after).await);
             }
         }
         Err(failed) => {
@@ -245,23 +248,35 @@ enum Answer {
     Waits(Duration),
 }
 
+/// Sends one commit in a request of its own. `first_sent_after` is set if an earlier request with the commit may have had an effect.
 async fn send_one(
     inner: &Inner,
     log_id: String,
     (commit, locks): (v1::Commit, v1::CommitLocks),
     txn_id: TxnId,
+    first_sent_after: Option<Lsn>,
 ) -> Result<Outcome, ClientError> {
     // Storage applies any backpressure delay itself.
-    let answers = ask(inner, &v1::CommitRequest { log_id, commits: vec![commit], locks: vec![locks], ..Default::default() }).await;
+    let (commits, locks, sent_after) = (vec![commit], vec![locks], first_sent_after.unwrap_or_else(|| inner.snapshots.known_lsn()));
+    let request = v1::CommitRequest { log_id, commits, locks, first_sent_after: first_sent_after.map(|lsn| lsn.0), ..Default::default() };
+    let failed =
+        |failed: LeaderCallError| LeaderCallError { without_effect: failed.without_effect && first_sent_after.is_none(), ..failed };
+    let answers = ask(inner, &request, sent_after).await.map_err(failed);
     match answers.map_err(|failed| error(&failed, txn_id))?.into_iter().next() {
         Some(Answer::Decided(outcome)) => Ok(outcome),
         Some(Answer::Waits(_)) | None => Err(ClientError::Unknown(txn_id)),
     }
 }
 
-/// Sends a commit request to the leader, with retries, and returns one answer for each commit.
-async fn ask(inner: &Inner, request: &v1::CommitRequest) -> Result<Vec<Answer>, LeaderCallError> {
-    let attempt = |node: Arc<Node>| async move { send(&node, request).await };
+/// Sends a commit request to the leader, with retries, and returns one answer for each commit. The log had reached `sent_after` before
+/// the first attempt.
+async fn ask(inner: &Inner, request: &v1::CommitRequest, sent_after: Lsn) -> Result<Vec<Answer>, LeaderCallError> {
+    let mut attempts = 0..;
+    let attempt = |node: Arc<Node>| {
+        let retry =
+            (attempts.next() > Some(0)).then(|| Box::new(v1::CommitRequest { first_sent_after: Some(sent_after.0), ..request.clone() }));
+        async move { send(&node, retry.as_deref().unwrap_or(request)).await }
+    };
     inner.leader.call(inner.deadlines.commit, attempt).await
 }
 

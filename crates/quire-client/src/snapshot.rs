@@ -67,6 +67,13 @@ struct LeasedView {
     leased_until: Instant,
 }
 
+impl Snapshots {
+    /// Returns the LSN of the last read view, or 0 before the first.
+    pub(crate) fn known_lsn(&self) -> Lsn {
+        self.state.lock().known.as_ref().map_or(Lsn(0), |known| known.view.lsn)
+    }
+}
+
 impl State {
     fn run(&mut self, inner: &Arc<Inner>) {
         if !std::mem::replace(&mut self.running, true) {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quire_types::{Lsn, Outcome, TxnId};
 
-/// The number of transaction outcomes retained. A client retries for at most 30 seconds, and one log does not sustain 25,000 commits a
-/// second for that long.
+/// The number of transaction outcomes retained. A client retries for at most 30 seconds, so below about 20,000 commits a second no retry is
+/// too old for them.
 const OUTCOMES_MAX: usize = 750_000;
 /// The number of transaction outcomes in one packed block. Outcomes are evicted a block at a time, so one range deletion covers many
 /// commits.
@@ -51,6 +51,16 @@ impl Outcomes {
     /// Returns the sequence number that the next transaction outcome gets.
     pub(crate) fn next_number(&self) -> u64 {
         self.first + (self.blocks.len() * BLOCK_LEN + self.newest.len()) as u64
+    }
+
+    /// Returns an LSN such that every outcome decided after it is retained. The oldest block counts as forgotten, because it may be evicted
+    /// while a commit is on its way into the log.
+    pub(crate) fn complete_since(&self) -> Lsn {
+        if self.next_number() + (BLOCK_LEN as u64) <= OUTCOMES_MAX as u64 {
+            return Lsn(0);
+        }
+        // A block without a commit has no LSN.
+        self.blocks.iter().skip(1).map(|block| block.base).find(|base| *base > Lsn(0)).unwrap_or(Lsn(u64::MAX))
     }
 
     pub(crate) fn get(&self, txn_id: TxnId) -> Option<Outcome> {
@@ -142,6 +152,7 @@ mod tests {
         let trimmed: Vec<_> = (0..end).filter_map(|n| Some((n, outcomes.remember(txn_id(n), outcome(n))?))).collect();
         assert_eq!(trimmed, [(750_000, 75_000)], "as replicas of every version forget");
         assert_eq!(outcomes.next_number(), end);
+        assert_eq!((Outcomes::default().complete_since(), outcomes.complete_since()), (Lsn(0), Lsn(150_002)));
         for n in (74_000..77_000).chain(end - 2000..end + 1) {
             assert_eq!(outcomes.get(txn_id(n)), (75_000..end).contains(&n).then(|| outcome(n)), "{n}");
         }

@@ -118,6 +118,11 @@ impl State {
         self.outcomes.get(txn_id)
     }
 
+    /// Returns an LSN such that the outcomes of all commits after it are retained, and stay so while a retry goes into the log.
+    pub fn outcomes_since(&self) -> Lsn {
+        self.outcomes.complete_since().min(self.view.lsn)
+    }
+
     pub(crate) fn table_lsns(&self, table: TableId) -> TableLsns {
         self.lsns.get(&table).copied().unwrap_or_default()
     }

@@ -21,6 +21,8 @@ pub(crate) struct LogStatus {
     pub(crate) term: Term,
     /// The node that wrote the last applied entry.
     pub(crate) leader: u64,
+    /// The LSN after which the outcomes of all commits are retained.
+    pub(crate) outcomes_since: Lsn,
     /// The time of the last applied entry.
     pub(crate) at: LogTime,
     /// The LSN up to which changes have been removed from the archive queue.

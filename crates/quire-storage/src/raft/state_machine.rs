@@ -219,7 +219,18 @@ impl StateMachine {
         let (term, leader) = self.applied.last.map_or((Term(0), 0), |last| (Term(last.leader_id.term), last.leader_id.node_id));
         // The connections come first: a leader reads them as soon as its own first entry is published.
         self.published.set_lock_connections(&self.applied.lock_connections);
-        self.published.agreed().set(LogStatus { level, term, leader, at, archived, gap, horizon, queued_bytes: self.queued_bytes });
+        let outcomes_since = self.state.outcomes_since();
+        self.published.agreed().set(LogStatus {
+            level,
+            term,
+            leader,
+            outcomes_since,
+            at,
+            archived,
+            gap,
+            horizon,
+            queued_bytes: self.queued_bytes,
+        });
     }
 
     /// Returns a transaction's outcome, if it is still retained.

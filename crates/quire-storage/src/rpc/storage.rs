@@ -153,7 +153,7 @@ impl StorageService {
         if request.commits.is_empty() {
             return Err(Status::invalid_argument("no commit in the request"));
         }
-        let v1::CommitRequest { commits, lets_wait, waited, mut locks, .. } = request;
+        let v1::CommitRequest { commits, lets_wait, waited, mut locks, first_sent_after, .. } = request;
         locks.resize_with(commits.len(), Default::default);
         let commits = commits.into_iter().map(Commit::try_from).collect::<Result<Vec<_>, _>>();
         let commits = commits.map_err(|e| Status::invalid_argument(e.to_string()))?;
@@ -163,6 +163,9 @@ impl StorageService {
         }
         // A commit must not pass before the holders of locks have reclaimed them.
         let leadership = self.locks.opened().await?;
+        if first_sent_after.is_some_and(|lsn| Lsn(lsn) < self.replica.published().agreed().terms().outcomes_since) {
+            return Box::pin(self.recall(&commits)).await;
+        }
         self.guards.space.check().map_err(Status::resource_exhausted)?;
         let mut delays = self.delays(&commits, &waited);
         let commits: Vec<_> = commits.into_iter().zip(locks).collect();
@@ -189,6 +192,17 @@ impl StorageService {
             false => Some(Answer::Waits(delay)),
         };
         delays.into_iter().map(answer).collect::<Option<_>>().ok_or_else(|| Status::unavailable("the log gave no outcome"))
+    }
+
+    /// Answers a retry that is older than the log's outcomes. It proposes nothing: a commit that the log has forgotten would run twice.
+    async fn recall(&self, commits: &[Commit]) -> Result<Vec<Answer>, Status> {
+        let mut answers = vec![];
+        for commit in commits {
+            let outcome = self.replica.outcome(commit.txn_id).await.map_err(propose_status)?;
+            answers
+                .push(Answer::Decided(outcome.ok_or_else(|| Status::out_of_range("the log no longer knows whether this has committed"))?));
+        }
+        Ok(answers)
     }
 
     /// Computes each commit's back-pressure delay. `waited` has the positions of commits that were already delayed.
