@@ -44,6 +44,7 @@ impl Level {
     /// column list.
     pub const NINTH: Level = Level(9);
     /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
+    /// Reads and writes may name regions.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -57,7 +58,9 @@ impl Level {
                 let needed = |change| Level::needed_by_change(change).max(Level::needed_by_place(change));
                 let locks = if uses_locks(commit) { Level::SEVENTH } else { tells };
                 let shares = if commit.writes.iter().any(|write| write.share.is_some()) { Level::EIGHTH } else { locks };
-                commit.catalog.iter().map(needed).fold(shares, Level::max)
+                let has_regions = commit.writes.iter().any(|write| !write.footprint.is_empty())
+                    || commit.reads.iter().any(|read| !read.regions.is_empty());
+                commit.catalog.iter().map(needed).fold(if has_regions { Level::TENTH } else { shares }, Level::max)
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
         }

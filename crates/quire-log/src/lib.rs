@@ -23,6 +23,9 @@ mod certify;
 
 mod reads;
 
+mod footprints;
+pub use footprints::Footprint;
+
 mod window;
 
 mod rewrite;

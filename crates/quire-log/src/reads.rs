@@ -2,23 +2,40 @@
 
 use std::collections::BTreeSet;
 
-use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, RowSet, RowsCheckedAt, TableId, TableRead};
+use quire_types::{Catalog, Commit, Lsn, Outcome, RowId, RowSet, RowsCheckedAt, TableId, TableRead, TableView};
 
 use crate::State;
+use crate::footprints::Verdict;
+
+/// The most comparisons of regions for one commit, a few milliseconds. Further reads are certified without their regions.
+const COMPARISONS_MAX: usize = 1_000_000;
+/// The most comparisons of regions for a check before the commit, which may follow each statement.
+const EARLY_COMPARISONS_MAX: usize = 10_000;
 
 impl State {
     /// Checks a commit's reads and row locks for conflicts with earlier commits. Returns the failure outcome, if any.
     pub(crate) fn certify_reads(&self, commit: &Commit, catalog: &Catalog) -> Option<Outcome> {
-        let mut seen = BTreeSet::new();
+        let (mut seen, mut comparisons) = (BTreeSet::new(), COMPARISONS_MAX);
         commit.reads.iter().find_map(|read| {
             if !seen.insert(read.table) {
                 return Some(Outcome::Refused(format!("table {} is read twice", read.table)));
             }
-            malformed(read).or_else(|| self.certify_read(commit.snapshot, read, catalog))
+            malformed(read).or_else(|| self.certify_read(commit.snapshot, read, catalog, &mut comparisons))
         })
     }
 
-    fn certify_read(&self, snapshot: Lsn, read: &TableRead, catalog: &Catalog) -> Option<Outcome> {
+    /// Returns a table for which a commit with these reads would fail with a read conflict now. May miss a conflict that is costly to find.
+    pub fn first_outdated(&self, snapshot: Lsn, reads: &[TableRead]) -> Option<TableId> {
+        let mut comparisons = EARLY_COMPARISONS_MAX;
+        let is_outdated = |read: &&TableRead| {
+            let rows = self.view().tables.get(&read.table).filter(|_| malformed(read).is_none());
+            matches!(rows.and_then(|rows| self.certify_keyed(snapshot, read, rows)), Some(Outcome::ReadConflict { .. }))
+                && self.test_regions(snapshot, read, &mut comparisons) == Verdict::Changed
+        };
+        reads.iter().find(is_outdated).map(|read| read.table)
+    }
+
+    fn certify_read(&self, snapshot: Lsn, read: &TableRead, catalog: &Catalog, comparisons: &mut usize) -> Option<Outcome> {
         let table = read.table;
         let Some(rows) = self.view().tables.get(&table) else {
             // A table that this commit creates has no history; any other missing table was dropped.
@@ -28,14 +45,19 @@ impl State {
             Some(def) if def.accepts_reads_of(read.version) => {}
             _ => return Some(Outcome::SchemaConflict { table }),
         }
-        if read.whole && self.table_lsns(table).write > snapshot {
+        // The order of the checks below decides the outcome, which must be the same in all versions for a read without regions.
+        let is_unchanged = !read.regions.is_empty()
+            && self.certify_keyed(snapshot, read, rows).is_some()
+            && self.test_regions(snapshot, read, comparisons) == Verdict::Unchanged;
+        let (whole, found) = if is_unchanged { (false, &[][..]) } else { (read.whole, &read.rows[..]) };
+        if whole && self.table_lsns(table).write > snapshot {
             return Some(Outcome::ReadConflict { table });
         }
-        let named = || read.rows.iter().chain(&read.locked).chain(&read.shared);
+        let named = || found.iter().chain(&read.locked).chain(&read.shared);
         if let Some(row) = named().find(|row| **row >= rows.next_row_id) {
             return Some(Outcome::Refused(format!("row {row} of table {table} does not exist")));
         }
-        if self.first_gone(table, rows, &read.rows).is_some() {
+        if self.first_gone(table, rows, found).is_some() {
             return Some(Outcome::ReadConflict { table });
         }
         if let Some(row) = self.first_gone(table, rows, &read.locked).or_else(|| self.first_gone(table, rows, &read.shared)) {
@@ -44,9 +66,28 @@ impl State {
         if named().next().is_some() && snapshot < self.table_lsns(table).purged {
             return Some(Outcome::SnapshotTooOld);
         }
-        self.certify_absence(snapshot, read)
+        (if is_unchanged { None } else { self.certify_absence(snapshot, read) })
             .or_else(|| self.certify_lock((snapshot, &read.checked_at), table, &read.locked, true))
             .or_else(|| self.certify_lock((snapshot, &read.checked_at), table, &read.shared, false))
+    }
+
+    /// Checks a read without its regions and locks: the whole table, or the rows and absent keys. Returns the conflict, if any.
+    fn certify_keyed(&self, snapshot: Lsn, read: &TableRead, rows: &TableView) -> Option<Outcome> {
+        let (table, lsns) = (read.table, self.table_lsns(read.table));
+        if read.whole && lsns.write > snapshot || self.first_gone(table, rows, &read.rows).is_some() {
+            return Some(Outcome::ReadConflict { table });
+        }
+        if !read.rows.is_empty() && snapshot < lsns.purged {
+            return Some(Outcome::SnapshotTooOld);
+        }
+        self.certify_absence(snapshot, read)
+    }
+
+    fn test_regions(&self, snapshot: Lsn, read: &TableRead, comparisons: &mut usize) -> Verdict {
+        match read.regions.is_empty() {
+            true => Verdict::Changed,
+            false => self.footprints.test(read.table, (snapshot, self.table_lsns(read.table).write), &read.regions, comparisons),
+        }
     }
 
     /// Checks that keys which the transaction found absent have not been inserted since. Returns the conflict, if any.

@@ -2,6 +2,8 @@
 
 use quire_types::{Lsn, Outcome, RowId, RowSet, TableId, TxnId};
 
+use crate::footprints::Footprint;
+
 /// A piece of the state that commits are checked against for conflicts. A replica persists it beside the changes, so that a restart does
 /// not affect its decisions. A later record replaces an earlier record with the same key.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +63,13 @@ pub enum Record {
     /// Deletes the records of row locks up to an LSN.
     LocksTrimmed {
         /// The last LSN whose row locks are evicted.
+        through: Lsn,
+    },
+    /// The footprint of a write. Key: the LSN and the table.
+    Footprint(Footprint),
+    /// Deletes the records of footprints up to an LSN.
+    FootprintsTrimmed {
+        /// The last LSN whose footprints are evicted.
         through: Lsn,
     },
     /// The LSNs of a table's latest writes, keyed by the table.

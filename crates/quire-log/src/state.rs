@@ -9,6 +9,7 @@ use quire_types::{
     TableWrite, TxnId, View,
 };
 
+use crate::footprints::{Footprint, Footprints};
 use crate::outcomes::Outcomes;
 use crate::purged::PurgedRows;
 use crate::record::{Record, TableLsns};
@@ -28,6 +29,7 @@ pub struct State {
     pub(crate) window: Window<Key>,
     pub(crate) locks: Window<Lock>,
     pub(crate) purged: PurgedRows,
+    pub(crate) footprints: Footprints,
     outcomes: Outcomes,
 }
 
@@ -56,6 +58,7 @@ impl State {
         let (mut lsn, mut outcomes_end) = (Lsn(0), 0);
         let (mut keys, mut locks) = (Vec::new(), Vec::new());
         let mut purged = BTreeMap::new();
+        let mut footprints = Vec::new();
         let mut outcomes = BTreeMap::new();
         let mut floors = (Lsn(0), Lsn(0));
         for record in records {
@@ -73,6 +76,7 @@ impl State {
                 Record::Purged { lsn, table, rows } => {
                     purged.insert(lsn, (table, rows));
                 }
+                Record::Footprint(footprint) => footprints.push(footprint),
                 Record::Table { table, lsns } => {
                     state.lsns.insert(table, lsns);
                 }
@@ -80,12 +84,15 @@ impl State {
                 | Record::KeysTrimmed { .. }
                 | Record::LocksTrimmed { .. }
                 | Record::PurgedTrimmed { .. }
+                | Record::FootprintsTrimmed { .. }
                 | Record::TableGone(_) => {}
             }
         }
         state.view.apply(lsn, changes);
         state.window = loaded(floors.0, keys);
         state.locks = loaded(floors.1, locks);
+        footprints.sort_by_key(|footprint| footprint.lsn);
+        footprints.into_iter().for_each(|footprint| state.footprints.add(footprint));
         for (lsn, (table, rows)) in purged {
             let forgotten = state.purged.remember(lsn, table, rows, Level::NEWEST);
             assert!(forgotten.is_empty(), "what was written down is remembered");
@@ -144,7 +151,8 @@ impl State {
         let locks = self.locks.claims().map(|(lsn, locks)| Record::Locks { lsn, locks: locks.to_vec() });
         let tables = self.lsns.iter().map(|(table, lsns)| Record::Table { table: *table, lsns: *lsns });
         let purged = self.purged.iter().map(|(lsn, table, rows)| Record::Purged { lsn: *lsn, table: *table, rows: rows.clone() });
-        std::iter::once(self.position()).chain(outcomes).chain(keys).chain(locks).chain(tables).chain(purged).collect()
+        let footprints = self.footprints.iter().cloned().map(Record::Footprint);
+        std::iter::once(self.position()).chain(outcomes).chain(keys).chain(locks).chain(tables).chain(purged).chain(footprints).collect()
     }
 
     pub(crate) fn position(&self) -> Record {
@@ -207,6 +215,7 @@ impl State {
             }
             out.records.push(Record::Keys { lsn, keys: claimed });
         }
+        out.records.extend(self.footprints.trim().map(|through| Record::FootprintsTrimmed { through }));
         self.lock(lsn, &commit.reads, &mut out);
         out
     }
@@ -283,6 +292,11 @@ impl State {
         }
         let changes_rows = write.truncate || inserts || deletes;
         let lsns = self.lsns.entry(table).or_default();
+        if changes_rows && !write.truncate && !write.footprint.is_empty() {
+            let footprint = Footprint { lsn, table, previous: lsns.write, regions: write.footprint };
+            out.records.push(Record::Footprint(footprint.clone()));
+            self.footprints.add(footprint);
+        }
         if changes_rows {
             lsns.write = lsn;
         }

@@ -14,6 +14,7 @@ use quire_types::{
 use crate::{Level, State};
 
 mod checked_at;
+mod regions;
 mod shares;
 
 const T: TableId = TableId(16_400);

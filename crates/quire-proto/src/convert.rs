@@ -7,6 +7,7 @@ use prost::Message;
 use quire_types as t;
 use roaring::RoaringTreemap;
 
+pub use self::region::{decode_regions, encode_regions};
 use crate::v1 as p;
 
 /// The error for an invalid protobuf message, with the name of the offending field.
@@ -648,6 +649,7 @@ impl From<&t::TableWrite> for p::TableWrite {
             deleted_set: encode_rows(&write.deleted_set),
             segment_deleted_set: encode_rows(&write.segment_deleted_set),
             share: write.share.as_deref().map(Into::into),
+            footprint: encode_regions(&write.footprint),
             keys_checked_at: write.checked_at.keys.iter().map(|lsn| lsn.0).collect(),
             key_reads_checked_at: write.checked_at.key_reads.iter().map(|lsn| lsn.0).collect(),
             all_keys_checked_at: write.checked_at.all_keys.map(|lsn| lsn.0),
@@ -679,6 +681,7 @@ impl TryFrom<p::TableWrite> for t::TableWrite {
             deleted_set: decode_rows(&write.deleted_set, "write.deleted_set")?,
             segment_deleted_set: decode_rows(&write.segment_deleted_set, "write.segment_deleted_set")?,
             share: write.share.map(TryInto::try_into).transpose()?.map(Box::new),
+            footprint: decode_regions(write.footprint, t::FOOTPRINT_REGIONS_MAX)?,
             checked_at: t::WriteCheckedAt {
                 keys: write.keys_checked_at.into_iter().map(t::Lsn).collect(),
                 key_reads: write.key_reads_checked_at.into_iter().map(t::Lsn).collect(),
@@ -704,6 +707,7 @@ impl From<&t::TableRead> for p::TableRead {
             whole: read.whole,
             rows: ids(&read.rows),
             absent: key_asserts(&read.absent),
+            regions: encode_regions(&read.regions),
             locked: ids(&read.locked),
             shared: ids(&read.shared),
             checked_at: lock::checked_to_wire(&read.checked_at),
@@ -722,6 +726,7 @@ impl TryFrom<p::TableRead> for t::TableRead {
             whole: read.whole,
             rows: rows(read.rows),
             absent: read.absent.into_iter().map(|k| t::KeyAssert { constraint: k.constraint, hash: k.hash }).collect(),
+            regions: decode_regions(read.regions, t::READ_REGIONS_MAX)?,
             locked: rows(read.locked),
             shared: rows(read.shared),
             checked_at: lock::checked_from_wire(read.checked_at)?,
@@ -990,6 +995,7 @@ mod index_form;
 mod inheritance;
 mod lock;
 mod policies;
+mod region;
 mod row_filter;
 mod sequence;
 mod share;

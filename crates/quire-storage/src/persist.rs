@@ -11,7 +11,7 @@
 //! - Access: `m` role, `n` group and member → membership, `o` relation and part → owner or grants, `v` schema or database → owner or
 //!   grants, `w` schema (0: all), role and kind → default privileges, `z` type and `C` function → owner, grants or comment.
 //! - Certification: `p` position, `q` number → outcome, `r` LSN → keys, `s` table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN
-//!   → locked rows.
+//!   → locked rows, `F` LSN and table → footprint.
 //! - History: `R` LSN, table and segment → a retired segment, `L` LSN and table → a drop or a large delete.
 //!
 //! In the family `delta`: table and first row id → encoded rows.
@@ -24,12 +24,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use quire_log::{ApplyResult, Level, Record, State, TableLsns};
+use quire_log::{ApplyResult, Footprint, Level, Record, State, TableLsns};
 use quire_proto::v1::{self, state_record as r};
-use quire_proto::{decode_rows, encode_rows};
+use quire_proto::{decode_regions, decode_rows, encode_regions, encode_rows};
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FunctionChange, LogEntry, Lsn,
-    RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, TableId, TriggerChange, TxnId, TypeChange, View,
+    AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FOOTPRINT_REGIONS_MAX,
+    FunctionChange, LogEntry, Lsn, RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, TableId, TriggerChange, TxnId, TypeChange, View,
 };
 
 use crate::store::{Family, OrderedStore, StoreFailure, Write};
@@ -451,6 +451,11 @@ fn record_write(record: Record) -> Write {
             put(key(b't', &[lsn.0]), r::Record::Purged(r::Purged { lsn: lsn.0, table: table.0, rows: encode_rows(&rows) }))
         }
         Record::PurgedTrimmed { through } => Write::DeleteRange(Family::State, key(b't', &[]), key(b't', &[through.0 + 1])),
+        Record::Footprint(Footprint { lsn, table, previous, regions }) => {
+            let footprint = r::Footprint { lsn: lsn.0, table: table.0, previous: previous.0, regions: encode_regions(&regions) };
+            put(key(b'F', &[lsn.0, table.0.into()]), r::Record::Footprint(footprint))
+        }
+        Record::FootprintsTrimmed { through } => Write::DeleteRange(Family::State, key(b'F', &[]), key(b'F', &[through.0 + 1])),
         Record::TableGone(table) => clear(b's', &[table.0.into()]),
     }
 }
@@ -521,6 +526,10 @@ fn load_record(record: r::Record) -> Result<Record, LoadError> {
         r::Record::Purged(p) => {
             let rows = decode_rows(&p.rows, "purged.rows").map_err(damaged)?;
             Record::Purged { lsn: Lsn(p.lsn), table: TableId(p.table), rows }
+        }
+        r::Record::Footprint(f) => {
+            let regions = decode_regions(f.regions, FOOTPRINT_REGIONS_MAX).map_err(damaged)?;
+            Record::Footprint(Footprint { lsn: Lsn(f.lsn), table: TableId(f.table), previous: Lsn(f.previous), regions })
         }
         r::Record::Change(_)
         | r::Record::Deleted(_)

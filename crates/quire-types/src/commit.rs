@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    CatalogChange, Lsn, Notification, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId,
+    CatalogChange, Lsn, Notification, Region, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId,
     WriteCheckedAt,
 };
 
@@ -59,7 +59,7 @@ pub struct Commit {
 pub const COMMIT_BYTES_MAX: usize = 48 << 20;
 
 impl Commit {
-    /// Returns the bytes that the commit adds to the log and to memory: rows, row ids, key hashes and notifications. Segments are not
+    /// Returns the bytes that the commit adds to the log and to memory: rows, row ids, key hashes, regions and notifications. Segments are not
     /// counted.
     pub fn bytes(&self) -> usize {
         let shared = |w: &TableWrite| w.share.as_ref().map_or(0, |share| share.deleted.words());
@@ -67,7 +67,15 @@ impl Commit {
         let written: usize = self.writes.iter().map(|w| w.rows.len() + deleted(w) * 8 + w.keys.len() * 12).sum();
         let rows_read = |r: &TableRead| r.rows.len() + r.locked.len() + r.shared.len();
         let told: usize = self.notifications.iter().map(Notification::bytes).sum();
-        written + told + self.reads.iter().map(|r| rows_read(r) * 8 + r.absent.len() * 12).sum::<usize>()
+        let regions = self.writes.iter().flat_map(|w| &w.footprint).chain(self.reads.iter().flat_map(|r| &r.regions));
+        let regions: usize = regions.map(|region| 8 + region.intervals.len() * 20).sum();
+        written + told + regions + self.reads.iter().map(|r| rows_read(r) * 8 + r.absent.len() * 12).sum::<usize>()
+    }
+
+    /// Removes the regions of the reads and writes, for a log below feature level 10. The log then certifies the reads without them.
+    pub fn remove_regions(&mut self) {
+        self.writes.iter_mut().for_each(|write| write.footprint.clear());
+        self.reads.iter_mut().for_each(|read| read.regions.clear());
     }
 }
 
@@ -83,6 +91,9 @@ pub struct TableRead {
     pub rows: Vec<RowId>,
     /// Unique keys that were found absent and must not have been inserted since.
     pub absent: Vec<KeyAssert>,
+    /// The regions of the reads that `whole`, `rows` and `absent` name. If the list is not empty and no write since the snapshot overlaps a
+    /// region, those three fields are not checked. Requires feature level 10.
+    pub regions: Vec<Region>,
     /// Rows locked FOR UPDATE, ascending. Each must still exist and not have been locked by another commit since.
     pub locked: Vec<RowId>,
     /// Rows locked FOR SHARE, ascending. Each must still exist and not have been locked FOR UPDATE since.
@@ -131,6 +142,9 @@ pub struct TableWrite {
     pub checked_at: WriteCheckedAt,
     /// The segments of another table that this new table clone starts with. Requires feature level 8.
     pub share: Option<Box<Share>>,
+    /// Regions that contain every old and new row, with the changed columns. A write with an empty footprint overlaps every region.
+    /// Requires feature level 10.
+    pub footprint: Vec<Region>,
 }
 
 /// The segments of a table at one LSN, which a clone of the table starts with. The rows keep their ids.

@@ -110,6 +110,9 @@ pub use commit::{
     COMMIT_BYTES_MAX, Commit, Compact, Isolation, KeyAssert, LogEntry, Outcome, Seal, Share, SharedSegment, TableRead, TableWrite,
 };
 
+mod region;
+pub use region::{ColumnMask, FOOTPRINT_REGIONS_MAX, INTERVALS_MAX, Interval, READ_REGIONS_MAX, Region};
+
 mod checked_at;
 pub use checked_at::{EarlierVersions, RowsCheckedAt, WriteCheckedAt};
 

@@ -380,6 +380,7 @@ fn log_entries_round_trip() {
             key_reads: vec![KeyAssert { constraint: 1, hash: 2 }],
             all_key_reads: true,
             unwritten: true,
+            footprint: vec![quire_types::Region::all_rows(quire_types::ColumnMask::ALL)],
             deleted_set: [RowId(7), RowId(1 << 40)].into_iter().collect(),
             segment_deleted_set: [RowId(0)].into_iter().collect(),
             checked_at: quire_types::WriteCheckedAt {
@@ -397,6 +398,10 @@ fn log_entries_round_trip() {
             whole: true,
             rows: vec![RowId(1), RowId(u64::MAX)],
             absent: vec![KeyAssert { constraint: 2, hash: 9 }],
+            regions: vec![quire_types::Region {
+                intervals: vec![quire_types::Interval { column: ColumnId(2), low: 1, high: u64::MAX }],
+                columns: quire_types::ColumnMask::PRESENCE,
+            }],
             locked: vec![RowId(4)],
             shared: vec![RowId(5), RowId(6)],
             checked_at: quire_types::RowsCheckedAt { listed: vec![(RowId(4), Lsn(17))], others: None },
