@@ -13,6 +13,7 @@ use crate::node::{Dialer, Node};
 use crate::nodes::Nodes;
 use crate::recent_rows::RecentRows;
 use crate::snapshot::Snapshots;
+use crate::watched_tables::WatchedTables;
 
 /// A client of one storage service. Cheap to clone; clones share connections, the last read view and the page queues.
 ///
@@ -54,6 +55,7 @@ pub(crate) struct Inner {
     pub(crate) leader: Arc<Leader>,
     /// The last read view, and the callers that wait for the next one.
     pub(crate) snapshots: Snapshots,
+    pub(crate) watched_tables: WatchedTables,
     /// The connection to the leader's lock table, with the locks of this node's transactions.
     pub(crate) locks: LockConnections,
     /// The time until which scan pushdown is suspended after a failure at storage.
@@ -100,6 +102,7 @@ impl StorageClient {
             deadlines,
             leader: Arc::new(Leader::new(nodes.clone())),
             snapshots: Snapshots::default(),
+            watched_tables: WatchedTables::default(),
             locks: LockConnections::default(),
             scans_paused_until: parking_lot::Mutex::default(),
             picks_paused_until: parking_lot::Mutex::default(),

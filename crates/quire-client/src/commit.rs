@@ -67,6 +67,8 @@ struct QueuedCommit {
     txn_id: TxnId,
     /// Whether backpressure has already delayed this commit.
     has_waited: bool,
+    /// Set if an earlier attempt may have had an effect: an LSN that the log had reached before that attempt.
+    first_sent_after: Option<Lsn>,
     /// The channel for the commit's outcome. The caller may have dropped its end.
     answer: oneshot::Sender<Result<Outcome, ClientError>>,
 }
@@ -118,7 +120,7 @@ impl StorageClient {
             return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id, None)).await;
         }
         let (answer, answered) = oneshot::channel();
-        enqueue(&self.inner, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, answer });
+        enqueue(&self.inner, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, first_sent_after: None, answer });
         // A dropped sender means that the runtime is shutting down, and the request may be in flight.
         answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
@@ -193,7 +195,8 @@ async fn gather(commits: &Commits) {
 async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedCommit>) {
     let (mut commits, mut callers) = (Vec::with_capacity(waiting.len()), Vec::with_capacity(waiting.len()));
     let (mut waited, mut all_locks) = (vec![], Vec::with_capacity(waiting.len()));
-    for (place, QueuedCommit { commit, locks, txn_id, has_waited, answer }) in waiting.into_iter().enumerate() {
+    let first_sent_after = waiting.iter().filter_map(|queued| queued.first_sent_after).min();
+    for (place, QueuedCommit { commit, locks, txn_id, has_waited, answer, .. }) in waiting.into_iter().enumerate() {
         commits.push(commit);
         all_locks.push(locks);
         callers.push((txn_id, answer));
@@ -201,11 +204,12 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
             waited.push(place as u32);
         }
     }
-    let request =
-        v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited, locks: all_locks, first_sent_after: None };
-    let sent_after = inner.snapshots.known_lsn();
+    let (sent_after, first_sent_after) =
+        (first_sent_after.unwrap_or_else(|| inner.snapshots.known_lsn()), first_sent_after.map(|lsn| lsn.0));
+    let request = v1::CommitRequest { log_id: log_id.to_string(), commits, lets_wait: true, waited, locks: all_locks, first_sent_after };
     match ask(inner, &request, sent_after).await {
-        Ok(answers) => {
+        Ok((answers, is_retry)) => {
+            let first_sent_after = is_retry.then_some(sent_after);
             for (((commit, locks), (txn_id, answer)), told) in request.commits.into_iter().zip(request.locks).zip(callers).zip(answers) {
                 match told {
                     Answer::Decided(outcome) => {
@@ -213,7 +217,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
                         let _gone = answer.send(Ok(outcome));
                     }
                     Answer::Waits(delay) => {
-                        let waiting = QueuedCommit { commit, locks, txn_id, has_waited: true, answer };
+                        let waiting = QueuedCommit { commit, locks, txn_id, has_waited: true, first_sent_after, answer };
                         quire_kit::threads::serve("held up", enqueue_later(inner.clone(), log_id.to_string(), waiting, delay));
                     }
                 }
@@ -259,25 +263,27 @@ async fn send_one(
     // Storage applies any backpressure delay itself.
     let (commits, locks, sent_after) = (vec![commit], vec![locks], first_sent_after.unwrap_or_else(|| inner.snapshots.known_lsn()));
     let request = v1::CommitRequest { log_id, commits, locks, first_sent_after: first_sent_after.map(|lsn| lsn.0), ..Default::default() };
-    let failed =
-        |failed: LeaderCallError| LeaderCallError { without_effect: failed.without_effect && first_sent_after.is_none(), ..failed };
-    let answers = ask(inner, &request, sent_after).await.map_err(failed);
-    match answers.map_err(|failed| error(&failed, txn_id))?.into_iter().next() {
+    let (answers, _) = ask(inner, &request, sent_after).await.map_err(|failed| error(&failed, txn_id))?;
+    match answers.into_iter().next() {
         Some(Answer::Decided(outcome)) => Ok(outcome),
         Some(Answer::Waits(_)) | None => Err(ClientError::Unknown(txn_id)),
     }
 }
 
-/// Sends a commit request to the leader, with retries, and returns one answer for each commit. The log had reached `sent_after` before
-/// the first attempt.
-async fn ask(inner: &Inner, request: &v1::CommitRequest, sent_after: Lsn) -> Result<Vec<Answer>, LeaderCallError> {
+/// Sends a commit request to the leader, with retries, and returns one answer for each commit, and whether they answer a repeated
+/// request. The log had reached `sent_after` before the first attempt.
+async fn ask(inner: &Inner, request: &v1::CommitRequest, sent_after: Lsn) -> Result<(Vec<Answer>, bool), LeaderCallError> {
     let mut attempts = 0..;
     let attempt = |node: Arc<Node>| {
         let retry =
             (attempts.next() > Some(0)).then(|| Box::new(v1::CommitRequest { first_sent_after: Some(sent_after.0), ..request.clone() }));
-        async move { send(&node, retry.as_deref().unwrap_or(request)).await }
+        async move {
+            let request = retry.as_deref().unwrap_or(request);
+            Ok((send(inner, &node, request).await?, request.first_sent_after.is_some()))
+        }
     };
-    inner.leader.call(inner.deadlines.commit, attempt).await
+    let answers = inner.leader.call(inner.deadlines.commit, attempt).await;
+    answers.map_err(|failed| LeaderCallError { without_effect: failed.without_effect && request.first_sent_after.is_none(), ..failed })
 }
 
 fn error(failed: &LeaderCallError, txn_id: TxnId) -> ClientError {
@@ -339,9 +345,10 @@ async fn reply_to(node: &Node, request: &v1::CommitRequest) -> Result<v1::Commit
     Ok(Box::pin(client.commit(request.clone())).await?.into_inner())
 }
 
-async fn send(node: &Node, request: &v1::CommitRequest) -> Result<Vec<Answer>, Status> {
+async fn send(inner: &Inner, node: &Node, request: &v1::CommitRequest) -> Result<Vec<Answer>, Status> {
     let asked = request.commits.len();
-    let v1::CommitReply { outcomes, wait_ms } = reply_to(node, request).await?;
+    let v1::CommitReply { outcomes, wait_ms, watched_tables } = reply_to(node, request).await?;
+    inner.watched_tables.set(watched_tables);
     if outcomes.len() != asked || (!wait_ms.is_empty() && wait_ms.len() != asked) {
         return Err(Status::data_loss("a commit without an outcome"));
     }
@@ -367,6 +374,7 @@ mod tests {
                 locks: v1::CommitLocks::default(),
                 txn_id: TxnId(0),
                 has_waited: false,
+                first_sent_after: None,
                 answer: oneshot::channel().0,
             };
             Queue { last, waiting: std::iter::repeat_with(one).take(waiting).collect(), requests: 0 }

@@ -77,6 +77,8 @@ mod page_queue;
 
 mod pages;
 
+mod watched_tables;
+
 mod scans;
 pub use scans::ScanReply;
 

@@ -169,6 +169,7 @@ impl Peers {
             let secret = self.secret.lock().clone();
             let request = v1::ReportRequest { node: Some(self.own().into()), known: known.take(), secret, ..Default::default() };
             let reply = tokio::select! {
+                biased;
                 reply = self.report(request) => reply,
                 () = self.has_news.notified() => continue,
             };

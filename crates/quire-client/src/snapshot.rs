@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
-use quire_types::{CatalogChange, Change, Lsn, RowSet, TableId};
+use quire_types::{CatalogChange, Change, Lsn, RowSet, TableId, TableRead};
 use tokio::sync::oneshot;
 use tonic::Status;
 
@@ -44,6 +44,8 @@ struct State {
     known: Option<LeasedView>,
     /// The callers that asked for a snapshot after the running request was sent. The next request serves them.
     waiting: Vec<oneshot::Sender<Result<Arc<View>, ClientError>>>,
+    /// The reads that the next request has tested, each with the channel for a table whose reads are outdated.
+    read_checks: Vec<(v1::ReadCheck, oneshot::Sender<TableId>)>,
     running: bool,
     /// Whether a snapshot request must be sent even without waiting callers, because it carries lock operations.
     is_due: bool,
@@ -98,6 +100,8 @@ struct Answer {
     segments: Vec<v1::NamedSegments>,
     leased_until: Instant,
     locks: Option<v1::LockAnswers>,
+    outdated_tables: Vec<u32>,
+    watched_tables: Vec<u32>,
 }
 
 impl StorageClient {
@@ -123,8 +127,23 @@ impl StorageClient {
     /// Requests a snapshot from the leader, bypassing the read lease. By then the leader has processed all lock operations queued before
     /// this call.
     pub async fn ask_leader(&self) -> Result<Arc<View>, ClientError> {
+        self.ask_leader_with(None).await
+    }
+
+    /// Has the leader test the reads of an open transaction with this snapshot. Returns a table for which the log would reject the commit.
+    pub async fn first_outdated(&self, snapshot: Lsn, reads: &[TableRead]) -> Result<Option<TableId>, ClientError> {
+        if reads.is_empty() || self.leased_view().is_some_and(|view| view.lsn <= snapshot) {
+            return Ok(None);
+        }
+        let (sender, mut outdated) = oneshot::channel();
+        self.ask_leader_with(Some((v1::ReadCheck { snapshot: snapshot.0, reads: reads.iter().map(Into::into).collect() }, sender))).await?;
+        Ok(outdated.try_recv().ok())
+    }
+
+    async fn ask_leader_with(&self, check: Option<(v1::ReadCheck, oneshot::Sender<TableId>)>) -> Result<Arc<View>, ClientError> {
         let receiver = {
             let mut state = self.inner.snapshots.state.lock();
+            state.read_checks.extend(check);
             let (sender, receiver) = oneshot::channel();
             state.waiting.push(sender);
             state.run(&self.inner);
@@ -222,19 +241,20 @@ async fn serve(inner: Arc<Inner>) {
     loop {
         // Let callers that are about to ask join this request.
         tokio::task::yield_now().await;
-        let callers = {
+        let (callers, read_checks) = {
             let mut state = inner.snapshots.state.lock();
             state.waiting.retain(|caller| !caller.is_closed());
+            state.read_checks.retain(|(_, caller)| !caller.is_closed());
             if !std::mem::take(&mut state.is_due) && state.waiting.is_empty() {
                 // under the same lock as the check, so that a caller either is seen here or starts a task
                 state.running = false;
                 running.ended = true;
                 return;
             }
-            std::mem::take(&mut state.waiting)
+            (std::mem::take(&mut state.waiting), std::mem::take(&mut state.read_checks))
         };
         inner.snapshots.callers.get_or_init(|| metrics::histogram!("quire_client_snapshot_callers")).record(callers.len() as f64);
-        let result = Box::pin(refresh(inner)).await;
+        let result = Box::pin(refresh(inner, read_checks)).await;
         for caller in callers {
             // a caller that gave up has dropped its end
             let _gone = caller.send(result.clone());
@@ -243,7 +263,9 @@ async fn serve(inner: Arc<Inner>) {
 }
 
 /// Requests the changes since the last view from the leader, and stores and returns the resulting view.
-async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
+async fn refresh(inner: &Arc<Inner>, read_checks: Vec<(v1::ReadCheck, oneshot::Sender<TableId>)>) -> Result<Arc<View>, ClientError> {
+    let (read_checks, checkers): (Vec<_>, Vec<_>) = read_checks.into_iter().unzip();
+    let read_checks = &read_checks;
     // Every attempt carries the same operations. A leader that gets them twice, or does not know their epoch, has the locks reclaimed.
     let locks = &inner.locks.next_message();
     let attempt = |node: Arc<Node>| async move {
@@ -251,9 +273,10 @@ async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
             let state = inner.snapshots.state.lock();
             (state.known.clone(), state.definitions)
         };
-        let result = ask(&node, known.as_ref(), locks.clone()).await.and_then(|mut answer| {
-            let answers = answer.locks.take();
-            Ok((take_answer(inner, known, answer, definitions)?, answers))
+        let result = ask(&node, known.as_ref(), locks.clone(), read_checks.clone()).await.and_then(|mut answer| {
+            let (answers, outdated) = (answer.locks.take(), std::mem::take(&mut answer.outdated_tables));
+            inner.watched_tables.set(std::mem::take(&mut answer.watched_tables));
+            Ok((take_answer(inner, known, answer, definitions)?, answers, outdated))
         });
         if let Err(status) = &result {
             inner.snapshots.state.lock().trouble = Some(crate::error::reason(node.address(), status));
@@ -263,23 +286,36 @@ async fn refresh(inner: &Arc<Inner>) -> Result<Arc<View>, ClientError> {
     let deadline = inner.deadlines.snapshot;
     let mut result = inner.leader.call(deadline, attempt).await;
     if let Some(locks) = locks {
-        inner
-            .locks
-            .answered((locks.connection, locks.epoch), result.as_mut().ok().and_then(|(view, answers)| Some((answers.take()?, view.lsn))));
+        inner.locks.answered(
+            (locks.connection, locks.epoch),
+            result.as_mut().ok().and_then(|(view, answers, _)| Some((answers.take()?, view.lsn))),
+        );
     }
     match result {
-        Ok((view, _)) => Ok(view),
+        Ok((view, _, outdated)) => {
+            for (checker, table) in checkers.into_iter().zip(outdated).filter(|(_, table)| *table != 0) {
+                // a caller that gave up has dropped its end
+                let _gone = checker.send(TableId(table));
+            }
+            Ok(view)
+        }
         Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
         Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
     }
 }
 
-async fn ask(node: &Node, known: Option<&LeasedView>, locks: Option<v1::LockOperations>) -> Result<Answer, Status> {
+async fn ask(
+    node: &Node,
+    known: Option<&LeasedView>,
+    locks: Option<v1::LockOperations>,
+    read_checks: Vec<v1::ReadCheck>,
+) -> Result<Answer, Status> {
     let request = v1::SnapshotRequest {
         log_id: known.map(|k| k.log_id.clone()).unwrap_or_default(),
         known_lsn: known.map_or(0, |k| k.view.lsn.0),
         names_only: true,
         locks,
+        read_checks,
     };
     let asked = clock::now();
     joined(snapshot_calls::ask(node, request).await?, asked)
@@ -299,11 +335,13 @@ fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Statu
             // A little less: the leader's clock may run faster.
             leased_until: asked + Duration::from_micros(part.lease_us.into()) * 15 / 16,
             locks: None,
+            outdated_tables: vec![],
+            watched_tables: vec![],
         });
         if answer.log_id != part.log_id || answer.lsn.0 != part.lsn || answer.full != part.full {
             return Err(Status::data_loss("the parts of a snapshot disagree"));
         }
-        answer.locks = part.locks;
+        (answer.locks, answer.outdated_tables, answer.watched_tables) = (part.locks, part.outdated_tables, part.watched_tables);
         answer.rows.extend(part.rows);
         answer.segments.extend(part.segments);
         for change in part.changes {

@@ -205,7 +205,7 @@ async fn a_leader_that_hangs_is_left_for_the_one_that_leads_by_now() {
     second.lead(7);
     let start = quire_kit::clock::now();
     assert_eq!(client.commit(commit(5)).await.unwrap(), Outcome::Committed(Lsn(1)));
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    assert!(quire_kit::clock::since(start) < Duration::from_secs(3), "{:?}", quire_kit::clock::since(start));
     assert_eq!(second.commits(), [5]);
 }
 
@@ -230,7 +230,7 @@ async fn a_commit_that_is_held_up_holds_up_no_other() {
     let start = quire_kit::clock::now();
     let timed = |txn| {
         let client = client.clone();
-        async move { (client.commit(commit(txn)).await.unwrap(), start.elapsed().as_millis()) }
+        async move { (client.commit(commit(txn)).await.unwrap(), quire_kit::clock::since(start).as_millis()) }
     };
     let took = join_all((1..=20).map(timed)).await;
     assert!(took.iter().all(|(outcome, _)| outcome.committed().is_some()), "{took:?}");
@@ -258,7 +258,7 @@ async fn storage_out_of_reach_is_an_error_and_no_hang() {
     let start = quire_kit::clock::now();
     let error = client.snapshot().await.unwrap_err();
     assert!(matches!(&error, ClientError::Unavailable { .. }), "{error}");
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    assert!(quire_kit::clock::since(start) < Duration::from_secs(3), "{:?}", quire_kit::clock::since(start));
     let error = client.page(fake::read(1, 0, b"x")).await.unwrap_err();
     assert!(matches!(&error, PageError::Unavailable { .. }), "{error}");
     let error = client.upload(TableId(1), SegmentId(1), vec![Bytes::from_static(b"x")]).await.unwrap_err();

@@ -34,6 +34,8 @@ pub enum Safeguard {
     PromiseAfterStart,
     /// The log records that a connection has lost its locks before the locks go to others.
     LoggedExpel,
+    /// The leader does not propose a retried commit whose first outcome the log may have forgotten.
+    RefusedLateRetry,
 }
 
 impl NodeEnvironment {

@@ -156,6 +156,7 @@ impl StorageNode {
             uploads: uploads.clone(),
             retired: retired.clone(),
             past: past.clone(),
+            without,
         };
         let holds = Arc::new(Holds {
             replica: replica.clone(),

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_log::Level;
 use quire_proto::encode_entry;
-use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId, View};
+use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId, View};
 
 use crate::leader_lease::LeaderLease;
 use crate::persist::delta_key;
@@ -355,6 +355,19 @@ impl Replica {
         let look = self.raft.with_state_machine(move |machine| {
             let outcome = machine.outcome(txn_id);
             Box::pin(async move { outcome })
+        });
+        look.await.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))
+    }
+
+    /// Tests the reads of open transactions, each with its snapshot. Returns for each transaction a table whose reads are outdated.
+    pub(crate) async fn outdated_reads(&self, checks: Vec<(Lsn, Vec<TableRead>)>) -> Result<Vec<Option<TableId>>, ProposeError> {
+        let lsn = self.view().lsn;
+        if checks.iter().all(|(snapshot, _)| *snapshot >= lsn) {
+            return Ok(vec![None; checks.len()]);
+        }
+        let look = self.raft.with_state_machine(move |machine| {
+            let tables = checks.iter().map(|(snapshot, reads)| machine.first_outdated(*snapshot, reads)).collect();
+            Box::pin(async move { tables })
         });
         look.await.map_err(|fatal| ProposeError::Stopped(fatal.to_string()))
     }

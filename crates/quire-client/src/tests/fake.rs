@@ -144,6 +144,7 @@ impl Fake {
             .serve_with_incoming(TcpListenerStream::new(listener));
         let stopped = quire_kit::task::spawn("fake", async move {
             tokio::select! {
+                biased;
                 served = server => served.unwrap(),
                 _ = stopping => {}
             }
@@ -343,7 +344,7 @@ impl v1::storage_server::Storage for Service {
             state.fault = Fault::None;
             return Err(Status::unavailable("the reply was lost"));
         }
-        Ok(Response::new(v1::CommitReply { outcomes, wait_ms }))
+        Ok(Response::new(v1::CommitReply { outcomes, wait_ms, watched_tables: vec![] }))
     }
 
     async fn commits(&self, request: Request<Streaming<v1::CommitRequest>>) -> Result<Response<Self::CommitsStream>, Status> {

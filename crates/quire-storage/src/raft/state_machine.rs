@@ -16,7 +16,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::task;
 use quire_log::{Level, State};
 use quire_proto::{Malformed, decode_entry, v1};
-use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, Term, TxnId};
+use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId};
 use serde::{Deserialize, Serialize};
 
 use super::agreed::LogStatus;
@@ -236,6 +236,11 @@ impl StateMachine {
     /// Returns a transaction's outcome, if it is still retained.
     pub(crate) fn outcome(&self, txn_id: TxnId) -> Option<Outcome> {
         self.state.outcome(txn_id)
+    }
+
+    /// Returns a table for which a commit with these reads would fail now.
+    pub(crate) fn first_outdated(&self, snapshot: Lsn, reads: &[TableRead]) -> Option<TableId> {
+        self.state.first_outdated(snapshot, reads)
     }
 
     /// Applies one Raft entry in memory, and adds its writes and published changes to `batch`.

@@ -22,6 +22,7 @@ pub(crate) mod raft;
 pub(crate) mod scans;
 pub(crate) mod storage;
 pub(crate) mod tables;
+mod watched_tables;
 
 /// The maximum size of a client's message: a commit of up to 48 MiB plus the manifest entries of its loaded segments, which take 3 KiB per
 /// column of a million rows.

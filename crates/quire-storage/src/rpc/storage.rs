@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt, TryStreamExt};
 use quire_kit::{Shutdown, clock, task};
+use quire_log::Level;
 use quire_objects::Objects;
 use quire_proto::v1;
-use quire_types::{COMMIT_BYTES_MAX, Commit, LogTime, Lsn, Outcome, RowId, TableId, TxnId};
+use quire_types::{COMMIT_BYTES_MAX, Commit, LogTime, Lsn, Outcome, RowId, TableId, TableRead, TxnId};
 use tokio::sync::{RwLock, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
 use super::locks::LockService;
+use super::watched_tables::WatchedTables;
 use super::{descriptions, listen, propose_status, until_stopped};
 use crate::archive::past::{HistoricalViews, TimeTravelError};
 use crate::archive::replay::RestoreTarget;
+use crate::environment::Safeguard;
 use crate::pressure::{self, PressureOptions};
 use crate::replica::{AppliedEntry, Replica, ViewUpdate};
 use crate::retired::RetiredSegments;
@@ -28,6 +31,9 @@ use crate::space::DiskMonitor;
 const CATCH_UP: Duration = Duration::from_secs(5);
 /// The maximum number of delta batches in one read request.
 const BATCHES_MAX: usize = 65_536;
+
+/// The most transactions whose reads one snapshot request has tested. The others count as unchanged until they commit.
+const READ_CHECKS_MAX: usize = 256;
 
 /// The delay before retrying a commit that another transaction's commit lock blocks.
 const HELD_UP_DELAY: Duration = Duration::from_millis(5);
@@ -46,6 +52,7 @@ pub(crate) struct StorageService {
     decisions: Arc<Decisions>,
     guards: Guards,
     locks: LockService,
+    watched: Arc<WatchedTables>,
     /// The shutdown signal, which ends the streaming calls.
     stopping: Shutdown,
 }
@@ -65,12 +72,14 @@ pub(crate) struct Guards {
     pub(crate) retired: Arc<RetiredSegments>,
     /// The builder and cache of historical views.
     pub(crate) past: Arc<HistoricalViews>,
+    /// The safeguard that a simulation has turned off.
+    pub(crate) without: Option<Safeguard>,
 }
 
 impl StorageService {
     pub(crate) fn new(replica: Arc<Replica>, guards: Guards, locks: LockService, stopping: Shutdown) -> StorageService {
         let decisions = Decisions::new(replica.clone(), guards.objects.clone(), guards.uploads.clone());
-        StorageService { replica, decisions, guards, locks, stopping }
+        StorageService { replica, decisions, guards, locks, watched: Arc::default(), stopping }
     }
 
     /// Waits until this node has applied the LSN.
@@ -94,9 +103,21 @@ impl StorageService {
         Ok((since, lease, locks))
     }
 
-    async fn snapshot_parts(&self, request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
+    /// Tests the reads of open transactions. Returns for each transaction the id of a table whose reads are outdated, or 0.
+    async fn check_reads(&self, checks: Vec<v1::ReadCheck>) -> Result<Vec<u32>, Status> {
+        let decode =
+            |check: v1::ReadCheck| Ok((Lsn(check.snapshot), check.reads.into_iter().map(TableRead::try_from).collect::<Result<_, _>>()?));
+        let checks: Result<Vec<(Lsn, Vec<TableRead>)>, quire_proto::Malformed> =
+            checks.into_iter().take(READ_CHECKS_MAX).map(decode).collect();
+        let checks = checks.map_err(|e| Status::invalid_argument(e.to_string()))?;
+        self.watched.note(checks.iter().flat_map(|(_, reads)| reads));
+        let tables = self.replica.outdated_reads(checks).await.map_err(propose_status)?;
+        Ok(tables.into_iter().map(|table| table.map_or(0, |table| table.0)).collect())
+    }
+
+    async fn snapshot_parts(&self, mut request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
         let began = clock::now();
-        let known_lsn = request.known_lsn;
+        let (known_lsn, checks) = (request.known_lsn, std::mem::take(&mut request.read_checks));
         let result = self.take_snapshot(request).await;
         let milliseconds = clock::since(began).as_secs_f64() * 1e3;
         match &result {
@@ -105,11 +126,14 @@ impl StorageService {
             }
             Err(status) => tracing::debug!(rpc = "snapshot", known_lsn, milliseconds, outcome = ?status.code()),
         }
-        let (since, lease, mut locks) = result?;
+        let (since, lease, locks) = result?;
+        let outdated_tables = if checks.is_empty() { vec![] } else { Box::pin(self.check_reads(checks)).await? };
+        let mut of_last_part = (locks, outdated_tables, self.watched.list());
         let rows = parts::inline_rows(&since);
         let leased = move |part: v1::SnapshotReply| {
-            let locks = if part.continues { None } else { locks.take() };
-            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, ..part })
+            let (locks, outdated_tables, watched_tables) =
+                if part.continues { Default::default() } else { std::mem::take(&mut of_last_part) };
+            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, outdated_tables, watched_tables, ..part })
         };
         Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(leased))))
     }
@@ -156,14 +180,19 @@ impl StorageService {
         let v1::CommitRequest { commits, lets_wait, waited, mut locks, first_sent_after, .. } = request;
         locks.resize_with(commits.len(), Default::default);
         let commits = commits.into_iter().map(Commit::try_from).collect::<Result<Vec<_>, _>>();
-        let commits = commits.map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let mut commits = commits.map_err(|e| Status::invalid_argument(e.to_string()))?;
+        if self.replica.published().agreed().level() < Level::TENTH {
+            commits.iter_mut().for_each(Commit::remove_regions);
+        }
+        self.watched.note(commits.iter().flat_map(|commit| &commit.reads));
         let bytes: usize = commits.iter().map(Commit::bytes).sum();
         if bytes > COMMIT_BYTES_MAX {
             return Err(Status::out_of_range(format!("a commit of {bytes} bytes is larger than {COMMIT_BYTES_MAX}")));
         }
         // A commit must not pass before the holders of locks have reclaimed them.
         let leadership = self.locks.opened().await?;
-        if first_sent_after.is_some_and(|lsn| Lsn(lsn) < self.replica.published().agreed().terms().outcomes_since) {
+        let is_late = first_sent_after.is_some_and(|lsn| Lsn(lsn) < self.replica.published().agreed().terms().outcomes_since);
+        if is_late && self.guards.without != Some(Safeguard::RefusedLateRetry) {
             return Box::pin(self.recall(&commits)).await;
         }
         self.guards.space.check().map_err(Status::resource_exhausted)?;
@@ -229,7 +258,7 @@ enum Answer {
     Waits(Duration),
 }
 
-fn reply(answers: &[Answer]) -> v1::CommitReply {
+fn reply(answers: &[Answer], watched_tables: Vec<u32>) -> v1::CommitReply {
     let wait_ms = |answer: &Answer| match answer {
         Answer::Decided(_) => 0,
         Answer::Waits(delay) => delay.as_millis().max(1) as u32,
@@ -242,6 +271,7 @@ fn reply(answers: &[Answer]) -> v1::CommitReply {
     v1::CommitReply {
         outcomes: answers.iter().map(outcome).collect(),
         wait_ms: if one_waits { answers.iter().map(wait_ms).collect() } else { vec![] },
+        watched_tables,
     }
 }
 
@@ -303,7 +333,7 @@ impl v1::storage_server::Storage for StorageService {
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, outcome = ?status.code(), reason = status.message());
             }
         }
-        Ok(Response::new(reply(&result?)))
+        Ok(Response::new(reply(&result?, self.watched.list())))
     }
 
     async fn commits(&self, request: Request<Streaming<v1::CommitRequest>>) -> Result<Response<Self::CommitsStream>, Status> {
