@@ -18,6 +18,7 @@ use crate::indexes::key_runs::form_over;
 use crate::indexes::run_form::{RunForm, RunPart};
 use crate::indexes::spans::Index;
 use crate::indexes::unique_key::UniqueKey;
+use crate::marks::{MarkedColumn, marked_columns};
 use crate::page_reader::PageColumns;
 use crate::permits::Permit;
 
@@ -46,6 +47,7 @@ impl TableAccessCache {
         }
         let access = Arc::new(TableAccess {
             def: def.clone(),
+            marked: marked_columns(def),
             source: source.clone(),
             all_rows: Arc::new(Index::new(def.clone(), None)),
             indexes: Mutex::default(),
@@ -69,6 +71,8 @@ impl TableAccessCache {
 /// The access paths and indexes that are prepared for one definition of a table.
 pub struct TableAccess {
     pub def: Arc<TableDef>,
+    /// The columns by which the regions of reads and writes name rows.
+    pub marked: Vec<MarkedColumn>,
     source: Weak<PageColumns>,
     pub(crate) all_rows: Arc<Index>,
     indexes: Mutex<Vec<Arc<Index>>>,

@@ -186,7 +186,7 @@ impl QuireTable {
         async move {
             let delta = self.delta().await?;
             if let Some(reads) = &self.reads {
-                Box::pin(self.note_reads(reads, state, filters, &delta)).await?;
+                Box::pin(self.note_reads(reads, state, projection.map(Vec::as_slice), filters, &delta)).await?;
             }
             let schema = DFSchema::try_from(self.schema.clone())?;
             let mut expected = ScanEstimate { table: self.statistics(), selectivity: 1.0 };

@@ -1,22 +1,22 @@
 //! What a SERIALIZABLE transaction has read, for the log to certify.
 //!
-//! Every scan records what it reads before reading: its whole table, or the rows with certain primary keys. Reads still count after a
+//! Each read is recorded in two ways, and the log accepts a table's reads if either is unchanged: by primary keys or else as the whole
+//! table, which needs nothing from writers, and as [regions](Region), which need the writers' footprints. Reads still count after a
 //! rollback to a savepoint, so all copies of a transaction share one read set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
-use quire_types::{KeyAssert, RowId, TableId, TableRead};
+use quire_types::{ColumnMask, KeyAssert, READ_REGIONS_MAX, Region, RowId, TableId, TableRead};
 use roaring::RoaringTreemap;
 
 /// The most rows and keys of one table that a read set lists individually, at 12 bytes of log each. Beyond that the whole table counts as
 /// read.
 const NAMED_MAX: usize = 65_536;
-/// The most rows of one table in a [`ReadSample`]. A sample is checked after each statement, so its size must not grow with the
+/// The most rows, and the most keys, of one table in a sample. A sample is checked after each statement, so its size must not grow with the
 /// transaction.
-const SAMPLED_ROWS_MAX: usize = 256;
+const SAMPLED_MAX: usize = 256;
 
 /// The reads of one transaction.
 #[derive(Debug, Default)]
@@ -31,25 +31,7 @@ struct TableReads {
     whole: bool,
     rows: RoaringTreemap,
     absent: BTreeSet<KeyAssert>,
-    last_absent: Option<AbsentKeys>,
-}
-
-/// Values of a unique key that no row had.
-#[derive(Clone, Debug)]
-pub struct AbsentKeys {
-    pub ordinal: u32,
-    /// The keys that were not found, without duplicates.
-    pub values: RecordBatch,
-}
-
-/// A sample of a transaction's reads of one table, small enough to check before the commit.
-pub struct ReadSample {
-    pub table: TableId,
-    pub whole: bool,
-    /// The ids of some rows that were read, in ascending order.
-    pub rows: Vec<RowId>,
-    /// The keys that the last unsuccessful lookup did not find.
-    pub absent: Option<AbsentKeys>,
+    regions: Vec<Region>,
 }
 
 /// The handle through which the scans of one table add to a transaction's read set.
@@ -77,7 +59,7 @@ impl TableReadSet {
         change(tables.entry(self.table).or_insert_with(|| TableReads { version: self.version, ..TableReads::default() }))
     }
 
-    /// Whether a SERIALIZABLE transaction's read set already covers the whole table.
+    /// Whether the transaction has read the table in another way than by keys, so that recording more keys is useless.
     #[inline]
     pub fn is_whole(&self) -> bool {
         self.with(|of| of.whole)
@@ -88,12 +70,19 @@ impl TableReadSet {
         self.with(|of| of.whole || !of.rows.is_empty() || !of.absent.is_empty())
     }
 
-    /// Records in a SERIALIZABLE transaction's read set that the whole table is read.
-    pub fn note_whole(&self) {
-        self.with(|of| *of = TableReads { version: of.version, whole: true, ..TableReads::default() });
+    /// Records a read that depends on every row and column of the table.
+    pub fn note_everything(&self) {
+        self.note_unkeyed();
+        self.note_region(Region::all_rows(ColumnMask::ALL));
     }
 
-    /// Records a lookup of keys: the committed rows that were found, and the keys that were absent.
+    /// Records a read that is not by keys. The caller also records the read's regions.
+    pub fn note_unkeyed(&self) {
+        self.with(|of| (of.whole, of.rows, of.absent) = (true, RoaringTreemap::new(), BTreeSet::new()));
+    }
+
+    /// Records a lookup of keys: the committed rows that were found, and the keys that were absent. The caller also records the lookup's
+    /// regions.
     pub fn note_keys(&self, rows: impl IntoIterator<Item = u64>, absent: impl IntoIterator<Item = KeyAssert>) {
         let many = self.with(|of| {
             if of.whole {
@@ -104,37 +93,45 @@ impl TableReadSet {
             of.rows.len() as usize + of.absent.len() > NAMED_MAX
         });
         if many {
-            self.note_whole();
+            self.note_unkeyed();
         }
     }
 
-    /// Stores the values of the keys that were passed to [`TableReadSet::note_keys`] as absent, for a conflict check before the commit.
-    pub fn note_absent_values(&self, absent: AbsentKeys) {
-        self.with(|of| of.last_absent = Some(absent));
+    /// Records a region that was read.
+    pub fn note_region(&self, region: Region) {
+        self.with(|of| {
+            if of.regions.last().is_none_or(|last| !last.contains(&region)) {
+                of.regions.push(region);
+            }
+            // Joining at twice the limit keeps the cost for each region constant.
+            if of.regions.len() > 2 * READ_REGIONS_MAX {
+                Region::reduce(&mut of.regions, READ_REGIONS_MAX);
+            }
+        });
     }
 }
 
 impl Reads {
-    /// Returns a sample of the reads of each table that the transaction has read.
-    pub fn samples(&self) -> Vec<ReadSample> {
-        let sample = |(table, of): (&TableId, &TableReads)| ReadSample {
-            table: *table,
-            whole: of.whole,
-            rows: of.rows.iter().take(SAMPLED_ROWS_MAX).map(RowId).collect(),
-            absent: of.last_absent.clone(),
-        };
-        let mut samples: Vec<ReadSample> = self.tables.lock().iter().map(sample).collect();
-        samples.retain(|sample| sample.whole || !sample.rows.is_empty() || sample.absent.is_some());
-        samples
+    /// Returns the reads of each table with a part of their rows and keys, small enough to check before the commit.
+    pub fn samples(&self) -> Vec<TableRead> {
+        let mut samples = BTreeMap::new();
+        self.add_first(SAMPLED_MAX, &mut samples);
+        samples.into_values().filter(|sample| !sample.is_empty()).collect()
     }
 
     /// Adds the transaction's read set to the reads that a commit sends to the log.
     pub fn add_to(&self, commit: &mut BTreeMap<TableId, TableRead>) {
-        for (table, of) in self.tables.lock().iter() {
-            let read = commit.entry(*table).or_insert_with(|| TableRead { table: *table, version: of.version, ..TableRead::default() });
+        self.add_first(NAMED_MAX, commit);
+    }
+
+    fn add_first(&self, count_max: usize, reads: &mut BTreeMap<TableId, TableRead>) {
+        for (table, of) in self.tables.lock().iter_mut() {
+            let read = reads.entry(*table).or_insert_with(|| TableRead { table: *table, version: of.version, ..TableRead::default() });
+            Region::reduce(&mut of.regions, READ_REGIONS_MAX);
             read.whole = of.whole;
-            read.rows = of.rows.iter().map(RowId).collect();
-            read.absent = of.absent.iter().copied().collect();
+            read.rows = of.rows.iter().take(count_max).map(RowId).collect();
+            read.absent = of.absent.iter().take(count_max).copied().collect();
+            read.regions = of.regions.clone();
         }
     }
 }

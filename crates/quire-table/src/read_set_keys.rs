@@ -1,12 +1,11 @@
-//! Records what a scan reads in a form that the log can certify: rows by primary key if the filters name them, otherwise the whole table.
+//! Records what a scan reads in a form that the log can certify: its regions, and rows by primary key if the filters name them.
 //!
 //! A key that a row has is certified by that row, since an update or delete removes its row id. An absent key is certified by its hash,
 //! since an insert claims it. So writers need to send nothing extra.
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, BooleanArray};
-use arrow::compute::filter_record_batch;
+use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::Session;
@@ -23,7 +22,8 @@ use quire_types::{ColumnDef, RowId, SqlType};
 use crate::execution::task_context::task_context;
 use crate::indexes::unique_key::UniqueKey;
 use crate::provider::{QuireTable, tabulated};
-use crate::read_set::{AbsentKeys, TableReadSet};
+use crate::read_set::TableReadSet;
+use crate::read_set_regions::regions_of_scan;
 use crate::scan_exec::{ScanEstimate, ScanExec};
 
 /// The most primary key values in a scan's filter for which a SERIALIZABLE transaction records its reads by key. Each of them is looked up
@@ -31,23 +31,29 @@ use crate::scan_exec::{ScanEstimate, ScanExec};
 const KEYS_MAX: usize = 1000;
 
 impl QuireTable {
-    /// Records in the read set what a scan with these filters reads. `delta` has the rows that are in no segment yet.
+    /// Records in the read set what a scan with these columns and filters reads. `delta` has the rows that are in no segment yet.
     pub(crate) async fn note_reads(
         &self,
         reads: &TableReadSet,
         state: &dyn Session,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         delta: &[(RowId, RecordBatch)],
     ) -> Result<()> {
+        // A definition that the transaction has changed may have other keys and types.
+        if self.def.version != reads.version() {
+            reads.note_everything();
+            return Ok(());
+        }
+        let regions = regions_of_scan(&self.def, &self.source.access(&self.def).marked, projection, filters)?;
+        regions.into_iter().for_each(|region| reads.note_region(region));
         if reads.is_whole() {
             return Ok(());
         }
-        // A definition that the transaction has changed may have another key.
-        let keys = if self.def.version == reads.version() { self.keys_of(filters)? } else { None };
-        match keys {
+        match self.keys_of(filters)? {
             Some((key, wanted, filter)) => self.note_keys(reads, state, &key, wanted, filter, delta).await,
             None => {
-                reads.note_whole();
+                reads.note_unkeyed();
                 Ok(())
             }
         }
@@ -124,13 +130,7 @@ impl QuireTable {
             let columns: Vec<usize> = (0..key.positions.len()).collect();
             present.extend(asserts(&batch.project(&columns)?)?);
         }
-        let is_absent: BooleanArray = asserts(&wanted)?.iter().map(|key| Some(!present.contains(key))).collect();
-        let absent = filter_record_batch(&wanted, &is_absent)?;
-        reads.note_keys(rows, asserts(&absent)?);
-        if absent.num_rows() > 0 {
-            let values = key.distinct(&absent).map_err(|e| DataFusionError::External(Box::new(e)))?;
-            reads.note_absent_values(AbsentKeys { ordinal: key.ordinal, values });
-        }
+        reads.note_keys(rows, asserts(&wanted)?.into_iter().filter(|key| !present.contains(key)));
         Ok(())
     }
 }
@@ -174,7 +174,7 @@ fn values_of(column: &ColumnDef, filter: &Expr, may_be_many: bool) -> Option<Vec
 }
 
 /// Returns a literal as a value of the column, if it has the column's type or differs only in Arrow's representation of text.
-fn exact_value(value: &ScalarValue, column: &ColumnDef) -> Option<ScalarValue> {
+pub(crate) fn exact_value(value: &ScalarValue, column: &ColumnDef) -> Option<ScalarValue> {
     let wanted = column.ty.arrow();
     if value.data_type() == wanted {
         return Some(value.clone());

@@ -8,6 +8,7 @@ pub(crate) mod cursor_rows;
 pub(crate) mod databases;
 pub(crate) mod deferred_checks;
 pub(crate) mod ephemeral_relations;
+pub(crate) mod footprint;
 pub(crate) mod joint;
 pub(crate) mod locks;
 pub(crate) mod named_statements;

@@ -17,6 +17,7 @@ use quire_types::{
 };
 
 use crate::SqlError;
+use crate::transaction::footprint::Footprint;
 use crate::transaction::pinned_ids::{IdPin, PinCount};
 
 /// The maximum number of keys that a commit lists for a table's conflict check. With more, any concurrent write to the table conflicts
@@ -107,6 +108,8 @@ pub(crate) struct PendingWrite {
     pub(crate) table_checked_at: Option<Lsn>,
     /// Whether the commit requires that no other transaction has written the table, because all rows were checked for a new constraint.
     pub(crate) unwritten: bool,
+    /// The regions of the changed rows. Every writer of rows adds to the footprint, or gives the footprint up.
+    pub(crate) footprint: Footprint,
     pins: PinCount,
     /// The segments of another table that this new table starts with, as a clone.
     pub(crate) share: Option<Arc<Share>>,
@@ -294,6 +297,7 @@ impl PendingWrite {
             all_key_reads: self.key_reads.all.is_some(),
             unwritten: self.unwritten,
             share: self.share.as_deref().cloned().map(Box::new),
+            footprint: self.footprint.regions(),
             checked_at: WriteCheckedAt {
                 keys: keys_at,
                 key_reads: key_reads_at,

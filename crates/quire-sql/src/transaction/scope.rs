@@ -8,7 +8,7 @@ use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
 use parking_lot::{Mutex, RwLock};
-use quire_client::{PastPoint, View};
+use quire_client::{PastPoint, StorageClient, View};
 use quire_functions::functions::{SessionTypes, StartTimes};
 use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
@@ -65,6 +65,11 @@ impl Scope {
     /// locks.
     pub(crate) fn without_own_rows(self) -> Scope {
         Scope { own: Writes::default(), ..self }
+    }
+
+    /// Whether writes to a table record their footprint: at SERIALIZABLE, and if SERIALIZABLE transactions have read the table lately.
+    pub(crate) fn needs_footprint(&self, table: TableId, client: &StorageClient) -> bool {
+        (self.reads.is_some() || client.is_watched(table)) && self.is_shared(table)
     }
 
     /// Returns the read set in which to record reads of a table. Returns `None` if reads are not checked at commit, or the transaction

@@ -263,6 +263,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let (generated, mut given) = (stored_columns(as_owner, &def)?, def.as_ref().clone());
     given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
     let target = WriteTarget {
+        marks: None,
         table: def.clone(),
         checks: compile_checks(as_owner, &checked)?,
         keys: Arc::new(unique_keys(cx, &def)?),

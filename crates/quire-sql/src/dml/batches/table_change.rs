@@ -145,6 +145,7 @@ impl TableChange {
             let differs = |position: &usize| new.is_some_and(|new| new.column(*position) != before.column(*position));
             writer = writer.replacing(&(0..table.columns.len()).filter(differs).collect::<Vec<_>>());
             writer.delete([id]);
+            writer.note_deleted(before)?;
             self.replaced.insert(id);
         }
         let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || !allows_early_check(constraint);
@@ -301,7 +302,7 @@ pub(crate) async fn write_changed(
             Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
         }
         (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
-        (None, None) => {}
+        (None, None) => change.writer.note_deleted(&before)?,
     }
     Ok(after.unwrap_or(before))
 }
@@ -324,6 +325,7 @@ async fn write_moving(
         change.note(Operation::Update, Some(&filter_rows(&rows.before, &staying)?), Some(&kept))?;
         change.note(Operation::Delete, Some(&filter_rows(&rows.before, moving)?), None)?;
         check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
+        change.writer.note_deleted(&rows.before)?;
         change.writer.push(kept).await?;
         cx.rows_changing_partition.push((change.table.clone(), filter_rows(after, moving)?));
         return Ok(after.clone());

@@ -11,6 +11,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_kit::task;
+use quire_table::access::TableAccess;
 use quire_table::execution::errors::{datafusion_error, scan_error};
 use quire_table::execution::held_rows::HeldRows;
 use quire_table::indexes::run_forms::Forms;
@@ -34,6 +35,7 @@ use crate::dml::rules::row_values::{
 };
 use crate::dml::rules::unique_key::{duplicate_after_read, sets_key};
 use crate::lower::domain_checks::DomainChecks;
+use crate::transaction::footprint::regions_of_batch;
 use crate::transaction::locks::key_locks::{KEY_LOCKS_MAX, KeyValues};
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX};
 use crate::transaction::scope::Scope;
@@ -81,6 +83,8 @@ pub(crate) struct WriteTarget {
     pub(crate) held_rows: Arc<HeldRows>,
     /// The recorder of the transaction's reads of the table, if the commit has to check them for conflicts with other transactions.
     pub(crate) reads: Option<TableReadSet>,
+    /// The table with its marked columns, if the write needs a footprint.
+    pub(crate) marks: Option<Arc<TableAccess>>,
     /// The time zone and styles in which errors show values.
     pub(crate) time_context: TimeContext<'static>,
 }
@@ -113,6 +117,8 @@ pub(crate) struct TableWriter {
     rows: u64,
     /// The ids of the rows that the statement deletes, including the old versions of updated rows.
     gone: RoaringTreemap,
+    /// The number of deleted or updated rows whose old versions are in the footprint.
+    gone_noted: u64,
     /// Whether the statement leaves each unique key's columns unchanged, in which case the key needs no check.
     unchanged: Vec<bool>,
     /// Whether a row has received a new value of each unique key. Only such keys are locked for insertion.
@@ -149,6 +155,7 @@ impl TableWriter {
             keys: target.keys.clone(),
             schema: target.table.arrow_schema(),
             gone: RoaringTreemap::new(),
+            gone_noted: 0,
             effects: KeyEffects::default(),
             deferred: None,
             target,
@@ -200,6 +207,7 @@ impl TableWriter {
     /// Checks and adds rows in the table's schema. May wait while an earlier segment is being written.
     pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
         self.has_new_values.fill(true);
+        self.add_to_footprint(None, Some(&rows))?;
         self.add(rows).await
     }
 
@@ -208,7 +216,22 @@ impl TableWriter {
         for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
             *has_new_values |= key.positions.iter().any(|position| !columns_equal(before.column(*position), rows.column(*position)));
         }
+        self.add_to_footprint(Some(before), Some(&rows))?;
         self.add(rows).await
+    }
+
+    /// Records the old values of rows that were marked as deleted, unless they are passed to [`TableWriter::push_updated`].
+    pub(crate) fn note_deleted(&mut self, before: &RecordBatch) -> Result<(), SqlError> {
+        self.add_to_footprint(Some(before), None)
+    }
+
+    fn add_to_footprint(&mut self, old: Option<&RecordBatch>, new: Option<&RecordBatch>) -> Result<(), SqlError> {
+        self.gone_noted += old.map_or(0, RecordBatch::num_rows) as u64;
+        match &self.target.marks {
+            Some(table) => self.write.footprint.add(regions_of_batch(table, old, new)?),
+            None => self.write.footprint.give_up(),
+        }
+        Ok(())
     }
 
     async fn add(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
@@ -279,6 +302,9 @@ impl TableWriter {
         }
         self.settle().await?;
         self.await_uploads(0).await?;
+        if self.gone_noted != self.gone.len() {
+            self.write.footprint.give_up();
+        }
         self.write.delete(&self.gone)?;
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
             self.check_and_claim(i, &keys, sorted, segments).await?;
@@ -418,7 +444,7 @@ impl TableWriter {
                 return Err(duplicate_after_read(&target.table));
             }
             // The transaction may continue from a savepoint, and now knows that a row has the key.
-            reads.note_whole();
+            reads.note_everything();
         }
         checked?;
         if self.is_temporary() { Ok(()) } else { self.write.claim_keys(&self.keys[index], keys, view.lsn) }

@@ -39,6 +39,7 @@ pub(crate) async fn open_writer(
         keys: Arc::new(unique_keys(cx, table)?),
         forms: cx.run_forms(table)?,
         committed,
+        marks: scope.needs_footprint(table.id, &cx.engine.client).then(|| cx.engine.source.access(table)),
         scope: scope.without_own_rows(),
         client: cx.engine.client.clone(),
         source: cx.engine.source.clone(),

@@ -34,7 +34,7 @@ pub(crate) async fn check_distinct(
     if let Some(row) = counts.iter().position(|count| *count > 1) {
         if let Some(reads) = transaction.scope().reads_of(table.id) {
             // The transaction may continue from a savepoint, and now knows that a row has the key.
-            reads.note_whole();
+            reads.note_everything();
         }
         return Err(key.violation(table, key.describe(table, &keys, row, &cx.statement_time_context())));
     }

@@ -7,6 +7,7 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::stored::{Site, sequence_of};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Id};
+use quire_table::access::TableAccess;
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::function_properties::Property;
@@ -36,6 +37,7 @@ use crate::transaction::state::Transaction;
 
 pub(crate) struct PreparedTable {
     pub(crate) def: Arc<TableDef>,
+    pub(crate) access: Arc<TableAccess>,
     /// The schema of stored rows. `nullable_schema` is for rows whose NOT NULL constraints are still unchecked.
     pub(crate) schema: SchemaRef,
     pub(crate) nullable_schema: SchemaRef,
@@ -83,6 +85,7 @@ impl PreparedTable {
         let effects = KeyEffects::of(def, cx.engine.references.to(def.id, &catalog), &cx.cell)?;
         let mut table = PreparedTable {
             def: def.clone(),
+            access,
             schema: def.arrow_schema(),
             nullable_schema: def.arrow_schema_nullable(),
             all_columns: (0..def.columns.len()).collect(),

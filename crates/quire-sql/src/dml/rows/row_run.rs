@@ -84,7 +84,7 @@ impl RowChange {
             return self.hand_to_batch_writer(&found, &scope);
         }
         let shown = ValueRows::new(self.returning.as_ref().map_or(0, |(_, joined)| def.columns.len() + joined + 1));
-        let writer = RowWriter::new(&self.table, what, &scope, self.triggers.clone());
+        let writer = RowWriter::new(cx, &self.table, what, &scope, self.triggers.clone());
         let mut run = RowExecution { plan: self, cx, transaction, parameters: inputs.parameters, writer, count: 0, shown };
         run.writer.drawn = &self.drawn;
         match (&self.upsert, &self.steps[0].0) {
@@ -96,10 +96,9 @@ impl RowChange {
     }
 
     fn may_run(&self, cx: &StatementContext, scope: &Scope) -> bool {
-        // ON CONFLICT's lookups by key are not certified, and a replica's changes have other triggers and no foreign keys.
+        // A replica's changes have other triggers and no foreign keys.
         let may_differ = !scope.catalog.triggers.is_empty() || !self.table.effects.is_empty() || self.table.def.is_partitioned();
-        let is_excluded = self.upsert.is_some() && scope.reads.is_some() || may_differ && is_replica_session(cx);
-        !is_excluded && cx.applied.as_ref().is_none_or(|set| set.row_programs)
+        !(may_differ && is_replica_session(cx)) && cx.applied.as_ref().is_none_or(|set| set.row_programs)
     }
 
     async fn source_rows(
@@ -347,7 +346,7 @@ impl RowExecution<'_> {
                 continue;
             };
             scope.lock_table(part.id, LockMode::RowExclusive).await?;
-            let mut writer = RowWriter::new(&prepared, "INSERT", scope, None);
+            let mut writer = RowWriter::new(cx, &prepared, "INSERT", scope, None);
             for at in 0..rows.num_rows() {
                 let row = prepared.row_of(&rows, at);
                 prepared.check(cx, transaction, &row).await?;

@@ -10,7 +10,7 @@ use quire_client::{View, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{LockMode, LockName, RowId};
+use quire_types::{ColumnMask, LockMode, LockName, Region, RowId};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
@@ -21,7 +21,7 @@ use crate::dml::rows::row_run::RowExecution;
 use crate::dml::rules::on_conflict::{LOCKS_MAX, conflict_lock_mode, upserted_twice};
 use crate::dml::triggers::trigger_access::TableAccess;
 use crate::transaction::pending_write::next_own_id;
-use crate::transaction::row_keys::{KeyValue, has_same_rows};
+use crate::transaction::row_keys::{IndexedKey, KeyValue, has_same_rows};
 
 /// A new row that has passed its BEFORE triggers, with its values of the arbiter keys.
 struct NewRow {
@@ -35,6 +35,8 @@ struct ConflictingRow {
     values: Vec<RowValue>,
     /// The lock name of the key value that the existing row and the new row share.
     key: LockName,
+    /// The key on which the rows conflict.
+    arbiter: Arc<IndexedKey>,
 }
 
 impl<'a> RowExecution<'a> {
@@ -54,7 +56,9 @@ impl<'a> RowExecution<'a> {
                 Box::pin(self.lock_ahead(upsert, &rows, &mut unused)).await?;
             }
             for row in rows.drain(..) {
-                match (self.find_conflict(upsert, &row, &mut unused).await?, &upsert.update) {
+                let met = self.find_conflict(upsert, &row, &mut unused).await?;
+                met.iter().try_for_each(|met| self.note_read(met, &row))?;
+                match (met, &upsert.update) {
                     (None, _) => self.insert(row.values).await?,
                     (Some(met), Some(update)) => self.update_conflicting_row(update, met, row.values).await?,
                     (Some(_), None) => {}
@@ -63,6 +67,18 @@ impl<'a> RowExecution<'a> {
             }
         }
         self.writer.scope.locks.release(unused.into_iter().map(|name| (name, LockMode::Insert)).collect());
+        Ok(())
+    }
+
+    /// Records the read of a conflicting row at SERIALIZABLE. The absence of a conflict is certified by the new row's keys.
+    fn note_read(&self, met: &ConflictingRow, row: &NewRow) -> Result<(), SqlError> {
+        let (table, key) = (&self.plan.table, met.arbiter.key());
+        let Some(reads) = self.writer.scope.reads_of(table.def.id).filter(|_| met.id < OWN_SEGMENT_ROWS) else { return Ok(()) };
+        let has_marks = key.form.is_none() && table.def.version == reads.version();
+        let marked = table.access.marked.iter().filter(|column| has_marks && key.positions.contains(&column.position));
+        let intervals = marked.map(|column| column.equal(&row.values[column.position])).collect::<Result<_, _>>()?;
+        reads.note_keys([met.id], []);
+        reads.note_region(Region { intervals, columns: ColumnMask::ALL });
         Ok(())
     }
 
@@ -126,7 +142,7 @@ impl<'a> RowExecution<'a> {
                 // The new row's values will be appended to these.
                 let mut values = Vec::with_capacity(columns.map_or(0, |columns| 2 * columns.len()));
                 cursor.read(&mut values);
-                return Ok(Some(ConflictingRow { id: cursor.id(), values, key: key.lock_name() }));
+                return Ok(Some(ConflictingRow { id: cursor.id(), values, key: key.lock_name(), arbiter: key.key.clone() }));
             }
         }
         Ok(None)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use quire_scan::OWN_SEGMENT_ROWS;
+use quire_types::Region;
 use smallvec::SmallVec;
 
 use crate::SqlError;
@@ -23,6 +24,7 @@ use crate::dml::rules::row_values::check_partition_constraints;
 use crate::dml::rules::unique_key::is_locked_with_row;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers};
 use crate::dml::write_context::WriteContext;
+use crate::transaction::footprint::regions_of_row;
 use crate::transaction::pending_write::UNCOUNTED_WRITE_BYTES_MAX;
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::row_events::{Operation, RowEvents};
@@ -51,6 +53,7 @@ pub(crate) struct RowWriter<'a> {
     changed: Vec<usize>,
     /// Whether a foreign key or exclusion constraint has to be enforced by the batch checks at the end of the statement.
     has_effects: bool,
+    needs_footprint: bool,
 }
 
 /// Buffered rows of one operation that have not been added to the transaction yet.
@@ -62,10 +65,18 @@ struct BufferedRows {
     old: Vec<RowValue>,
     new: Vec<RowValue>,
     changes_computed_key: bool,
+    /// The regions of the rows; empty if the write needs no footprint.
+    regions: Vec<Region>,
 }
 
 impl<'a> RowWriter<'a> {
-    pub(crate) fn new(table: &'a PreparedTable, what: &'static str, scope: &'a Scope, triggers: Option<Box<Triggers>>) -> RowWriter<'a> {
+    pub(crate) fn new(
+        cx: &StatementContext,
+        table: &'a PreparedTable,
+        what: &'static str,
+        scope: &'a Scope,
+        triggers: Option<Box<Triggers>>,
+    ) -> RowWriter<'a> {
         let (waiting, keys) = Default::default();
         RowWriter {
             table,
@@ -79,6 +90,7 @@ impl<'a> RowWriter<'a> {
             written: vec![],
             changed: vec![],
             has_effects: false,
+            needs_footprint: scope.needs_footprint(table.def.id, &cx.engine.client),
         }
     }
 
@@ -142,6 +154,9 @@ impl<'a> RowWriter<'a> {
         self.note_unique_keys(old, new.as_deref(), transaction)?;
         if !table.effects.is_empty() {
             self.note_foreign_keys(old.map(|(_, row)| row), new.as_deref(), transaction)?;
+        }
+        if self.needs_footprint {
+            self.waiting.regions.extend(regions_of_row(&table.access, old.map(|(_, row)| row), new.as_deref())?);
         }
         if let Some((id, row)) = old {
             self.waiting.ids.push(id);
@@ -262,9 +277,14 @@ impl<'a> RowWriter<'a> {
         if self.triggers.is_some() || !self.changed.is_empty() || self.waiting.changes_computed_key {
             self.note_batch(cx, transaction, operation, new.as_ref())?;
         }
-        let (ids, is_temporary) = (std::mem::take(&mut self.waiting).ids, table.def.schema == TEMP_SCHEMA);
+        let (BufferedRows { ids, regions, .. }, is_temporary) = (std::mem::take(&mut self.waiting), table.def.schema == TEMP_SCHEMA);
         cx.engine.source.usage.written(table.def.id, new.as_ref().map_or(0, RecordBatch::num_rows) as u64, ids.len() as u64);
         let write = transaction.write(self.what, table.def.id, table.def.version)?;
+        if self.needs_footprint {
+            write.footprint.add(regions)
+        } else {
+            write.footprint.give_up()
+        }
         if !ids.is_empty() {
             write.delete(ids)?;
         }

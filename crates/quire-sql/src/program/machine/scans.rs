@@ -14,6 +14,7 @@ use quire_table::permits::{Permit, Purpose};
 use quire_types::TableId;
 use quire_values::terms::RequiredTerms;
 
+use super::read_sets::{self, RegionRecorder};
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
 use crate::program::code::{Demand, Instruction, Label, ScanCode, Slot};
@@ -26,8 +27,8 @@ const CANDIDATE_WORK: u64 = 2;
 
 pub(super) struct OpenScan {
     cursor: Cursor,
-    /// Whether each search must be recorded in the read set, because the transaction is SERIALIZABLE.
-    notes_reads: bool,
+    /// The recorder of the searches, if the transaction is SERIALIZABLE.
+    regions: Option<Box<RegionRecorder>>,
     /// Whether the size of an index search's range has yet to be checked against the work budget of a query that runs row by row, without
     /// DataFusion.
     is_unchecked: bool,
@@ -40,8 +41,13 @@ pub(super) fn view_of<'s>(scope: &'s Scope, source: &ScanSource) -> &'s Arc<View
 }
 
 impl OpenScan {
-    fn new(table: Arc<OpenTable>, code: &ScanCode, notes_reads: bool) -> OpenScan {
-        OpenScan { cursor: Cursor::new(table, code.source.path.clone(), code.positions.clone()), notes_reads, is_unchecked: false }
+    fn new(table: Arc<OpenTable>, code: &ScanCode, scope: &Scope) -> OpenScan {
+        let regions = scope.reads_of(code.source.access.def.id).map(|reads| Box::new(RegionRecorder::new(reads, code)));
+        let positions = match regions.as_ref().and_then(|regions| regions.ordering_column()) {
+            Some(ordering) => code.positions.iter().copied().chain([ordering]).collect(),
+            None => code.positions.clone(),
+        };
+        OpenScan { cursor: Cursor::new(table, code.source.path.clone(), positions), regions, is_unchecked: false }
     }
 }
 
@@ -56,10 +62,10 @@ impl Machine<'_> {
                 let ScanSource { access, .. } = &code.source;
                 let table =
                     access.open_now(view_of(scope, &code.source), self.permit(scope, &code.source)?, scope.own.get(&access.def.id))?;
-                Ok(table.map(|table| OpenScan::new(table, code, scope.reads.is_some())))
+                Ok(table.map(|table| OpenScan::new(table, code, scope)))
             })?;
         }
-        if self.scans[number].as_ref().is_none_or(|scan| scan.notes_reads) { Ok(Flow::Wait) } else { self.search(number) }
+        if self.scans[number].as_ref().is_none_or(|scan| scan.regions.is_some()) { Ok(Flow::Wait) } else { self.search(number) }
     }
 
     pub(super) async fn open_and_seek(&mut self, number: usize) -> Result<Flow> {
@@ -69,7 +75,7 @@ impl Machine<'_> {
             self.open(number, &scope, permit).await?;
         }
         if let Some(reads) = scope.reads_of(access.def.id).filter(|reads| !reads.is_whole()) {
-            super::read_sets::note(&reads, code, &self.slots[code.equal.clone()], view_of(&scope, &code.source), permit).await?;
+            read_sets::note_key(&reads, code, &self.slots[code.equal.clone()], view_of(&scope, &code.source), permit).await?;
         }
         self.search(number)
     }
@@ -87,7 +93,7 @@ impl Machine<'_> {
                 return Err(self.give_up());
             }
         }
-        self.scans[number] = Some(OpenScan::new(table, code, scope.reads.is_some()));
+        self.scans[number] = Some(OpenScan::new(table, code, scope));
         Ok(())
     }
 
@@ -135,6 +141,7 @@ impl Machine<'_> {
             let terms = code.terms.iter().map(|(test, slot, ty)| {
                 Ok(wanted_terms(test.scheme, test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))
             });
+            scan.regions.iter_mut().try_for_each(|regions| regions.begin(&KeyRange::equal(&[])))?;
             scan.cursor.seek_terms(RequiredTerms::All(terms.collect::<Result<_>>()?));
         } else {
             let prefix = code.pattern.and_then(|slot| slots[slot].as_str()).map(prefix_range);
@@ -142,7 +149,9 @@ impl Machine<'_> {
                 Some((first, end)) => [Bound::Included(&first[..]), end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]))],
                 None => code.bounds.each_ref().map(|bound| bound_of(bound.as_ref(), slots)),
             };
-            scan.cursor.seek(&KeyRange { equal: &slots[code.equal.clone()], lower, upper }, code.source.direction, rows_wanted)?;
+            let range = KeyRange { equal: &slots[code.equal.clone()], lower, upper };
+            scan.regions.iter_mut().try_for_each(|regions| regions.begin(&range))?;
+            scan.cursor.seek(&range, code.source.direction, rows_wanted)?;
         }
         Ok(Flow::Next)
     }
@@ -152,8 +161,14 @@ impl Machine<'_> {
         let (code, scan) = (&self.program.scans[number], self.scans[number].as_mut().expect("the table is open"));
         match scan.cursor.step()? {
             Step::Row => {}
-            Step::End => return Ok(Flow::Jump(ended)),
+            Step::End => {
+                scan.regions.iter_mut().for_each(|regions| regions.exhaust());
+                return Ok(Flow::Jump(ended));
+            }
             Step::Load => return Ok(Flow::Wait),
+        }
+        if let Some(regions) = scan.regions.as_mut().filter(|regions| regions.ordering_column().is_some()) {
+            regions.reach(scan.cursor.value(code.positions.len()));
         }
         for (column, slot) in code.slots.iter().enumerate() {
             self.slots[*slot] = scan.cursor.value(column);

@@ -65,7 +65,7 @@ impl Session {
         let response = self.attempts(job, &mut transaction).await?;
         transaction.may_restart = outer_may_restart;
         if !is_within_statement && transaction.reads_to_certify().is_some() {
-            Box::pin(transaction.check_reads(&self.statement.engine.client, &self.statement.engine.source)).await?;
+            Box::pin(transaction.check_reads(&self.statement.engine.client)).await?;
         }
         self.block = Block::Open(transaction);
         Ok(response)
