@@ -4,6 +4,7 @@
 //! database: to the row, whatever was sealed and compacted meanwhile.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use quire_kit::random;
 use quire_objects::Objects;
 use quire_storage::simulation;
 use quire_types::{
-    CatalogChange, Commit, Isolation, KeyAssert, LockMode, LockName, Lsn, Outcome, RowId, SegmentMeta, TableId, TableWrite, TxnId,
+    CatalogChange, ColumnId, ColumnMask, Commit, Interval, Isolation, KeyAssert, LockMode, LockName, Lsn, Outcome, Region, RowId,
+    SegmentMeta, TableId, TableRead, TableWrite, TxnId,
 };
 
 use super::compute;
@@ -30,6 +32,10 @@ pub(super) struct Transaction {
     deleted: Vec<u64>,
     /// The key that the transaction has locked, and the LSN at which it read the key's value.
     locked: Option<(Guard, Lsn)>,
+    /// The keys that the transaction has read, and its snapshot.
+    range: Option<(RangeInclusive<i64>, Lsn)>,
+    /// Whether the commit names the keys of its rows.
+    has_footprint: bool,
 }
 
 /// What keeps two simulated transactions from changing a key at the same time: the log's conflict check, a lock, or both. Each variant is
@@ -48,6 +54,9 @@ enum Guard {
 const HOLDS: Duration = Duration::from_millis(200);
 /// How long one in fifty simulated transactions hangs: long enough for a leader to change meanwhile.
 const HANGS: Duration = Duration::from_secs(5);
+
+/// The keys among which serializable transactions read and insert. They are few, so that the transactions meet.
+const CONTESTED_KEYS: u64 = 12;
 
 impl Guard {
     fn key(self) -> KeyAssert {
@@ -111,14 +120,14 @@ impl Ledger {
 
     /// Commits one small row.
     pub(super) async fn insert_row(&self, client: &StorageClient) {
-        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![], locked: None };
+        let transaction = Transaction::inserting(1);
         let lsn = client.commit(transaction.commit(self.known())).await.unwrap().committed().unwrap();
         self.0.lock().known = lsn;
     }
 
     /// Tries to commit one small row.
     pub(super) async fn transact_small(&self, client: &StorageClient) {
-        let transaction = Transaction { id: TxnId(random::u128()), inserted: vec![(1, String::new())], deleted: vec![], locked: None };
+        let transaction = Transaction::inserting(1);
         let outcome = compute::commit(client, transaction.commit(self.known()), None).await;
         self.note(transaction, outcome);
     }
@@ -155,11 +164,21 @@ impl Ledger {
         let Some(checked_at) = checked_at.ok().filter(|_| taken.has_asked) else { return };
         let holds = if random::below(50) == 0 { HANGS } else { Duration::from_micros(random::below(HOLDS.as_micros() as u64)) };
         clock::sleep(holds).await;
-        let inserted = vec![(guard as i64, String::new())];
-        let transaction = Transaction { id: TxnId(random::u128()), inserted, deleted: vec![], locked: Some((guard, checked_at)) };
+        let transaction = Transaction { locked: Some((guard, checked_at)), has_footprint: true, ..Transaction::inserting(guard as i64) };
         let outcome = compute::commit(client, transaction.commit(snapshot), Some(&locks)).await;
         let is_conflict = matches!(outcome, Some(Outcome::KeyConflict { .. }));
         assert!(!is_conflict || guard == Guard::Log, "{transaction:?} has held its lock, and meets a conflict");
+        self.note(transaction, outcome);
+    }
+
+    /// Runs one serializable transaction that reads a range of keys, and inserts a key into that range or beside it.
+    pub(super) async fn transact_in_range(&self, client: &StorageClient) {
+        let (snapshot, first) = (self.known(), random::below(CONTESTED_KEYS) as i64);
+        let holds = if random::below(50) == 0 { HANGS } else { Duration::from_micros(random::below(HOLDS.as_micros() as u64)) };
+        clock::sleep(holds).await;
+        let inserting = Transaction::inserting(first + random::below(3) as i64);
+        let transaction = Transaction { range: Some((first..=first + 1, snapshot)), has_footprint: true, ..inserting };
+        let outcome = compute::commit(client, transaction.commit(snapshot), None).await;
         self.note(transaction, outcome);
     }
 
@@ -207,6 +226,24 @@ impl History {
         count
     }
 
+    /// Checks that no row within a range that a transaction has read came or went before the transaction's commit. Returns the number of
+    /// such transactions that have passed another commit.
+    pub(super) fn check_ranges(&self) -> usize {
+        let (mut keys_by_row, mut changed_at, mut last, mut count) = (vec![], BTreeMap::new(), Lsn(0), 0);
+        for (lsn, transaction) in &self.0 {
+            if let Some((keys, snapshot)) = &transaction.range {
+                let changed = changed_at.range(keys.clone()).find(|(_, at)| *at > snapshot);
+                assert!(changed.is_none(), "{transaction:?} at {lsn} has not seen the change of the key and LSN {changed:?}");
+                count += usize::from(last > *snapshot);
+            }
+            let (deleted, inserted) = (transaction.deleted.iter(), transaction.inserted.iter().map(|(key, _)| *key));
+            changed_at.extend(deleted.map(|row| keys_by_row[*row as usize]).chain(inserted.clone()).map(|key| (key, *lsn)));
+            keys_by_row.extend(inserted);
+            last = *lsn;
+        }
+        count
+    }
+
     /// Returns the expected rows at an LSN.
     pub(super) fn rows(&self, at: Lsn) -> Rows {
         let (mut rows, mut next) = (Rows::new(), 0);
@@ -224,6 +261,11 @@ impl History {
 }
 
 impl Transaction {
+    fn inserting(key: i64) -> Transaction {
+        let (id, inserted) = (TxnId(random::u128()), vec![(key, String::new())]);
+        Transaction { id, inserted, deleted: vec![], locked: None, range: None, has_footprint: false }
+    }
+
     /// Generates a random transaction for a table that has had `rows` rows in all.
     fn any(rows: u64) -> Transaction {
         let (inserted, deleted, length) = match random::below(200) {
@@ -241,7 +283,9 @@ impl Transaction {
         let mut deleted: Vec<u64> = (0..deleted).map(|_| random::below(rows)).collect();
         deleted.sort_unstable();
         deleted.dedup();
-        Transaction { id, inserted: (0..inserted).map(|_| (random::below(1000) as i64, text())).collect(), deleted, locked: None }
+        let inserted = (0..inserted).map(|_| (random::below(1000) as i64, text())).collect();
+        // The client does not know the keys of the rows that it deletes.
+        Transaction { id, inserted, has_footprint: deleted.is_empty(), deleted, locked: None, range: None }
     }
 
     fn commit(&self, snapshot: Lsn) -> Commit {
@@ -254,8 +298,24 @@ impl Transaction {
         if let Some((guard @ (Guard::Log | Guard::Both), checked_at)) = self.locked {
             (write.keys, write.checked_at.keys) = (vec![guard.key()], vec![checked_at]);
         }
-        commit(self.id, snapshot, write)
+        if self.has_footprint {
+            write.footprint = self.inserted.iter().map(|(key, _)| region(&(*key..=*key))).collect();
+        }
+        let read = |keys| TableRead { table: T, version: 1, whole: true, regions: vec![region(keys)], ..TableRead::default() };
+        Commit { reads: self.range.iter().map(|(keys, _)| read(keys)).collect(), ..commit(self.id, snapshot, write) }
     }
+}
+
+fn region(keys: &RangeInclusive<i64>) -> Region {
+    Region {
+        intervals: vec![Interval { column: ColumnId(1), low: *keys.start() as u64, high: *keys.end() as u64 }],
+        columns: ColumnMask::ALL,
+    }
+}
+
+/// Returns a commit that inserts one small row.
+pub(super) fn one_row() -> Commit {
+    Transaction::inserting(1).commit(Lsn(1))
 }
 
 pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit {

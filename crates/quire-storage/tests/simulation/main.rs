@@ -15,6 +15,7 @@ mod cures;
 mod disk;
 mod failovers;
 mod group;
+mod late_retries;
 mod leases;
 mod ledger;
 mod network;
@@ -43,7 +44,7 @@ const ALWAYS: Range<u64> = 1..8;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
 /// The upper bound of new seeds, which keeps them easy to type.
 const SEED_MAX: u64 = 1 << 32;
-/// The first seed whose simulation has clients that take locks. Lower seeds have none; they serve to show that disabling a safeguard causes
+/// The first seed whose simulation has clients that take locks or read ranges. Lower seeds have none; they serve to show that disabling a safeguard causes
 /// a failure.
 const LOCKS_FROM: u64 = 100_000;
 /// The seed from which every fourth simulation has tables that are cloned and dropped, and every fourth has
@@ -59,7 +60,7 @@ const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
 const FAULTS: &[(Cure, &str, u64)] = &[
     (Cure::TimeForLargeEntries, "the group does not heal", 16),
-    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 6),
+    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 2),
     (Cure::Succession, "is full, and nobody commits", 3),
     (Cure::Succession, "stops, and nobody commits", 1),
 ];
@@ -159,6 +160,11 @@ fn is_needed<F: Future>(safeguard: Safeguard, fault: &str, story: impl Fn(Option
 #[test]
 fn a_follower_that_restarts_keeps_its_promise() {
     is_needed(Safeguard::PromiseAfterStart, "lacks what was acknowledged before", restarted_voter::tell);
+}
+
+#[test]
+fn a_retry_that_outlives_its_outcome_runs_once() {
+    run_story(1, late_retries::tell());
 }
 
 #[test]

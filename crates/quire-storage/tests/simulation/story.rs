@@ -23,6 +23,8 @@ const RATES: [u64; 3] = [1200 << 20, 120 << 20, 12 << 20];
 const CLIENTS: Name = 4;
 /// The number of additional simulated clients whose transactions wait for each other's locks.
 const LOCKING_CLIENTS: Name = 4;
+/// The number of additional simulated clients whose serializable transactions read ranges.
+const RANGE_CLIENTS: Name = 3;
 const VOTERS_MIN: usize = 3;
 const VOTERS_MAX: usize = 5;
 /// The address of the first client in the simulated network.
@@ -48,7 +50,7 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
     let client = compute::start(&network, FIRST_CLIENT);
     let ledger = Ledger::begin(&client).await;
     let is_over = Arc::new(AtomicBool::new(false));
-    let mut clients: Vec<_> = (1..=if has_locks { CLIENTS + LOCKING_CLIENTS } else { CLIENTS })
+    let mut clients: Vec<_> = (1..=if has_locks { CLIENTS + LOCKING_CLIENTS + RANGE_CLIENTS } else { CLIENTS })
         .map(|number| {
             let client = compute::start(&network, FIRST_CLIENT + number);
             let (ledger, is_over) = (ledger.clone(), is_over.clone());
@@ -56,8 +58,10 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
                 while !is_over.load(Ordering::Relaxed) {
                     if number <= CLIENTS {
                         ledger.transact(&client).await;
-                    } else {
+                    } else if number <= CLIENTS + LOCKING_CLIENTS {
                         Box::pin(ledger.transact_with_lock(&client)).await;
+                    } else {
+                        Box::pin(ledger.transact_in_range(&client)).await;
                     }
                     clock::sleep(Duration::from_millis(random::below(200))).await;
                 }
@@ -93,6 +97,7 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
     group.compare().await;
     let history = ledger.history(&client).await;
     assert_eq!(history.check_locked_keys() > 0, has_locks, "transactions with locks commit");
+    assert_eq!(history.check_ranges() > 0, has_locks, "transactions that read a range commit beside other writers");
     let expected = history.rows(Lsn(u64::MAX));
     let objects = group.bucket.objects();
     for name in group.names() {
