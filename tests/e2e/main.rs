@@ -80,6 +80,7 @@ mod s3;
 mod same_rows;
 mod schedules;
 mod second_dev;
+mod serializable;
 mod silence;
 mod storage_bounds;
 mod storage_group;

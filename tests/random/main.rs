@@ -9,7 +9,8 @@
 //! over the ends of what types hold, whose errors count too. Three more stand by themselves: `stacks` puts sorts, limits and windows above each
 //! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
 //! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables. `other_settings`, `function_indexes`,
-//! `create_index` and `aggregate_order` draw their statements from `templates`.
+//! `create_index` and `aggregate_order` draw their statements from `templates`. `serializable` runs concurrent transactions, and counts
+//! their commits.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -35,6 +36,7 @@ mod queries;
 mod reduce;
 mod row_programs;
 mod sending;
+mod serializable;
 mod servers;
 mod shrink;
 mod sources;
@@ -142,6 +144,11 @@ async fn create_index() -> Result<()> {
 #[tokio::test]
 async fn aggregate_order() -> Result<()> {
     aggregate_order::run(Length::of(60)?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn serializable() -> Result<()> {
+    serializable::run(Length::of(2000)?).await
 }
 
 /// Runs a test with `quire.row_programs` off and then on. Nearly all tables here are small enough for the row-at-a-time executor, so
