@@ -188,7 +188,7 @@ random-queries: setup-tests release ## compare the answers to random statements 
 contention: setup-tests release ## run contended loads over three compute nodes, without retries
 	@scripts/contention.sh $(BIN) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROWS),--rows $(ROWS))
 
-# Uses the program that was built last. The part `faults` is left out, because it is timed.
+# Uses the program that was built last. The parts `faults`, `elections` and `serializable` are left out, because they are timed.
 contention-slice:
 	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy large --seconds 2 --rows 200000 --scale 0.02
 

@@ -20,7 +20,7 @@ WAITERS = [UPDATE, "BEGIN; LOCK TABLE held; COMMIT"]
 
 def seconds_until_free(load: Load, fault: signal.Signals, waiting: str) -> float:
     """From the fault of the first node until a statement that waits on the second node has committed."""
-    node = load.computes[0]
+    node = load.cluster.computes[0]
     with load.connect(1) as waiter, load.connect(2) as observer, ThreadPoolExecutor(1) as thread:
         holder = load.connect(0)
         try:
@@ -41,7 +41,7 @@ def seconds_until_free(load: Load, fault: signal.Signals, waiting: str) -> float
 
 
 def restart_first_node(load: Load) -> None:
-    node, port = load.computes[0], urlsplit(load.urls[0]).port or 0
+    node, port = load.cluster.computes[0], urlsplit(load.urls[0]).port or 0
     node.stop()
     node.start()
     node.wait_for(f"http://127.0.0.1:{port + 1}/readyz")

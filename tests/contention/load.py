@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import psycopg
-from cluster import POLL_SECONDS, Process
+from cluster import POLL_SECONDS, Cluster
 
 CLIENTS = 8
 DEADLOCK = "40P01"
@@ -29,8 +29,8 @@ class Failed(Exception):
 
 @dataclass
 class Load:
+    cluster: Cluster
     urls: list[str]
-    computes: list[Process]
     seconds: int
     # Of the large UPDATE and DELETE.
     rows: int

@@ -20,9 +20,10 @@ from .migrate import MIGRATE_TARGETS
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
+from .transactions import TRANSACTION_TARGETS
 from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
-WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
+WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS | TRANSACTION_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
 NAMES = [*TARGETS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20
