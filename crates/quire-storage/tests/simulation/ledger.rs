@@ -278,7 +278,13 @@ impl Transaction {
         let text = || -> String {
             let mut bytes = vec![0; length];
             random::fill(&mut bytes);
-            bytes.iter().map(|byte| char::from(b' ' + byte % 64)).collect()
+            bytes.resize(length.next_multiple_of(16), 0);
+            // Each byte becomes one of the 64 characters from the space on, 16 at a time because tests are not optimized.
+            for word in bytes.as_chunks_mut().0 {
+                *word = ((u128::from_ne_bytes(*word) & u128::from_ne_bytes([63; 16])) + u128::from_ne_bytes([b' '; 16])).to_ne_bytes();
+            }
+            bytes.truncate(length);
+            String::from_utf8(bytes).unwrap()
         };
         let mut deleted: Vec<u64> = (0..deleted).map(|_| random::below(rows)).collect();
         deleted.sort_unstable();

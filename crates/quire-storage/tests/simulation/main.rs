@@ -60,7 +60,7 @@ const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
 const FAULTS: &[(Cure, &str, u64)] = &[
     (Cure::TimeForLargeEntries, "the group does not heal", 16),
-    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 2),
+    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 11),
     (Cure::Succession, "is full, and nobody commits", 3),
     (Cure::Succession, "stops, and nobody commits", 1),
 ];
