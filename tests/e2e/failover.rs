@@ -147,7 +147,7 @@ async fn inject(cluster: &mut Cluster, fault: Fault, load: &Load, clients: &mut 
         ensure!(lines(&doomed, "SELECT pg_advisory_unlock(2)").await? == ["t"]);
     }
     cluster.restart_all().await?;
-    cluster.healed().await?;
+    cluster.caught_up().await?;
     Ok(longest)
 }
 
