@@ -33,6 +33,8 @@ pub(crate) const PROMISE: Duration = Duration::from_millis(500);
 pub(crate) const LEASED_ANSWER_AGE_MAX: Duration = Duration::from_millis(400);
 /// The time between the campaigns of followers of neighbouring ranks. An election takes less, so they do not split the votes.
 const RANK_STEP: Duration = Duration::from_millis(60);
+/// The time after which an election that has given no leader counts as failed, so that the next node campaigns.
+const ELECTION_MAX: Duration = Duration::from_millis(200);
 /// The intervals between checks of the leader's silence: while it is no longer than usual, and afterwards.
 const LOOK_INTERVAL: Duration = HEARTBEAT;
 const SILENT_LOOK_INTERVAL: Duration = Duration::from_millis(10);
@@ -125,13 +127,13 @@ impl Promise {
         silence.awake
     }
 
-    /// Returns this node's place among the voters that could succeed the leader, and their number. `None` if it follows no leader.
+    /// Returns this node's place among the voters that could succeed the leader or the last candidate, and their number.
     fn rank(&self) -> Option<(u32, u32)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.vote.leader_id.node_id;
         let successors: Vec<u64> = metrics.membership_config.voter_ids().filter(|id| *id != leader).collect();
-        let rank = successors.iter().position(|id| *id == metrics.id).filter(|_| metrics.vote.committed)?;
+        let rank = successors.iter().position(|id| *id == metrics.id)?;
         Some((rank as u32, successors.len() as u32))
     }
 
@@ -146,6 +148,7 @@ impl Promise {
 /// openraft's own timer takes over, whose longer and random timeouts suit slow links.
 pub(crate) async fn run(promise: Arc<Promise>, gate: RejoinGate, shutdown: Shutdown) {
     let (started, mut interval, mut campaigns) = (clock::now(), LOOK_INTERVAL, 0);
+    let (mut vote, mut voted_at) = (promise.raft.metrics().borrow_watched().vote, started);
     loop {
         let looked = clock::now();
         tokio::select! {
@@ -159,6 +162,8 @@ pub(crate) async fn run(promise: Arc<Promise>, gate: RejoinGate, shutdown: Shutd
         let is_starting = clock::since(started) < RAFT_LEASE && promise.over_for().is_none();
         let is_only_voter = promise.raft.metrics().borrow_watched().membership_config.voter_ids().eq([*promise.raft.node_id()]);
         promise.raft.runtime_config().elect(gate.is_member() && (is_only_voter || !is_starting));
+        let last_vote = std::mem::replace(&mut vote, promise.raft.metrics().borrow_watched().vote);
+        voted_at = if vote == last_vote { voted_at } else { clock::now() };
         let Some(over_for) = promise.over_for().filter(|over_for| *over_for < RAFT_LEASE) else {
             campaigns = 0;
             continue;
@@ -166,7 +171,8 @@ pub(crate) async fn run(promise: Arc<Promise>, gate: RejoinGate, shutdown: Shutd
         let Some((rank, successors)) = promise.rank().filter(|_| promise.is_short() && gate.is_member()) else { continue };
         if over_for >= RANK_STEP * (rank + campaigns * successors) {
             campaigns += 1;
-            if let Err(status) = promise.campaign().await {
+            let is_electing = !vote.committed && clock::since(voted_at) < ELECTION_MAX;
+            if !is_electing && let Err(status) = promise.campaign().await {
                 tracing::debug!(reason = status.message(), "this node does not ask for votes");
             }
         }
