@@ -247,7 +247,7 @@ isolation: setup-tests release ## run PostgreSQL's isolation specs over three co
 # Uses the program that was built last. Only Debian 12 and its kin have these packages; CI never skips the specs.
 isolation-slice:
 	@if [ "$${CI:-}" = true ] || [ -d /usr/lib/postgresql/15 ]; then \
-		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update nowait-3 skip-locked-3 update-conflict-out; \
+		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update multiple-cic nowait-3 skip-locked-3 update-conflict-out; \
 	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
 
 kubernetes: setup-tests release ## try the Helm chart on a real cluster of one node; needs root

@@ -282,7 +282,7 @@ fn evaluated(expr: &CompiledExpr, ty: SqlType, rows: &RecordBatch) -> Result<Arr
 }
 
 /// Whether an error may come from the values of a row. A user's function can raise any SQLSTATE.
-pub(crate) fn is_error_of_row(error: &SqlError) -> bool {
+pub fn is_error_of_row(error: &SqlError) -> bool {
     !sqlstate::is_in(error.code, &PASSING_ERRORS)
 }
 

@@ -7,7 +7,7 @@ use crate::SqlError;
 use crate::ddl::indexes::index_forms::check_indexes;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
-use crate::ddl::tables::expressions::check_computable;
+use crate::ddl::tables::expressions::{check_computable, evaluate_constants};
 use crate::ddl::tables::table_builder::NewTable;
 use crate::dml::constraints::deferred_constraints::check_no_pending_events;
 use crate::planner::statement_context::StatementContext;
@@ -49,6 +49,9 @@ pub(crate) async fn finish_alteration(
         rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
     check_indexes(&def, transaction.catalog())?;
     check_computable(cx, &def)?;
+    for (index, _) in def.constraints.iter().zip(&origins).filter(|(_, origin)| origin.is_none()) {
+        evaluate_constants(cx, &def, &index.kind, transaction)?;
+    }
     for sequence in sequences {
         transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;
     }

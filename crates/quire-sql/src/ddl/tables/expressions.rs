@@ -6,6 +6,7 @@ use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volat
 use quire_binder::{Clause, Environment, Type};
 use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
+use quire_table::indexes::run_form::is_error_of_row;
 use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
 use sqlparser::ast;
 
@@ -16,6 +17,7 @@ use crate::lower::definitions::{collation_of, columns_read, compile_default, com
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
+use crate::transaction::state::Transaction;
 
 /// Binds a default and returns its stored text. Returns `None` for NULL, unless the NULL overrides a domain's default.
 pub(crate) fn default_text(cell: &ScopeCell, name: &str, ty: Type, written: &ast::Expr) -> Result<Option<String>, SqlError> {
@@ -214,6 +216,23 @@ pub(crate) fn columns_in_texts(cell: &ScopeCell, table: &TableDef, kind: &Constr
     let check = if let ConstraintKind::Check(sql) = kind { Some(sql.as_str()) } else { None };
     let texts = kind.index_form().into_iter().flat_map(|form| form.texts()).chain(check);
     Ok(texts.map(|sql| columns_read(cell, table, sql)).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Evaluates the constant parts of a new index's expressions as the table's owner, as PostgreSQL does even for a table without rows. An
+/// error in evaluating a value is raised only when a row needs that value.
+pub(crate) fn evaluate_constants(
+    cx: &mut StatementContext,
+    table: &TableDef,
+    index: &ConstraintKind,
+    transaction: &Transaction,
+) -> Result<(), SqlError> {
+    let Some(form) = index.index_form().filter(|form| form.texts().next().is_some()) else { return Ok(()) };
+    let mut operation = cx.as_owner_of(table.id, transaction)?;
+    let state = operation.context.state_ref();
+    let compile = |sql| compile_stored(&state.read(), &operation.cell, table, sql, Clause::IndexExpression).err();
+    let error = form.texts().filter_map(compile).find(|error| !is_error_of_row(error));
+    cx.end_restricted(&mut operation);
+    error.map_or(Ok(()), Err)
 }
 
 /// Fails with 0A000 if a table has an expression that Quire cannot compute. An error in evaluating a value is raised only when a row needs
