@@ -58,12 +58,8 @@ const SLOW: Duration = Duration::from_millis(100);
 /// The time limit for a simulated storage group with high latency to resume committing. No client gives up earlier.
 const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
-const FAULTS: &[(Cure, &str, u64)] = &[
-    (Cure::TimeForLargeEntries, "the group does not heal", 16),
-    (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 11),
-    (Cure::Succession, "is full, and nobody commits", 3),
-    (Cure::Succession, "stops, and nobody commits", 1),
-];
+const FAULTS: &[(Cure, &str, u64)] =
+    &[(Cure::TimeForLargeEntries, "the group does not heal", 16), (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 11)];
 /// The number of seeds within which the simulation must find the failure that a disabled safeguard causes.
 const FOUND_WITHIN: u64 = 40;
 
@@ -147,7 +143,7 @@ fn faults_are_found_again_without_their_cures() {
 }
 
 /// Checks that a story finds `fault` without a safeguard, and nothing with it.
-fn is_needed<F: Future>(safeguard: Safeguard, fault: &str, story: impl Fn(Option<Safeguard>) -> F) {
+fn is_needed<S: Copy + std::fmt::Debug, F: Future>(safeguard: S, fault: &str, story: impl Fn(Option<S>) -> F) {
     let is_found = |seed: &u64| {
         let found = catch_unwind(AssertUnwindSafe(|| simulation::run(*seed, Box::pin(story(Some(safeguard)))))).err();
         found.is_some_and(|panic| panic.downcast_ref::<String>().is_some_and(|said| said.contains(fault)))
@@ -155,6 +151,13 @@ fn is_needed<F: Future>(safeguard: Safeguard, fault: &str, story: impl Fn(Option
     let found = (1..=FOUND_WITHIN).find(is_found).unwrap_or_else(|| panic!("without {safeguard:?} nobody finds: {fault}"));
     println!("without {safeguard:?}, seed {found} finds: {fault}");
     run_story(found, story(None));
+}
+
+#[test]
+fn a_leader_that_stops_or_is_full_hands_over() {
+    for stops in [true, false] {
+        is_needed(Cure::Succession, "nobody commits", |without| successors::hand_over(stops, without));
+    }
 }
 
 #[test]

@@ -86,9 +86,7 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
         clock::timeout(CHANGED_WITHIN, change.asking).await.expect("the members do not become what was wished for").unwrap();
     }
     group.gather().await;
-    let before = ledger.committed();
     pass_the_lead(&mut group, &ledger).await;
-    assert!(ledger.committed() > before, "all is well again, and nobody gets a commit through");
 
     is_over.store(true, Ordering::Relaxed);
     for client in clients {
@@ -228,6 +226,12 @@ fn any_damage(group: &Group, name: Name) -> Option<Damage> {
 /// Stops the leader of a healthy group or fills its disk, and checks that commits continue.
 async fn pass_the_lead(group: &mut Group, ledger: &Ledger) {
     pause(PAUSE).await;
+    // The last faults may have left a grace period, for a connection whose node never learned that the log has listed it.
+    let (before, began) = (ledger.committed(), clock::now());
+    while ledger.committed() == before {
+        assert!(clock::since(began) < 2 * PAUSE, "all is well again, and nobody gets a commit through");
+        clock::sleep(PAUSE / 100).await;
+    }
     let Some(leader) = group.leader() else { panic!("the group is whole and has no leader") };
     let stops = random::below(2) == 0;
     ledger.silence();
