@@ -207,6 +207,21 @@ impl State {
         }
     }
 
+    /// Returns the rest of the grace period, if one is running.
+    fn grace_left(&self) -> Option<Duration> {
+        let Phase::Grace { until, .. } = &self.phase else { return None };
+        Some(until.saturating_duration_since(clock::now()))
+    }
+
+    fn end_grace_if_due(&mut self) {
+        if let Phase::Grace { awaited, until } = &mut self.phase
+            && clock::now() >= *until
+        {
+            tracing::info!(connections = awaited.len(), "compute nodes have not reclaimed their locks in time");
+            self.phase = Phase::Expelling(std::mem::take(awaited));
+        }
+    }
+
     /// Returns the connections that the log is to expel.
     fn expelling(&self) -> Vec<ClientId> {
         let late = if let Phase::Expelling(late) = &self.phase { Some(late) } else { None };
@@ -368,27 +383,23 @@ impl LockService {
         self.state.lock().nodes.get(&ClientId(message.connection)).map(|node| node.requests.clone())
     }
 
-    /// Notices the end of this node's leadership, the end of the grace period, and lost compute nodes. Never waits for the log.
+    /// Notices the end of this node's leadership, and lost compute nodes. Never waits for the log.
     pub(super) async fn watch_connections(&self) {
         loop {
             clock::sleep(LOOK_INTERVAL).await;
             let Ok(mut state) = self.current() else { continue };
-            if let Phase::Grace { awaited, until } = &mut state.phase
-                && clock::now() >= *until
-            {
-                tracing::info!(connections = awaited.len(), "compute nodes have not reclaimed their locks in time");
-                state.phase = Phase::Expelling(std::mem::take(awaited));
-            }
             state.expel_lost_nodes();
             let State { waits_since, table, .. } = &mut *state;
             waits_since.retain(|owner, _| table.waits(*owner));
         }
     }
 
-    /// Proposes the pending changes of the log's list of connections, and repeats those that fail.
+    /// Ends the grace period on time, proposes the pending changes of the log's list of connections, and repeats those that fail.
     pub(super) async fn update_list(&self) {
         loop {
-            clock::sleep(LOOK_INTERVAL).await;
+            let grace_left = self.state.lock().grace_left();
+            clock::sleep(grace_left.map_or(LOOK_INTERVAL, |left| left.min(LOOK_INTERVAL))).await;
+            self.state.lock().end_grace_if_due();
             if let Err(status) = async { self.expel_in_log().await.and(self.list_in_log().await) }.await {
                 tracing::debug!(reason = status.message(), "the log's list of connections for locks is not changed yet");
             }
