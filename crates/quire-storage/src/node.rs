@@ -127,7 +127,8 @@ impl StorageNode {
         };
         let pages = PageStore::open(objects.clone(), cache).await.map_err(|e| dir_error(e.to_string()))?;
 
-        let cluster = Cluster::new(&options.peers, published.clone());
+        let checked = crate::archive::identity::last_check(store.as_ref()).map_err(|e| dir_error(e.to_string()))?;
+        let cluster = Cluster::new(&options.peers, published.clone(), checked.map(|(log, _)| log));
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
         let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;

@@ -110,7 +110,7 @@ impl Identity {
         if let Some(log) = self.checked_log() {
             return Ok(log);
         }
-        let log = self.last_check()?.map_or_else(|| format!("{:032x}", random::u128()), |(log, _)| log);
+        let log = last_check(self.store.as_ref())?.map_or_else(|| format!("{:032x}", random::u128()), |(log, _)| log);
         let mut owner = timelines::first(&self.objects).await?;
         if owner.is_none() {
             // The first released version wrote segments and no name.
@@ -162,7 +162,7 @@ impl Identity {
         if first.as_deref() == Some(log) || self.names_as_restored(log).await? {
             return self.pass(log).await;
         }
-        let last_url = self.last_check()?.filter(|(checked, _)| checked == log).map(|(_, url)| url);
+        let last_url = last_check(self.store.as_ref())?.filter(|(checked, _)| checked == log).map(|(_, url)| url);
         if self.has_data_of(log, &view).await? {
             return self.adopt(log).await;
         }
@@ -213,15 +213,8 @@ impl Identity {
         Ok(())
     }
 
-    /// Returns the log name and object store URL of the last ownership check that passed. The URL is empty if the attempt to record the
-    /// log's name in the store has an unknown outcome.
-    fn last_check(&self) -> Result<Option<(String, String)>, StoreFailure> {
-        let Some(bytes) = self.store.get(Family::Meta, LAST_CHECK)? else { return Ok(None) };
-        Ok(String::from_utf8_lossy(&bytes).split_once(' ').map(|(log, url)| (log.to_string(), url.to_string())))
-    }
-
     async fn record(&self, log: &str, url: &str) -> Result<(), StoreFailure> {
-        if self.last_check()?.is_some_and(|last| last.0 == log && last.1 == url) {
+        if last_check(self.store.as_ref())?.is_some_and(|last| last.0 == log && last.1 == url) {
             return Ok(());
         }
         let (store, write) = (self.store.clone(), Write::Put(Family::Meta, LAST_CHECK.to_vec(), format!("{log} {url}").into()));
@@ -252,4 +245,11 @@ impl Identity {
 
 fn unchecked(objects: &Objects) -> ObjectError {
     ObjectError::Unavailable { reason: format!("this node has not found its database in {} yet", objects.url()) }
+}
+
+/// Returns the log name and object store URL of the last ownership check that passed. The URL is empty if the attempt to record the log's
+/// name in the store has an unknown outcome.
+pub(crate) fn last_check(store: &dyn OrderedStore) -> Result<Option<(String, String)>, StoreFailure> {
+    let Some(bytes) = store.get(Family::Meta, LAST_CHECK)? else { return Ok(None) };
+    Ok(String::from_utf8_lossy(&bytes).split_once(' ').map(|(log, url)| (log.to_string(), url.to_string())))
 }

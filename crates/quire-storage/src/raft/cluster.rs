@@ -26,6 +26,8 @@ struct Inner {
     published: Arc<PublishedState>,
     /// The name of the log that this node is joining, before it has any entries.
     awaited: Mutex<Option<String>>,
+    /// The name of the log that this node had found in the object store before this start.
+    found_in_store: Option<String>,
 }
 
 /// The group identity carried by a Raft message.
@@ -37,11 +39,11 @@ pub(crate) struct GroupIdentity {
 }
 
 impl Cluster {
-    pub(crate) fn new(peers: &BTreeMap<NodeId, String>, published: Arc<PublishedState>) -> Cluster {
+    pub(crate) fn new(peers: &BTreeMap<NodeId, String>, published: Arc<PublishedState>, found_in_store: Option<String>) -> Cluster {
         let is_restored = Timeline::of(published.agreed().terms().term) != Timeline::default();
         let log = published.log_name().filter(|_| is_restored);
         let started_with = started_with(peers, log.as_deref());
-        Cluster(Arc::new(Inner { started_with, published, awaited: Mutex::default() }))
+        Cluster(Arc::new(Inner { started_with, published, awaited: Mutex::default(), found_in_store }))
     }
 
     /// Returns the member list that this node was started with.
@@ -72,6 +74,10 @@ impl Cluster {
 
     /// Rejects a message from another group. Two separately restored nodes have different histories, which Raft would take for the same.
     pub(crate) fn check(&self, theirs: GroupIdentity) -> Result<(), Status> {
+        // A founding member may have stopped before it applied the log's name, and the members may have changed since.
+        if self.0.found_in_store.as_ref() == Some(&theirs.log) {
+            self.0.awaited.lock().get_or_insert_with(|| theirs.log.clone());
+        }
         check(&self.group_identity(), &theirs).map_err(Status::invalid_argument)
     }
 }
