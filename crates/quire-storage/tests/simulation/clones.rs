@@ -14,7 +14,7 @@ use quire_types::{
 };
 
 use super::compute;
-use super::group::{Group, RETENTION};
+use super::group::{Group, ORPHAN_AGE, RETENTION};
 use super::ledger::{self, Ledger};
 use super::network::{Name, Network};
 use super::story::{any, check, happen, pause};
@@ -179,20 +179,24 @@ impl World {
     }
 
     async fn drop_all(&mut self) {
+        let last = self.view().await;
         while let Some(id) = self.tables.keys().next().copied() {
             self.drop_table(id).await;
         }
-        // An object that a killed node has uploaded and never committed stays for a day.
-        let segments = self.past.iter().flat_map(|(view, _)| view.segments());
+        assert!(self.past.iter().any(|(view, _)| view.segments().next().is_some()), "no rows were sealed");
+        clock::timeout(COLLECTED_WITHIN, self.collected([&last])).await.expect("segments of dropped tables stay in the bucket");
+        // A leader that fails after it has moved the horizon leaves the deletions to the search for orphans.
+        let earlier = self.collected(self.past.iter().map(|(view, _)| view));
+        clock::timeout(2 * ORPHAN_AGE, earlier).await.expect("segments that left during faults stay in the bucket");
+    }
+
+    /// Waits until the bucket has no segment of these read views.
+    async fn collected(&self, views: impl IntoIterator<Item = &Arc<View>>) {
+        let segments = views.into_iter().flat_map(|view| view.segments());
         let named: BTreeSet<String> = segments.map(|segment| SegmentMeta::object_key(segment.table, segment.id, segment.term)).collect();
-        assert!(!named.is_empty(), "no rows were sealed");
-        let objects = self.group.bucket.objects();
-        let collected = async {
-            while objects.list("segments").await.unwrap().iter().any(|object| named.contains(&object.key)) {
-                clock::sleep(PAUSE).await;
-            }
-        };
-        clock::timeout(COLLECTED_WITHIN, collected).await.expect("segments of dropped tables stay in the bucket");
+        while self.group.bucket.objects().list("segments").await.unwrap().iter().any(|object| named.contains(&object.key)) {
+            clock::sleep(PAUSE).await;
+        }
     }
 }
 
