@@ -17,8 +17,9 @@ def elections(load: Load) -> str:
             runs += 1
         return runs
 
-    term = load.cluster.storage_metrics().largest("quire_storage_term")
     output([*tpch, "load", url, "--replace", f"--scale={load.scale}"])
+    # The metric follows the first election with a delay.
+    term = max(1, load.cluster.storage_metrics().largest("quire_storage_term"))
     with ThreadPoolExecutor(1) as thread:
         runs = thread.submit(query_on)
         try:
