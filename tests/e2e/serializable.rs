@@ -41,6 +41,8 @@ const CASES: &[(&str, &str, bool)] = &[
     ("SELECT id FROM t WHERE room IS NULL", "INSERT INTO t VALUES (1, 1)", false),
     ("SELECT name FROM t WHERE room IN (5, 70)", "INSERT INTO t VALUES (1, 6)", false),
     (FIRST, "DELETE FROM t WHERE id = 22", true),
+    ("SAVEPOINT s; INSERT INTO t VALUES (1, 1); ROLLBACK TO s; INSERT INTO t VALUES (2)", "INSERT INTO t VALUES (1, 2)", true),
+    ("DO $$ BEGIN INSERT INTO t VALUES (1); RAISE 'no'; EXCEPTION WHEN others THEN END $$", "INSERT INTO t VALUES (1)", true),
     ("SAVEPOINT s; SELECT name FROM t WHERE id = 50; ROLLBACK TO s", "DELETE FROM t WHERE id = 50", true),
 ];
 /// The cases in which only a search through an index is exact enough.

@@ -172,6 +172,11 @@ impl PendingWrite {
         self.key_reads.add(wanted.num_rows(), || key.asserts(wanted), checked_at)
     }
 
+    /// Returns a number that grows with the claims of written and referenced keys.
+    pub(super) fn claim_count(&self) -> usize {
+        [&self.keys, &self.key_reads].iter().map(|claims| if claims.all.is_some() { KEYS_MAX + 1 } else { claims.named.len() }).sum()
+    }
+
     pub(crate) fn claims_keys(&self) -> bool {
         !self.keys.is_empty()
     }

@@ -83,6 +83,8 @@ pub(crate) struct Transaction {
     pub(crate) has_upserted: bool,
     /// The transaction's read set, which is recorded at SERIALIZABLE.
     reads: Arc<Reads>,
+    /// At SERIALIZABLE, how many keys each table's write had claimed when they were last counted. A rollback does not restore the counts.
+    pub(super) claim_counts: Arc<Mutex<Vec<(TableId, usize)>>>,
     /// The read set of a SERIALIZABLE caller, in which a read-only function records its reads.
     caller_reads: Option<Arc<Reads>>,
     /// The ON COMMIT action of each temporary table.
@@ -153,6 +155,7 @@ impl Transaction {
             checked: OrdMap::new(),
             has_upserted: false,
             reads: Arc::default(),
+            claim_counts: Arc::default(),
             caller_reads: None,
             on_commit: BTreeMap::new(),
             deferred: DeferredChecks::default(),

@@ -19,6 +19,7 @@ const RECHECKS_MAX: usize = 8;
 
 impl Session {
     pub(crate) async fn commit(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
+        transaction.note_dropped_claims();
         if transaction.deferred.is_waiting() {
             let checked = Box::pin(self.check_deferred(&mut transaction)).await;
             checked.map_err(|error| with_readable_values(&self.statement, error, transaction.catalog()))?;

@@ -62,7 +62,9 @@ impl Session {
             // As in PostgreSQL, a transaction can lock its tables before it takes its snapshot.
             transaction.queried |= job.statement.is_of_rows || !matches!(job.sql(), Some(Statement::Lock(_)));
         }
+        transaction.note_dropped_claims();
         let response = self.attempts(job, &mut transaction).await?;
+        transaction.note_dropped_claims();
         transaction.may_restart = outer_may_restart;
         if !is_within_statement && transaction.reads_to_certify().is_some() {
             Box::pin(transaction.check_reads(&self.statement.engine.client)).await?;
