@@ -281,6 +281,8 @@ impl RocksStore {
             match write {
                 Write::Put(family, key, value) => batch.put_cf(&*families[family as usize], key, value),
                 Write::Delete(family, key) => batch.delete_cf(&*families[family as usize], key),
+                // RocksDB numbers an empty range when it is written, but not when it is recovered. After a crash the log would seem too short.
+                Write::DeleteRange(_, start, end) if start == end => {}
                 Write::DeleteRange(family, start, end) => batch.delete_range_cf(&*families[family as usize], start, end),
             }
         }
@@ -460,6 +462,16 @@ mod tests {
         store.sync()?;
         assert_eq!(durable()?, Some(Bytes::from("second")), "a purged entry cannot be replayed");
         Ok(())
+    }
+
+    #[test]
+    fn a_log_that_ends_with_an_empty_range_is_whole() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let (store, _closed) = RocksStore::open(dir.path())?;
+        let empty = Write::DeleteRange(Family::Delta, b"key".to_vec(), b"key".to_vec());
+        store.write(vec![empty, Write::Put(Family::State, b"key".to_vec(), Bytes::from("value"))])?;
+        store.sync()?;
+        Ok(RocksStore::check(dir.path())?)
     }
 
     proptest! {
