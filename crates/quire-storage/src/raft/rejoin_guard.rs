@@ -242,15 +242,16 @@ impl JoinContext {
         }
     }
 
-    /// Requests the status of all other known nodes, and adds the leader's members to `known`. Returns the replies and the number of nodes
-    /// asked.
+    /// Requests the status of all other known nodes, and adds the leader and its members to `known`. Returns the replies and the number of
+    /// nodes asked.
     async fn ask(&self, known: &mut BTreeMap<u64, String>) -> (Vec<v1::StatusReply>, usize) {
         let others: Vec<String> = known.iter().filter(|(id, _)| **id != self.node.0).map(|(_, address)| address.clone()).collect();
         let answers: Vec<v1::StatusReply> =
             join_all(others.iter().map(|address| self.connector.status(address))).await.into_iter().flatten().collect();
-        if let Some(leader) = leader_since(&answers, 0) {
-            known.extend(leader.members.iter().map(|member| (member.node_id, member.address.clone())));
-        }
+        // The leader may have joined the group after this node's options were written.
+        let named = answers.iter().flat_map(|answer| answer.members.iter().filter(|member| member.node_id == answer.leader));
+        let of_leader = leader_since(&answers, 0).into_iter().flat_map(|leader| &leader.members);
+        known.extend(named.chain(of_leader).map(|member| (member.node_id, member.address.clone())));
         (answers, others.len())
     }
 

@@ -37,7 +37,7 @@ use quire_storage::simulation::Safeguard;
 use cures::Cure;
 
 /// Seeds that have found a bug. They are run each time.
-const FOUND: &[u64] = &[6, 61_011, 200_073, 200_250, 201_248];
+const FOUND: &[u64] = &[6, 61_011, 200_073, 200_250, 201_248, 201_535];
 /// Fixed simulation seeds beside those that found bugs, as many as fit in a minute, so that a failure comes from the change under test and
 /// not from chance.
 const ALWAYS: Range<u64> = 1..8;
