@@ -37,8 +37,8 @@ ENV QUIRE_HTTP=0.0.0.0:8080 \
     QUIRE_DATA_DIR=/var/lib/quire/data \
     QUIRE_CACHE_DIR=/var/lib/quire/cache
 VOLUME /var/lib/quire
-# Postgres; storage nodes; /metrics, /healthz, /readyz
-EXPOSE 5433 7101 8080
+# Postgres; storage nodes; page servers; /metrics, /healthz, /readyz
+EXPOSE 5433 7101 7201 8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD curl -fsS -o /dev/null http://127.0.0.1:8080/healthz || exit 1
 STOPSIGNAL SIGTERM

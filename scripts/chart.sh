@@ -49,12 +49,13 @@ plain() {
     render --values deploy/helm/plain.yaml --show-only "templates/$1.yaml" "${@:2}" | sed '/^# Source: /d; /^$/d'
 }
 
-# write FOLDER. The job is not in kubernetes/, so that `kubectl apply -f deploy/kubernetes` does not run it.
+# write FOLDER. The page servers and the job are not in kubernetes/, so that `kubectl apply -f deploy/kubernetes` does not run them.
 write() {
     mkdir -p "$1/kubernetes"
     for template in storage compute proxy; do
         plain "$template" >"$1/kubernetes/$template.yaml"
     done
+    plain pages --set pages.enabled=true >"$1/page-servers.yaml"
     plain restore --set restore.enabled=true >"$1/restore-job.yaml"
 }
 
@@ -81,6 +82,9 @@ check_refusals() {
     refused "minReplicas is above maxReplicas" --set groups.etl.minReplicas=9
     refused "all targets are 0" --set compute.targets.queuedQueries=0,compute.targets.runningQueries=0
     refused "the chart sets hba-file itself" --set proxy.settings.hba-file=/dev/null
+    refused "'/pages/maxReplicas'" --set pages.maxReplicas=257
+    refused "pages: minReplicas is above maxReplicas" --set pages.enabled=true,pages.minReplicas=9
+    refused "the chart sets node-name itself" --set pages.enabled=true,pages.settings.node-name=one
 }
 
 # metrics KINDS FLAG…: with these values, the autoscaler has these kinds of metrics.
@@ -96,6 +100,23 @@ check_autoscaler() {
     metrics "Pods Pods Resource" "${cpu[@]}" "${server[@]}" --api-versions custom.metrics.k8s.io/v1beta1
     metrics "Pods Pods Resource" "${cpu[@]}"
     metrics "Pods Pods" "${server[@]}"
+    metrics "Pods Pods Resource" "${server[@]}" --set pages.enabled=true
+}
+
+# has TEXT FLAG…: with these values, the manifests contain this text.
+has() {
+    render "${required[@]}" "${@:2}" >"$scratch/has.yaml"
+    grep -qF -- "$1" "$scratch/has.yaml"
+}
+
+check_page_servers() {
+    local on=(--set pages.enabled=true) managed=(--set certManager.enabled=true)
+    if has pages "${managed[@]}"; then fail "a release without page servers needs something of theirs"; fi
+    has 'secretName: "quire-pages-certs"' "${on[@]}" || fail "page servers lack their secret"
+    has 'secretName: "own"' "${on[@]}" --set nodeCertificates.pagesSecret=own || fail "page servers ignore pagesSecret"
+    has 'quire://main/pages' "${on[@]}" "${managed[@]}" || fail "cert-manager makes no certificate for page servers"
+    has 'serviceAccountName: "bucket"' "${on[@]}" --set storage.serviceAccount=bucket --show-only templates/pages.yaml ||
+        fail "page servers lack the storage nodes' identity"
 }
 
 check_spill_limit() {
@@ -119,7 +140,7 @@ check_manifests() {
     # The validator knows no custom resources.
     awk 'BEGIN { RS = "---\n" } !/apiVersion: cert-manager/ { printf "---\n%s", $0 }' "$scratch/every-option.yaml" >"$scratch/rendered/options.yaml"
     for version in "${kubernetes_versions[@]}"; do
-        "$venv/bin/kubernetes-validate" --strict --quiet -k "$version" "$scratch"/rendered/*.yaml deploy/kubernetes/*.yaml deploy/restore-job.yaml
+        "$venv/bin/kubernetes-validate" --strict --quiet -k "$version" "$scratch"/rendered/*.yaml deploy/kubernetes/*.yaml deploy/{page-servers,restore-job}.yaml
     done
 }
 
@@ -134,10 +155,12 @@ check)
     helm lint --strict --quiet "$chart" "${required[@]}"
     check_refusals
     check_autoscaler
+    check_page_servers
     check_spill_limit
     write "$scratch"
-    { diff -ru deploy/kubernetes "$scratch/kubernetes" && diff -u deploy/restore-job.yaml "$scratch/restore-job.yaml"; } ||
-        fail "the plain manifests are not current: make manifests"
+    for written in kubernetes page-servers.yaml restore-job.yaml; do
+        diff -ru "deploy/$written" "$scratch/$written" || fail "the plain manifests are not current: make manifests"
+    done
     check_manifests
     ;;
 *) fail "usage: chart.sh check|write" ;;

@@ -1,5 +1,5 @@
-# The values from which `make manifests` writes deploy/kubernetes and deploy/restore-job.yaml. They need nothing that an earlier
-# installation of these files lacks: no certificate for clients, no metrics adapter, no list of who may connect.
+# The values from which `make manifests` writes deploy/kubernetes, deploy/page-servers.yaml and deploy/restore-job.yaml. They need
+# nothing that an earlier installation of these files lacks: no certificate for clients, no metrics adapter, no list of who may connect.
 image: your-registry.invalid/quire:0.4.0
 objectStore:
   url: s3://quire/production

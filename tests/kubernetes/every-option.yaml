@@ -20,6 +20,11 @@ storage:
   settings: {seal-rows: 2000000, history: 24h}
   nodeSelector: {disk: ssd}
   tolerations: [{key: database, operator: Exists}]
+pages:
+  enabled: true
+  serviceAccount: pages
+  settings: {jobs: 4}
+  nodeSelector: {disk: ssd}
 groups:
   default:
     sleeps: false

@@ -9,7 +9,7 @@ imagePullSecrets: []
 objectStore:
   # Required: s3://BUCKET/PREFIX, gs://…, az://…, or file:///objects with a claim.
   url: ""
-  # A secret whose keys become the environment of storage pods: the credentials. None if they come with storage.serviceAccount.
+  # A secret whose keys become the environment of storage pods and page servers: the credentials. None if they come with storage.serviceAccount.
   secret: ""
   # A ReadWriteMany claim, which is mounted at /objects.
   claim: ""
@@ -23,6 +23,8 @@ nodeCertificates:
   storageSecret: ""
   # ca.crt, compute.crt and compute.key, for compute nodes and proxies. Default: NAME-compute-certs.
   computeSecret: ""
+  # ca.crt, pages.crt and pages.key; needed only with pages.enabled. Default: NAME-pages-certs.
+  pagesSecret: ""
 
 # TLS for clients. While it is on, clients without TLS are refused.
 tls:
@@ -74,6 +76,34 @@ storage:
   # Flags by their names: docs/reference/command-line.md.
   settings:
     cache-disk: 60GiB
+  resources:
+    requests:
+      cpu: "2"
+      memory: 4Gi
+    limits:
+      memory: 8Gi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+# Page servers take reads and background jobs off the storage nodes: docs/operating/page-servers.md.
+pages:
+  enabled: false
+  minReplicas: 2
+  maxReplicas: 8
+  # The autoscaler keeps the pods' average use of their requested processors at or below this.
+  targets:
+    cpuPercent: 70
+  # How long the load must stay low before pods go, since each takes its cache with it.
+  scaleDownSeconds: 1800
+  # An existing service account, for a cloud's workload identity. Default: storage.serviceAccount.
+  serviceAccount: ""
+  # Above cache-disk.
+  cacheVolumeSize: 100Gi
+  # A pod needs about 2 GiB of memory beside job-memory.
+  settings:
+    cache-disk: 80GiB
+    job-memory: 2GiB
   resources:
     requests:
       cpu: "2"

@@ -38,6 +38,15 @@ compute{{ if ne . "default" }}-{{ . }}{{ end }}
 {{ (index . 0).Release.Name }}-storage-{{ index . 1 }}.{{ (index . 0).Release.Name }}-storage:7101
 {{- end }}
 
+{{/* The addresses of all storage nodes, with commas between them. */}}
+{{- define "quire.storageHosts" -}}
+{{- $hosts := list }}
+{{- range until (int .Values.storage.replicas) }}
+{{- $hosts = append $hosts (include "quire.storageHost" (list $ .)) }}
+{{- end -}}
+{{ join "," $hosts }}
+{{- end }}
+
 {{/* A pod's labels and annotations. Takes (list $ COMPONENT VALUES). */}}
 {{- define "quire.podMetadata" -}}
 labels:
@@ -152,11 +161,7 @@ readinessProbe:
 
 {{/* What follows is for the pods that take sessions: compute nodes and proxies. Their common flags, as YAML. */}}
 {{- define "quire.sessionFlags" -}}
-{{- $storage := list }}
-{{- range until (int .Values.storage.replicas) }}
-{{- $storage = append $storage (include "quire.storageHost" (list $ .)) }}
-{{- end -}}
-storage: {{ join "," $storage }}
+storage: {{ include "quire.storageHosts" . }}
 listen: 0.0.0.0:5433
 http: 0.0.0.0:8080
 peer-listen: 0.0.0.0:7201
@@ -210,17 +215,24 @@ tls-key: /etc/quire/tls.key
             - {key: tls.crt, path: tls.crt}
             - {key: tls.key, path: tls.key}
       {{- end }}
+{{ include "quire.certificateVolume" (list . "compute") }}
+{{- end }}
+
+{{/* The volume with ca.crt, ROLE.crt and ROLE.key, for a role whose nodes share one certificate. Takes (list $ ROLE). */}}
+{{- define "quire.certificateVolume" -}}
+{{- $root := index . 0 }}
+{{- $role := index . 1 -}}
 - name: certs
   secret:
     defaultMode: 288 # 0440
-    {{- if .Values.certManager.enabled }}
-    secretName: {{ .Release.Name }}-node-compute
+    {{- if $root.Values.certManager.enabled }}
+    secretName: {{ $root.Release.Name }}-node-{{ $role }}
     items:
       - {key: ca.crt, path: ca.crt}
-      - {key: tls.crt, path: compute.crt}
-      - {key: tls.key, path: compute.key}
+      - {key: tls.crt, path: {{ $role }}.crt}
+      - {key: tls.key, path: {{ $role }}.key}
     {{- else }}
-    secretName: {{ .Values.nodeCertificates.computeSecret | default (printf "%s-compute-certs" .Release.Name) | quote }}
+    secretName: {{ get $root.Values.nodeCertificates (printf "%sSecret" $role) | default (printf "%s-%s-certs" $root.Release.Name $role) | quote }}
     {{- end }}
 {{- end }}
 

@@ -7,6 +7,9 @@
 {{- $authorities = append $authorities "tls-ca" }}
 {{- end }}
 {{- $roles := list "compute" "admin" }}
+{{- if .Values.pages.enabled }}
+{{- $roles = append $roles "pages" }}
+{{- end }}
 {{- range until (int .Values.storage.replicas) }}
 {{- $roles = append $roles (printf "storage/%d" (add1 .)) }}
 {{- end -}}
