@@ -79,6 +79,7 @@ if command -v dpkg-deb >/dev/null; then
     sed -i 's|/usr/local/bin/quire|/usr/bin/quire|' "$root"/usr/lib/systemd/system/*
     put "$tree/systemd/sysusers.conf" usr/lib/sysusers.d/quire.conf
     put "$tree/systemd/storage.toml" etc/quire/storage.toml
+    put "$tree/systemd/pages.toml" etc/quire/pages.toml
     put "$tree/systemd/compute.toml" etc/quire/compute.toml
     put "$tree/systemd/object-store.env" etc/quire/object-store.env 600 # for secrets
     put "$tree/README.md" usr/share/doc/quire/README.md

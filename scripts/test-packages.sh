@@ -40,6 +40,14 @@ echo "tarball: has the same program"
 if command -v dpkg-deb >/dev/null; then
     dpkg-deb --extract "$packages"/quire_*.deb deb
     demo deb "$scratch/deb/usr/bin/quire"
+    for unit in deb/usr/lib/systemd/system/*.service; do
+        config=$(sed -n 's/^ExecStart=.* --config \([^ ]*\).*/\1/p' "$unit")
+        if [ ! -f "deb$config" ]; then
+            echo "packages: the deb lacks the settings of ${unit##*/}" >&2
+            exit 1
+        fi
+    done
+    echo "deb: has the settings of each unit"
 else
     echo "deb: skipped, there is no dpkg-deb"
 fi
