@@ -222,6 +222,19 @@ describe('the console', () => {
       assert.notEqual(await background(), light)
     }))
 
+  it('shows a page server apart from the other nodes', async () => {
+    const stop = server.startPageServer('pages-1')
+    try {
+      await onPage(ADMIN, 'Cluster', async () => {
+        await rows('Page servers').filter({ hasText: 'pages-1' }).filter({ hasText: 'ready' }).waitFor()
+        assert.equal(await rows('Compute nodes').count(), 2)
+        await page.getByText('3 of 3 up').waitFor()
+      })
+    } finally {
+      await stop()
+    }
+  })
+
   it('cancels a statement that runs on another node', async () => {
     const { ended } = await startSleeper('to_be_cancelled')
     await onPage(ADMIN, 'Activity', async () => {
@@ -264,7 +277,7 @@ describe('the console', () => {
     await onPage(ADMIN, 'Profiles', async () => {
       await page.getByRole('link', { name: 'AS spread' }).first().click()
       await page.getByRole('columnheader', { name: 'Sent' }).waitFor()
-      for (const node of (await server.psql('SELECT name FROM quire_nodes')).split('\n')) {
+      for (const node of (await server.psql("SELECT name FROM quire_nodes WHERE kind = 'compute'")).split('\n')) {
         const [, count, time, , sent] = await rows('Plan').filter({ hasText: `on ${node}` }).first().locator('td').allInnerTexts()
         assert.match(`${count}; ${time}; ${sent}`, /^\d+; .*s; \d.*B$/s)
       }

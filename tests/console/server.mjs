@@ -91,6 +91,22 @@ export class Server {
     return stdout.trim()
   }
 
+  /**
+   * Starts a page server on a free port, and returns the function that stops it.
+   * @param {string} name
+   */
+  startPageServer(name) {
+    const flags = [`--storage=127.0.0.1:${this.port + 2}`, `--object-store=file://${this.folder}/data/objects`, '--listen=127.0.0.1:0']
+    const child = spawn(this.process.spawnfile, ['pages', ...flags, `--node-name=${name}`], { env: ENVIRONMENT })
+    const ended = once(child, 'close')
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (this.log += text))
+    process.on('exit', () => child.kill('SIGKILL'))
+    return async () => {
+      child.kill('SIGTERM')
+      await ended
+    }
+  }
+
   async stop() {
     this.process.kill('SIGKILL')
     await this.ended

@@ -48,6 +48,9 @@ const COMPUTE = [
 const PROXIES = [NAME, STATE, numbers('Parked sessions', 'sessions'), ...ORIGIN]
 
 /** @type {Column[]} */
+const PAGE_SERVERS = [NAME, STATE, numbers('Running jobs', 'running'), ...ORIGIN]
+
+/** @type {Column[]} */
 const STORAGE = [
   { title: 'Node', by: 'node_id', cell: (row) => h('b', {}, row.node_id) },
   { title: 'Address', by: 'address' },
@@ -152,6 +155,7 @@ export function cluster() {
   const timeline = new Timeline()
   const computeGrid = new Grid({ key: ['name'], sortBy: 'node_group' })
   const storageGrid = new Grid({ key: ['node_id'], sortBy: 'node_id' })
+  const pageServerGrid = new Grid({ key: ['name'], sortBy: 'name' })
   const proxyGrid = new Grid({ key: ['name'], sortBy: 'name' })
   let spanMs = 3_600_000
   let group = ''
@@ -177,6 +181,7 @@ export function cluster() {
     const [nodes, storage, history] = await Promise.all(['nodes', 'storage', 'load'].map(attempt))
     if (nodes.error) throw nodes.error
     const compute = nodes.rows.filter((node) => node.kind === 'compute')
+    const pageServers = nodes.rows.filter((node) => node.kind === 'pages')
     const proxies = nodes.rows.filter((node) => node.kind === 'proxy')
     const asleep = empty('No compute node runs', 'A proxy wakes a group at its next statement. Looking at this page wakes nothing.')
     return () => [
@@ -188,6 +193,7 @@ export function cluster() {
         'div',
         { class: 'beside' },
         card('Storage nodes', storage.error ? alert(problemOf(storage.error)) : storageGrid.draw(STORAGE, storage.rows, empty('None is known'))),
+        pageServers.length > 0 && card('Page servers', pageServerGrid.draw(PAGE_SERVERS, pageServers, null)),
         proxies.length > 0 && card('Proxies', proxyGrid.draw(PROXIES, proxies, null)),
       ),
     ]
