@@ -1,10 +1,14 @@
-# Alerts and recorded ratios. They expect the jobs quire-storage and quire-compute:
+# Alerts and recorded ratios. They expect the jobs quire-storage, quire-compute and, with page servers, quire-pages:
 #
 #   scrape_configs:
 #     - job_name: quire-storage
 #       static_configs: [{ targets: ["storage-1:8080", "storage-2:8080", "storage-3:8080"] }]
 #     - job_name: quire-compute
 #       static_configs: [{ targets: ["compute-1:8080", "compute-2:8080"] }]
+#     - job_name: quire-pages
+#       static_configs: [{ targets: ["pages-1:8080", "pages-2:8080"] }]
+#
+# Page servers need a job of their own: every target of quire-storage counts as a voter.
 #
 # Durations are summaries: {quantile="0.99"} is of one node over the last minute or so and cannot be averaged over nodes;
 # _sum / _count can. A counter appears when it first counts, so for what should never happen "is new" counts as "rose".
