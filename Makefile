@@ -211,6 +211,9 @@ distributed-sql: setup-tests release ## run the SQL tests and random statements 
 	@cargo test $(BUILD) --test slt -- --nocapture
 	@$(MAKE) random-queries SECONDS=$(or $(SECONDS),240)
 
+page-kills: setup-tests release ## kill page servers under TPC-H, pgbench and compaction; KILLS=50
+	@scripts/elastic.sh $(BIN) pages
+
 branches: setup-tests release ## check the time, size and contents of branches
 	@scripts/elastic.sh $(BIN) branches --packages $(CACHE)/clients
 
@@ -257,14 +260,15 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick cold commits delta floors clicks links load planning start tpcds
-BENCHES_WITH_POSTGRESQL := applications documents pgbench results scaling statements steady tpch versions
+BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds
+BENCHES_WITH_POSTGRESQL := applications documents pgbench results scaling statements steady storage tpch versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))
+BENCH_storage := storage $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_versions := versions --before $(abspath $(FROM))
 
 bench: bench-name $(if $(filter $(WHAT),$(BENCHES_WITH_POSTGRESQL)),setup-tests,setup) release ## measure beside peers; WHAT=tpch, tpcds, pgbench, versions, … chooses the benchmark

@@ -38,7 +38,7 @@ class Share:
 def hierarchy() -> tuple[pathlib.Path, int]:
     """Where groups with a quota can be made, and their version."""
     if os.geteuid() != 0:
-        raise Unfit("equal shares of the processors need control groups, and so root; ONLY=pushdown runs without")
+        raise Unfit("equal shares of the processors need control groups, and so root; ONLY= can choose parts that run without")
     for line in pathlib.Path("/proc/self/mounts").read_text().splitlines():
         _, place, kind, options, *_ = line.split()
         root = pathlib.Path(place)
@@ -46,7 +46,7 @@ def hierarchy() -> tuple[pathlib.Path, int]:
             return root, 1
         if kind == "cgroup2" and "cpu" in (root / "cgroup.subtree_control").read_text().split():
             return root, 2
-    raise Unfit("no hierarchy of control groups hands out the controller cpu; ONLY=pushdown runs without")
+    raise Unfit("no hierarchy of control groups hands out the controller cpu; ONLY= can choose parts that run without")
 
 
 class Quota:
@@ -76,7 +76,7 @@ def quota(name: str, share: Share) -> Iterator[Quota]:
     try:
         made.path.mkdir()
     except OSError as error:
-        raise Unfit(f"cannot make a control group in {root}: {error.strerror}; ONLY=pushdown runs without") from None
+        raise Unfit(f"cannot make a control group in {root}: {error.strerror}; ONLY= can choose parts that run without") from None
     try:
         made.limit(share)
         yield made
