@@ -48,7 +48,7 @@ def stored(args: argparse.Namespace, storage: Storage, compute: Team) -> Generat
     if since(before, now, "quire_storage_term"):
         raise Unfit("the voters have held an election while the index was stored")
     yield Figure(f"{title}: seconds", seconds)
-    yield Figure(f"{title}: segments indexed by page servers", storage.server_metrics().total(JOBS, kind="index", outcome="done"))
+    yield Figure(f"{title}: jobs done by page servers", storage.server_metrics().total(JOBS, outcome="done"), at_least=1)
     yield Figure(f"{title}: processor seconds of page servers", workers)
     yield Figure(f"{title}: processor seconds of all nodes", everyone)
     yield Figure(f"{title}: the leader's processor time over the workers'", ratio(leader, workers))

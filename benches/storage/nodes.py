@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from cluster import STORAGE_NODES, Cluster, Metrics, Process, Unfit, free_ports, page, since
 from scaling.quota import Quota, Share, quota
 from scaling.team import LOG, Team, team, wait_until
-from tpch.memory import peaks, processor_seconds, rest
+from tpch.memory import REST_SECONDS, REST_SHARE, peaks, processor_seconds
 
 # Of seals, merges and reclustering after a load of some ten million rows.
 REST_SECONDS_MAX = 1800.0
@@ -85,15 +85,21 @@ class Storage(Cluster):
     def server_peak_mib(self) -> float:
         return max(peaks({server.name: server.pid for server in self.servers}).values()) / MIB
 
+    def rests(self) -> bool:
+        """Watches for a while. Each process is judged alone, since the heartbeats of many add up to what looks like work."""
+        used, before = {pid: processor_seconds(pid) for pid in self.pids.values()}, self.storage_metrics()
+        time.sleep(REST_SECONDS)
+        most, now = max(processor_seconds(pid) - then for pid, then in used.items()), self.storage_metrics()
+        jobs = since(before, now, "quire_storage_compactions_total") + now.total(RUNNING_JOBS) + self.server_metrics().total(RUNNING_JOBS)
+        return not jobs and most < REST_SHARE * REST_SECONDS
+
     def settle(self) -> None:
         """Waits until all rows are in segments and compaction rests."""
         self.wait_sealed(REST_SECONDS_MAX)
         end = time.monotonic() + REST_SECONDS_MAX
-        while time.monotonic() < end:
-            rest(self.pids, end - time.monotonic())
-            if time.monotonic() < end and not self.storage_metrics().total(RUNNING_JOBS) + self.server_metrics().total(RUNNING_JOBS):
-                return
-        raise Unfit(f"compaction does not rest within {REST_SECONDS_MAX:.0f} s")
+        while not self.rests():
+            if time.monotonic() > end:
+                raise Unfit(f"compaction does not rest within {REST_SECONDS_MAX:.0f} s")
 
     @contextlib.contextmanager
     def limited(self, voters: Iterable[Process], share: Share) -> Iterator[None]:
