@@ -44,7 +44,7 @@ impl Level {
     /// column list.
     pub const NINTH: Level = Level(9);
     /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
-    /// Reads and writes may name regions.
+    /// Reads and writes may name regions. A table may have a clustered index.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -73,6 +73,7 @@ impl Level {
         };
         let of_keys = constraint.kind.index_form().map_or(Level::FIRST, |form| form.keys.iter().map(of_key).fold(Level::THIRD, Level::max));
         of_keys.max(match &constraint.kind {
+            _ if constraint.is_clustered => Level::TENTH,
             _ if constraint.has_disabled_triggers || !constraint.set_on_delete.is_empty() => Level::NINTH,
             ConstraintKind::ForeignKey { full: true, .. } => Level::FOURTH,
             _ if constraint.not_valid => Level::FOURTH,

@@ -217,6 +217,7 @@ impl From<&t::ConstraintDef> for p::ConstraintDef {
             not_valid: constraint.not_valid,
             set_on_delete: constraint.set_on_delete.clone(),
             has_disabled_triggers: constraint.has_disabled_triggers,
+            is_clustered: constraint.is_clustered,
         }
     }
 }
@@ -252,6 +253,7 @@ impl TryFrom<p::ConstraintDef> for t::ConstraintDef {
             not_valid: constraint.not_valid,
             set_on_delete: constraint.set_on_delete,
             has_disabled_triggers: constraint.has_disabled_triggers,
+            is_clustered: constraint.is_clustered,
         })
     }
 }

@@ -22,6 +22,8 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, range_column};
 
 use crate::encode::{FORMAT, FORMAT_KEY};
+use crate::filter::{FILTERS_KEY, FilterPlace};
+use crate::key_span::{KeySpan, SPAN_KEY};
 use crate::members::{MEMBERS_KEY, Member, read};
 use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
 use crate::place::{CheckedRange, DIRECTORY};
@@ -39,6 +41,8 @@ pub struct Footer {
     members: Vec<Member>,
     directory: Option<CheckedRange>,
     pub(crate) runs: Vec<RunPlace>,
+    pub(crate) filters: Option<Vec<FilterPlace>>,
+    key_span: Option<KeySpan>,
 }
 
 impl Footer {
@@ -69,6 +73,8 @@ impl Footer {
                 members: members(&metadata, segment)?,
                 directory: footer_value(&metadata, STRIPS_KEY).map(place).transpose()?,
                 runs: footer_value(&metadata, RUNS_KEY).map_or(Ok(vec![]), RunPlace::parse_all)?,
+                filters: footer_value(&metadata, FILTERS_KEY).map(FilterPlace::parse_all).transpose()?,
+                key_span: footer_value(&metadata, SPAN_KEY).map(KeySpan::parse).transpose()?,
             })
         };
         guarded("footer", parse)
@@ -84,6 +90,11 @@ impl Footer {
     /// segments.
     pub fn sorted_by(&self) -> &[ColumnId] {
         &self.sorted_by
+    }
+
+    /// Returns the order and the range of the segment's keys, if it was written for a clustered table.
+    pub fn key_span(&self) -> Option<&KeySpan> {
+        self.key_span.as_ref()
     }
 
     /// Returns the descriptions of the segment's shredded JSON columns.

@@ -26,7 +26,15 @@ pub(crate) struct EncodedColumn {
     pub(crate) pages: std::vec::IntoIter<EncodedPage>,
 }
 
+impl EncodedColumn {
+    /// Whether the Parquet library has yet to write the column's pages from its values.
+    pub(crate) fn is_unwritten(&self) -> bool {
+        self.pages.as_slice().iter().any(|page| page.chunk.is_none())
+    }
+}
+
 pub(crate) struct EncodedPage {
+    pub(crate) nulls: usize,
     pub(crate) bounds: Bounds,
     /// The encoded column chunk; `None` if the Parquet library has yet to write the page.
     pub(crate) chunk: Option<Chunk>,
@@ -42,6 +50,7 @@ pub(crate) fn encode_column(
         (0..array.len()).step_by(group_rows).map(|row| array.slice(row, group_rows.min(array.len() - row))).collect();
     let (mut writer, mut dictionaries) = (None, vec![]);
     if Values::of(array).is_ok() {
+        column.check(array)?;
         writer = Some(ChunkWriter::new(ArrowSchemaConverter::new().convert(&Schema::new(vec![column.field()]))?.column(0), size));
         let entries_max = ((array.len() as f64 * DICTIONARY_SHARE_MAX) as usize).min(size.dictionary_entries_max(column.ty));
         for page in &pages {
@@ -58,7 +67,7 @@ pub(crate) fn encode_column(
         let bounds = bounds(distinct[number], column.ty);
         let dictionary = dictionaries.get(number).filter(|_| repeats);
         let chunk = writer.as_mut().map(|writer| writer.write(page, dictionary, &bounds)).transpose()?;
-        encoded.push(EncodedPage { bounds, chunk });
+        encoded.push(EncodedPage { nulls: page.null_count(), bounds, chunk });
     }
     Ok(EncodedColumn { sketch, repeats, pages: encoded.into_iter() })
 }

@@ -5,18 +5,20 @@
 //! distinct-count sketches) are computed here, while the rows are at hand.
 //!
 //! Data flow: [`sort_by_clustering`], then [`encode`] returns the file and its [`quire_types::SegmentMeta`]. Readers call [`Footer::parse`]
-//! once per segment and [`decode`] or [`decode_packed`] once per page; lookups of a few rows use [`Run`], [`Directory`] and [`Pick`]. Delta
-//! rows have their own format: see [`encode_rows`] and [`RowDecoder`].
+//! once per segment and [`decode`] or [`decode_packed`] once per page; lookups of a few rows use [`KeyFilter`], [`Run`], [`Directory`] and
+//! [`Pick`]. Delta rows have their own format: see [`encode_rows`] and [`RowDecoder`].
 #![forbid(unsafe_code)]
 
 mod error;
 pub use error::SegmentError;
 
 mod sort;
-pub use sort::sort_by_clustering;
+pub use sort::{sort_by_clustering, sorted_order};
 
 mod encode;
-pub use encode::{EncodeOptions, EncodedSegment, Encoder, encode};
+pub use encode::{EncodeOptions, EncodedSegment, Encoder, LazyRows, encode, logical_bytes};
+
+mod assemble;
 
 mod encode_column;
 
@@ -74,6 +76,12 @@ pub use strip_decode::decode_strip;
 
 mod pick;
 pub use pick::{Pick, PickedColumn, StripDictionary};
+
+mod filter;
+pub use filter::{KeyFilter, KeyHash, StoredFilter, are_dense};
+
+mod key_span;
+pub use key_span::KeySpan;
 
 mod run;
 pub use run::{

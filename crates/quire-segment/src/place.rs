@@ -1,4 +1,5 @@
-//! Byte ranges of a segment that are not pages but are read like pages: strips, their directory and the blocks of index runs.
+//! Byte ranges of a segment that are not pages but are read like pages: strips, their directory, the blocks of index runs, and
+//! Bloom filters.
 
 use std::fmt;
 
@@ -6,12 +7,13 @@ use bytes::{Buf, BufMut};
 use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, page_checksum};
 
 // Storage nodes and caches treat them as pages with row group numbers that no segment has.
-pub(crate) const FIRST_STRIP: u32 = 2 << 30;
+pub(crate) const FIRST_STRIP: u32 = PageId::FIRST_PART;
 pub(crate) const FIRST_LEAF: u32 = 3 << 30;
+pub(crate) const FILTER: u32 = u32::MAX - 2;
 pub(crate) const ROOT: u32 = u32::MAX - 1;
 pub(crate) const DIRECTORY: u32 = u32::MAX;
 
-/// Whether a page is the root or a leaf block of a segment's index data.
+/// Whether a page is the root, a leaf block or the Bloom filter of a segment's index data.
 pub fn is_run_block(page: PageId) -> bool {
     (FIRST_LEAF..=ROOT).contains(&page.row_group)
 }

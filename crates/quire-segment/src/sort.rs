@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, make_comparator};
+use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, make_comparator};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
 use arrow::compute::{LexicographicalComparator, SortColumn, SortOptions, lexsort_to_indices, take_record_batch};
@@ -17,39 +17,39 @@ const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: fal
 /// Nothing is copied when they were: bulk loads mostly come sorted.
 pub fn sort_by_clustering(table: &TableDef, rows: RecordBatch) -> Result<(RecordBatch, bool), SegmentError> {
     let columns: Vec<_> = clustering(table).into_iter().map(|i| rows.column(i).clone()).collect();
+    Ok(match sorted_order(columns)? {
+        None => (rows, true),
+        Some(order) => (take_record_batch(&rows, &order)?, false),
+    })
+}
+
+/// Returns the positions of rows in the order of these columns (ascending, NULLs last); `None` if the rows are in that order already.
+pub fn sorted_order(columns: Vec<ArrayRef>) -> Result<Option<UInt32Array>, SegmentError> {
     if sorted_prefix(&columns)? == columns.len() {
-        return Ok((rows, true));
+        return Ok(None);
     }
     let keys: Vec<SortColumn> = columns.into_iter().map(|values| SortColumn { values, options: Some(ASCENDING) }).collect();
     let order = match keys.as_slice() {
         // Arrow's single-column sort does not support every list item type.
         [key] if key.values.data_type().is_nested() => {
             let comparator = LexicographicalComparator::try_new(&keys)?;
-            let mut order: Vec<u32> = (0..rows.num_rows() as u32).collect();
+            let mut order: Vec<u32> = (0..key.values.len() as u32).collect();
             order.sort_by(|a, b| comparator.compare(*a as usize, *b as usize));
             order.into()
         }
         keys => lexsort_to_indices(keys, None)?,
     };
-    Ok((take_record_batch(&rows, &order)?, false))
-}
-
-/// Returns the positions of the longest prefix of the clustering key by which the rows are sorted, ascending with NULLs last.
-pub(crate) fn sorted_by(table: &TableDef, rows: &RecordBatch) -> Result<Vec<usize>, SegmentError> {
-    let mut positions = clustering(table);
-    let columns: Vec<_> = positions.iter().map(|&i| rows.column(i).clone()).collect();
-    positions.truncate(sorted_prefix(&columns)?);
-    Ok(positions)
+    Ok(Some(order))
 }
 
 /// Positions of the clustering key's columns.
-fn clustering(table: &TableDef) -> Vec<usize> {
+pub(crate) fn clustering(table: &TableDef) -> Vec<usize> {
     table.clustering.iter().filter_map(|id| table.columns.iter().position(|c| c.id == *id)).collect()
 }
 
 /// Returns the number of leading columns by which the rows are sorted. Compares neighbours with vectorized kernels; a column with NULLs
 /// counts as unsorted.
-fn sorted_prefix(columns: &[ArrayRef]) -> Result<usize, SegmentError> {
+pub(crate) fn sorted_prefix(columns: &[ArrayRef]) -> Result<usize, SegmentError> {
     let rows = columns.first().map_or(0, |column| column.len());
     if rows < 2 {
         return Ok(columns.len());

@@ -19,6 +19,7 @@ use crate::{EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distin
 
 mod chunks;
 mod field_ids;
+mod filters;
 mod picks;
 mod runs;
 mod strips;
@@ -173,7 +174,7 @@ fn row_ids_travel_in_a_hidden_column() {
     let rows = RecordBatch::try_new(schema, vec![Arc::new(Int32Array::from(vec![3, 1, 2])), ids]).unwrap();
     let (sorted, was_sorted) = sort_by_clustering(&table, rows).unwrap();
     assert!(!was_sorted);
-    let segment = encode(&table, &sorted, SegmentId(1), EncodeOptions { row_ids: true }).unwrap();
+    let segment = encode(&table, &sorted, SegmentId(1), EncodeOptions { row_ids: true, ..EncodeOptions::default() }).unwrap();
     assert_eq!((segment.meta.row_ids, segment.meta.row_id_min.0, segment.meta.row_id_max.0), (RowIds::Column, 10, 12));
     let ids = decoded(&segment, 0, ROW_ID_COLUMN, SqlType::Int8);
     assert_eq!(ids.as_ref(), &Int64Array::from(vec![10, 11, 12]) as &dyn arrow::array::Array);

@@ -90,7 +90,7 @@ pub struct TableDef {
     pub next_column_id: ColumnId,
     /// Constraints and indexes in the order they were declared (NOT NULL is a property of the column).
     pub constraints: Vec<ConstraintDef>,
-    /// The columns by which the table's segments are sorted. They default to the primary key's columns, and may be empty.
+    /// The columns by which the table's segments are sorted. They are those of [`TableDef::chosen_clustering`], and may be none.
     pub clustering: Vec<ColumnId>,
     /// The table's row-level security flags and policies.
     pub row_security: RowSecurity,
@@ -182,6 +182,8 @@ pub struct ConstraintDef {
     pub set_on_delete: Vec<u32>,
     /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may be deleted without checks or actions.
     pub has_disabled_triggers: bool,
+    /// CLUSTER ON: the table's rows are kept in the order of this index. At most one index of a table has the mark.
+    pub is_clustered: bool,
 }
 
 /// The kind of a constraint or index, with its columns or expression.
@@ -657,6 +659,7 @@ impl ConstraintDef {
             not_valid: false,
             set_on_delete: vec![],
             has_disabled_triggers: false,
+            is_clustered: false,
         }
     }
 
@@ -705,6 +708,31 @@ impl TableDef {
             ConstraintKind::PrimaryKey(columns) => Some(columns.as_slice()),
             _ => None,
         })
+    }
+
+    /// Returns the columns by which CLUSTER has ordered the table: the leading plain columns of its clustered index, if it has any.
+    pub fn clustered_columns(&self) -> Option<&[ColumnId]> {
+        let index = self.constraints.iter().find(|index| index.is_clustered)?;
+        index
+            .kind
+            .index_columns()
+            .filter(|columns| !columns.is_empty() && index.kind.index_form().is_none_or(|form| form.method.is_ordered()))
+    }
+
+    /// Whether CLUSTER has chosen the table's order, which compaction then keeps across segments.
+    pub fn is_clustered(&self) -> bool {
+        self.clustered_columns().is_some()
+    }
+
+    /// Returns the columns by which new segments should be sorted: those of the clustered index, or else those of the primary key.
+    pub fn chosen_clustering(&self) -> Vec<ColumnId> {
+        let mut columns = vec![];
+        for column in self.clustered_columns().or(self.primary_key()).unwrap_or_default() {
+            if !columns.contains(column) {
+                columns.push(*column);
+            }
+        }
+        columns
     }
 
     /// Finds the non-deferrable unique key over exactly these columns, in any order. Returns the key's constraint ordinal and columns.

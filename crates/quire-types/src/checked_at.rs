@@ -75,7 +75,8 @@ impl TableDef {
     }
 
     /// Computes how many earlier versions stay valid when `new` replaces this table definition. Reads survive added constraints. Writes
-    /// survive an added non-unique index, and the validation of a constraint that they were already checked against.
+    /// survive an added non-unique index, another clustered index, and the validation of a constraint that they were already checked
+    /// against.
     pub fn earlier_versions_after(&self, new: &TableDef) -> EarlierVersions {
         let Some((kept, added)) = new.constraints.split_at_checked(self.constraints.len()) else { return EarlierVersions::default() };
         let is_kept = |(old, new): (&ConstraintDef, &ConstraintDef)| old.kind == new.kind && old.deferrable == new.deferrable;
@@ -85,9 +86,11 @@ impl TableDef {
         let is_plain_index =
             |added: &ConstraintDef| matches!(added.kind, ConstraintKind::Index { unique: false, .. }) && !added.is_constraint();
         let is_validated = self.constraints.iter().zip(kept).any(|(old, new)| old.not_valid && !new.not_valid);
-        let rest = TableDef { version: self.version, earlier: self.earlier, constraints: self.constraints.clone(), ..new.clone() };
+        let is_reordered = self.constraints.iter().zip(kept).any(|(old, new)| old.is_clustered != new.is_clustered);
+        let (constraints, clustering) = (self.constraints.clone(), self.clustering.clone());
+        let rest = TableDef { version: self.version, earlier: self.earlier, constraints, clustering, ..new.clone() };
         // A new version without a difference stands for a change elsewhere, such as a trigger or another table's foreign key.
-        let keeps_writes = (is_validated || !added.is_empty()) && added.iter().all(is_plain_index) && rest == *self;
+        let keeps_writes = (is_validated || is_reordered || !added.is_empty()) && added.iter().all(is_plain_index) && rest == *self;
         EarlierVersions { writes: if keeps_writes { self.earlier.writes + 1 } else { 0 }, reads: self.earlier.reads + 1 }
     }
 }

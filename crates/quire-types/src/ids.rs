@@ -93,6 +93,11 @@ pub struct PageId {
     pub column: ColumnId,
 }
 
+impl PageId {
+    /// The row group numbers from this one on name parts of a segment that are read like pages, such as the blocks of an index.
+    pub const FIRST_PART: u32 = 2 << 30;
+}
+
 impl fmt::Display for PageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}/{}/{}", self.segment.0, self.row_group, self.column.0)

@@ -188,6 +188,25 @@ impl Block {
         self.count == 0
     }
 
+    /// Whether the block belongs to an inverted index, in which a row may have any number of keys (terms).
+    #[inline]
+    pub fn has_terms(&self) -> bool {
+        self.flags & TERMS != 0
+    }
+
+    /// Encodes some entries of a leaf as a leaf of their own.
+    pub fn excerpt(&self, entries: Range<usize>) -> Vec<u8> {
+        let keys: Vec<Vec<u8>> = entries.clone().map(|at| [self.prefix(), self.key(at).1].concat()).collect();
+        let (values, mut out) = (entries.map(|at| self.value(at)).collect::<Vec<_>>(), vec![]);
+        write(self.flags, &keys.iter().map(Vec::as_slice).collect::<Vec<_>>(), &values, &mut out);
+        out
+    }
+
+    /// Whether the block is a leaf of an index with one key per row.
+    pub fn is_leaf_of_keys(&self) -> bool {
+        self.flags == 0
+    }
+
     /// Returns the entries with keys from `low` inclusive to `high` exclusive. A truncated key is included if the whole key may be in
     /// range.
     #[inline]

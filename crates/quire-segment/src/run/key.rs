@@ -281,7 +281,7 @@ impl Keys {
 
 /// Truncates a key to the length that a segment's index stores.
 #[inline]
-pub(super) fn cut(key: &[u8]) -> &[u8] {
+pub(crate) fn cut(key: &[u8]) -> &[u8] {
     &key[..key.len().min(KEY_BYTES_MAX)]
 }
 

@@ -4,6 +4,7 @@
 //! on the wire.
 
 mod key;
+pub(crate) use key::cut;
 pub use key::{KEY_BYTES_MAX, KeyOrder, Keys, has_direct_keys, key_successor};
 
 mod block;
@@ -11,7 +12,7 @@ pub use block::Block;
 
 mod reader;
 pub use reader::{EncodedRun, Leaf, Run, RunId, StoredRun};
-pub(crate) use reader::{RUNS_KEY, RunPlace};
+pub(crate) use reader::{RUNS_KEY, RunPlace, all_leaves};
 
 mod builder;
 pub use builder::RunBuilder;

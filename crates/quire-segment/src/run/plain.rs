@@ -37,6 +37,19 @@ impl PlainRun {
         Some(PlainRun { id: RunId::plain(&columns.iter().map(part).collect::<Vec<_>>().join(";")), columns })
     }
 
+    /// Returns the key definition of the order of rows that are sorted by these columns, as far as a lookup can search that order.
+    pub fn of_order(table: &TableDef, sorted_by: &[ColumnId]) -> Option<PlainRun> {
+        let is_searched =
+            |id: &&ColumnId| table.column(**id).is_some_and(|column| has_direct_keys(column.ty) && is_marked(&column.ty.arrow()));
+        let searched: Vec<ColumnId> = sorted_by.iter().take_while(is_searched).copied().collect();
+        PlainRun::of(table, &IndexForm::over(&searched)).filter(|_| !searched.is_empty())
+    }
+
+    /// Whether the keys are those of a unique constraint or index of the table.
+    pub(crate) fn is_unique(&self, table: &TableDef) -> bool {
+        table.unique_keys().any(|(_, _, key)| key.iter().eq(self.columns.iter().map(|(column, _)| &column.id)))
+    }
+
     /// Returns the key definition of each of a table's indexes; `None` for an index whose keys need SQL evaluation.
     pub fn of_indexes(table: &TableDef) -> impl Iterator<Item = Option<PlainRun>> {
         table.indexes().map(move |(ordinal, _, columns)| match table.constraints[ordinal as usize].kind.index_form() {
@@ -72,14 +85,19 @@ impl PlainRun {
             Some(at) => Ok((values[at].clone(), *order)),
             None => crate::missing_values(column, rows).map(|values| (values, *order)),
         };
-        let parts: Vec<(ArrayRef, KeyOrder)> = self.columns.iter().map(part).collect::<Result<_, SegmentError>>()?;
-        if let [(column, order)] = parts.as_slice()
+        self.encode_parts(&self.columns.iter().map(part).collect::<Result<Vec<_>, SegmentError>>()?)
+    }
+
+    /// Builds the index's sorted keys from the values of each key column.
+    pub(crate) fn encode_parts(&self, parts: &[(ArrayRef, KeyOrder)]) -> Result<EncodedRun, SegmentError> {
+        let rows = parts.first().map_or(0, |(values, _)| values.len());
+        if let [(column, order)] = parts
             && let Some(bytes) = one_column::encode(column.as_ref(), *order)
         {
             return Ok(EncodedRun { id: self.id, bytes });
         }
         let mut builder = RunBuilder::of_keys();
-        builder.push_rows(&parts, &(0..rows as u32).collect::<Vec<_>>())?;
+        builder.push_rows(parts, &(0..rows as u32).collect::<Vec<_>>())?;
         Ok(builder.finish(self.id))
     }
 }

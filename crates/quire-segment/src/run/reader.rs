@@ -126,7 +126,8 @@ impl Footer {
 
     /// Returns the id and size in bytes of each index's data in the segment.
     pub fn run_sizes(&self) -> impl Iterator<Item = (RunId, u64)> {
-        self.runs.iter().map(|run| (run.id, run.root.offset.saturating_sub(run.start) + u64::from(run.root.length) + TRAILER_BYTES as u64))
+        let bytes = |run: &RunPlace| run.root.offset.saturating_sub(run.start) + u64::from(run.root.length) + TRAILER_BYTES as u64;
+        self.runs.iter().map(move |run| (run.id, bytes(run)))
     }
 
     /// Looks up the location of one index's data in the segment, by the index's fingerprint.
@@ -150,6 +151,12 @@ impl StoredRun {
     #[inline]
     pub fn root(&self) -> PageRead {
         self.root
+    }
+
+    /// Returns the size of the index's leaf blocks in the segment.
+    #[inline]
+    pub fn leaf_bytes(&self) -> u64 {
+        self.root.offset.saturating_sub(self.start)
     }
 
     /// Opens a segment's index from the bytes of its root block, which must have passed [`Block::check`].
@@ -205,7 +212,7 @@ impl Run {
 
     /// Whether this is an inverted index, in which a row may have any number of keys (terms).
     pub fn has_terms(&self) -> bool {
-        self.root.flags & block::TERMS != 0
+        self.root.has_terms()
     }
 
     /// Returns the number of leaf blocks in the segment's index.
@@ -260,7 +267,7 @@ impl Run {
 }
 
 /// Parses all leaf blocks of a segment's index from the bytes of an [`EncodedRun`].
-pub(super) fn all_leaves(bytes: &Buffer) -> Result<Vec<Block>, SegmentError> {
+pub(crate) fn all_leaves(bytes: &Buffer) -> Result<Vec<Block>, SegmentError> {
     let run = Run::in_memory(bytes.clone())?;
     (0..run.leaf_count()).map(|number| Block::new(slice(bytes, run.leaf_range(number))?)).collect()
 }

@@ -73,5 +73,5 @@ fn several_threads_make_the_same_file_as_one() {
         encoder.encode_columns().unwrap();
     });
     let alone = encode(&table, &rows, SegmentId(1), EncodeOptions::default()).unwrap();
-    assert_eq!(encoder.finish(&table, SegmentId(1)).unwrap().bytes, alone.bytes);
+    assert_eq!(encoder.finish(SegmentId(1)).unwrap().bytes, alone.bytes);
 }

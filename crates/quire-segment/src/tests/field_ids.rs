@@ -31,7 +31,7 @@ fn columns_elements_and_row_ids_have_positive_field_ids() {
     let lists: ArrayRef = Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>([Some([Some(7), None])]));
     let columns: Vec<ArrayRef> = vec![Arc::new(Int32Array::from(vec![1])), lists.clone(), Arc::new(Int64Array::from(vec![5]))];
     let rows = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap();
-    let segment = encode(&table, &rows, SegmentId(1), EncodeOptions { row_ids: true }).unwrap();
+    let segment = encode(&table, &rows, SegmentId(1), EncodeOptions { row_ids: true, ..EncodeOptions::default() }).unwrap();
 
     let footer = ParquetMetaDataReader::decode_metadata(&segment.meta.footer).unwrap();
     let expected = [("c0", 10), ("c1", 11), ("element", (1 << 20) + 11), (ROW_ID_FIELD, (1 << 30) - 1)];

@@ -106,12 +106,13 @@ pub(crate) async fn encode(
 ) -> Result<(EncodedSegment<Vec<Bytes>>, Vec<RecordBatch>), SqlError> {
     let id = SegmentId(quire_kit::random::u64());
     let cancel = cancel::current().unwrap_or_default();
-    let (table, encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
-        let (rows, _) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
+    let (encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
+        let (rows, was_sorted) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
         let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
         let runs = cancel.within(|| computed_runs(&table, &rows, &forms))?;
-        let encoder = Encoder::new(&table, rows, EncodeOptions { row_ids: false }).map_err(encode_error)?.with_runs(runs);
-        Ok((table, Arc::new(encoder), keys))
+        let options = EncodeOptions { is_scattered: !was_sorted, ..EncodeOptions::default() };
+        let encoder = Encoder::new(&table, rows, options).map_err(encode_error)?.with_runs(runs);
+        Ok((Arc::new(encoder), keys))
     })
     .await?;
     let mut threads = vec![];
@@ -120,7 +121,7 @@ pub(crate) async fn encode(
         threads.push(task::blocking(move || encoder.encode_columns().map_err(encode_error)));
     }
     futures::future::try_join_all(threads).await?;
-    Ok((task::blocking(move || encoder.finish_in_parts(&table, id).map_err(encode_error)).await?, keys))
+    Ok((task::blocking(move || encoder.finish_in_parts(id).map_err(encode_error)).await?, keys))
 }
 
 /// Builds a segment's index data for the indexes that need SQL expressions, which the segment encoder cannot evaluate.
