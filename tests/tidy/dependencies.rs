@@ -16,7 +16,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-link", 1, &["quire-kit"]),
     ("quire-segment", 1, &[]),
     ("quire-objects", 1, &["quire-kit"]),
-    ("quire-cache", 1, &["quire-kit"]),
+    ("quire-cache", 2, &["quire-kit", "quire-segment"]),
     ("quire-bench", 1, &["quire-kit"]),
     ("quire-import", 1, &["quire-kit"]),
     ("quire-vector", 1, &[]),

@@ -1,4 +1,4 @@
-//! A two-tier cache over any `PageSource`: decoded columns in memory, encoded pages on disk.
+//! A two-tier cache over any `PageSource`: decoded columns and Bloom filters in memory, encoded pages on disk.
 //!
 //! Pages are immutable, so entries are only evicted, never invalidated. Concurrent requests for a page share one fetch and decode (single
 //! flight), which continues if the first caller goes away. A page from disk is verified against the manifest's checksum; a corrupt one is
@@ -6,6 +6,9 @@
 #![forbid(unsafe_code)]
 
 mod disk;
+
+mod filters;
+pub use filters::FilterSlot;
 
 mod flight;
 

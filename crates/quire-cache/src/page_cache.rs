@@ -13,16 +13,21 @@ use foyer::{Cache, CacheBuilder, S3FifoConfig};
 use metrics::Counter;
 use parking_lot::Mutex;
 use quire_kit::{clock, task};
+use quire_segment::{KeyFilter, KeyHash};
 use quire_types::{PageError, PageId, PageRead, PageSource, SegmentId, page_checksum};
 use tokio::sync::Semaphore;
 
 use crate::disk::DiskTier;
+use crate::filters::{FilterSlot, Filters};
 use crate::flight::Flights;
 
 /// The encoded size above which a page is decoded off the runtime's threads: about 100 µs of work.
 const INLINE_DECODE_BYTES: usize = 64 << 10;
 /// The size up to which a page is decoded in a separate queue, so that key lookups do not wait behind the large pages of scans.
 const SMALL_DECODE_BYTES: usize = 256 << 10;
+
+/// Bloom filters may take the memory tier's capacity divided by this number.
+const MEMORY_PER_FILTERS: usize = 3;
 
 /// The capacity and location of a page cache.
 #[derive(Clone, Debug)]
@@ -122,6 +127,9 @@ struct Inner {
     name: &'static str,
     memory: Cache<PageId, ArrayRef, PageHashes>,
     memory_bytes_max: u64,
+    filters: Mutex<Filters>,
+    /// The present capacity of the memory tier, and how much of it the pages get beside the Bloom filters.
+    capacity: Mutex<(usize, usize)>,
     /// The ids of the pages that were put into the memory tier, which cannot list them itself; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
     disk: Option<Arc<DiskTier>>,
@@ -164,6 +172,8 @@ impl PageCache {
             name: options.name,
             memory,
             memory_bytes_max: options.memory_bytes,
+            filters: Mutex::default(),
+            capacity: Mutex::new((options.memory_bytes as usize, options.memory_bytes as usize)),
             inserted: Mutex::default(),
             disk,
             source,
@@ -179,9 +189,79 @@ impl PageCache {
 
     /// Changes the capacity of the memory tier. Excess pages are evicted, but stay alive while they are being read.
     pub fn resize_memory(&self, bytes: usize) {
-        if let Err(error) = self.inner.memory.resize(bytes) {
+        self.inner.capacity.lock().0 = bytes;
+        // Filters keep more than their share, since most queries soon give their memory back.
+        self.inner.filters.lock().shrink_to(bytes / 2);
+        self.divide_memory();
+    }
+
+    /// Gives the pages the memory that the Bloom filters leave.
+    fn divide_memory(&self) {
+        let mut capacity = self.inner.capacity.lock();
+        let filters = self.inner.filters.lock().bytes();
+        metrics::gauge!("quire_cache_filter_bytes", "cache" => self.inner.name).set(filters as f64);
+        // A resize starts a thread for each shard, so it goes in steps.
+        let bytes = capacity.0.saturating_sub(filters.next_multiple_of(1 << 20));
+        if std::mem::replace(&mut capacity.1, bytes) != bytes
+            && let Err(error) = self.inner.memory.resize(bytes)
+        {
             tracing::warn!(%error, bytes, "the page cache keeps its size");
         }
+    }
+
+    /// Returns the place in memory of the Bloom filter that `read` locates.
+    pub fn filter_slot(&self, read: PageRead) -> Arc<FilterSlot> {
+        self.inner.filters.lock().slot(read)
+    }
+
+    /// Whether a Bloom filter's segment may have a key. Returns `None` if the filter is not in memory, and loads a filter in the background
+    /// that is missed often.
+    #[inline]
+    pub fn may_have(&self, slot: &Arc<FilterSlot>, key: KeyHash) -> Option<bool> {
+        let answer = slot.may_have(key);
+        if answer.is_none() && slot.is_load_due() {
+            self.load_filter(slot);
+        }
+        answer
+    }
+
+    fn load_filter(&self, slot: &Arc<FilterSlot>) {
+        // A lookup may run on a thread without a runtime. The next lookup on another thread loads the filter.
+        if tokio::runtime::Handle::try_current().is_err() || !self.admit(slot) {
+            return;
+        }
+        let (cache, slot) = (self.clone(), slot.clone());
+        task::spawn("load a filter", async move {
+            let filter = cache.read_filter(&slot).await;
+            let filter = filter.inspect_err(|error| tracing::debug!(%error, "a Bloom filter is not loaded, and lookups search without it"));
+            cache.keep_filter(&slot, filter.ok());
+        });
+    }
+
+    /// Returns a Bloom filter for a check of many keys. The filter stays in memory if there is room.
+    pub async fn filter(&self, slot: &Arc<FilterSlot>) -> Result<Arc<KeyFilter>, CacheError> {
+        if let Some(filter) = slot.filter() {
+            return Ok(filter);
+        }
+        let filter = self.read_filter(slot).await?;
+        self.admit(slot);
+        self.keep_filter(slot, Some(filter.clone()));
+        Ok(filter)
+    }
+
+    fn admit(&self, slot: &Arc<FilterSlot>) -> bool {
+        let bytes_max = self.inner.capacity.lock().0 / MEMORY_PER_FILTERS;
+        self.inner.filters.lock().admit(slot, bytes_max, clock::now())
+    }
+
+    async fn read_filter(&self, slot: &FilterSlot) -> Result<Arc<KeyFilter>, CacheError> {
+        let (bytes, _) = self.encoded(slot.read).await?;
+        KeyFilter::open(&bytes).map(Arc::new).map_err(|error| CacheError::Decode(error.to_string()))
+    }
+
+    fn keep_filter(&self, slot: &FilterSlot, filter: Option<Arc<KeyFilter>>) {
+        self.inner.filters.lock().fill(slot, filter);
+        self.divide_memory();
     }
 
     /// The decoded page, if it is in memory. Takes under a microsecond and never waits.
@@ -189,6 +269,11 @@ impl PageCache {
         let entry = self.inner.memory.get(page)?;
         self.inner.hit(Tier::Memory, 0);
         Some(entry.value().clone())
+    }
+
+    /// Whether the page is in memory. The check does not count as use of the page.
+    pub fn is_resident(&self, page: &PageId) -> bool {
+        self.inner.memory.contains(page)
     }
 
     /// Whether the page is in the memory cache or the disk cache. The answer may be wrong about the disk, and the check does not count as
@@ -215,12 +300,14 @@ impl PageCache {
         pages.insert(page);
     }
 
-    /// Evicts from memory the pages of all segments that are not in `segments`.
+    /// Evicts from memory the pages and Bloom filters of all segments that are not in `segments`.
     pub fn retain_segments(&self, segments: &HashSet<SegmentId>) {
         let others: Vec<_> = self.inner.inserted.lock().extract_if(|segment, _| !segments.contains(segment)).collect();
         for page in others.iter().flat_map(|(_, pages)| pages) {
             self.inner.memory.remove(page);
         }
+        self.inner.filters.lock().retain_segments(segments);
+        self.divide_memory();
         self.report_memory();
     }
 
