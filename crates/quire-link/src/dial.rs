@@ -24,6 +24,11 @@ pub fn dial(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
     channel(endpoint, trust, Purpose::Storage)
 }
 
+/// Creates a lazily connecting channel to a page server.
+pub fn dial_pages(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
+    channel(endpoint, trust, Purpose::Pages)
+}
+
 /// Creates a lazily connecting channel to the peer port of a compute node or proxy.
 pub fn dial_peer(endpoint: &Endpoint, trust: Option<Arc<Trust>>) -> Channel {
     channel(endpoint, trust, Purpose::PeerCalls)
@@ -64,7 +69,11 @@ async fn encrypted(uri: Uri, trust: Arc<Trust>, purpose: Purpose) -> io::Result<
     let connector = TlsConnector::from(trust.configs().await.clients[purpose as usize].clone());
     connector.connect(name, stream).await.inspect_err(|error| {
         if is_tls_error(error) && trust.may_log_rejection() {
-            let other = if purpose == Purpose::Storage { "storage" } else { "compute" };
+            let other = match purpose {
+                Purpose::Storage => "storage",
+                Purpose::PeerCalls | Purpose::Session => "compute",
+                Purpose::Pages => "pages",
+            };
             tracing::warn!(%uri, %error, page = "docs/operating/ports.md", "a {other} node and this node do not accept each other's certificates");
         }
     })

@@ -16,10 +16,12 @@ const NODES: &[Kind] = &[Kind::Storage, Kind::Compute];
 const ALL: &[Kind] = &[Kind::Storage, Kind::Compute, Kind::Admin];
 const ADMIN: &[Kind] = &[Kind::Admin];
 const COMPUTE: &[Kind] = &[Kind::Compute];
+const PAGES: &[Kind] = &[Kind::Pages];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Storage,
+    Pages,
     Compute,
     Admin,
 }
@@ -38,6 +40,8 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Members/Invite", STORAGE),
     ("Members/List", ALL),
     ("Members/WatchLeadership", ALL),
+    ("Members/Announce", PAGES),
+    ("Jobs/Run", STORAGE),
     ("Storage/Snapshot", NODES),
     ("Storage/Snapshots", NODES),
     ("Storage/Commit", NODES),
@@ -51,6 +55,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Indexes/AddRuns", NODES),
     ("Indexes/ClaimSegment", NODES),
     ("Indexes/Pick", NODES),
+    ("Indexes/Seek", NODES),
     ("Pages/ReadPages", NODES),
     ("Pages/Scan", NODES),
     ("Pages/Upload", NODES),
@@ -73,6 +78,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
 fn may_call(role: Role, path: &str) -> bool {
     let kind = match role {
         Role::Storage(_) => Kind::Storage,
+        Role::Pages => Kind::Pages,
         Role::Compute => Kind::Compute,
         Role::Admin => Kind::Admin,
     };

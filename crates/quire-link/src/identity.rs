@@ -6,11 +6,13 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use x509_certificate::X509Certificate;
 
-/// The role that a certificate gives its holder: storage node, compute node or administrator.
+/// The role that a certificate gives its holder: storage node, page server, compute node or administrator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A storage node, by its number.
     Storage(u64),
+    /// A page server.
+    Pages,
     /// A compute node.
     Compute,
     /// An operator using `quire admin`.
@@ -30,6 +32,7 @@ impl fmt::Display for Identity {
         let Identity { cluster, role } = self;
         match role {
             Role::Storage(node) => write!(f, "quire://{cluster}/storage/{node}"),
+            Role::Pages => write!(f, "quire://{cluster}/pages"),
             Role::Compute => write!(f, "quire://{cluster}/compute"),
             Role::Admin => write!(f, "quire://{cluster}/admin"),
         }
@@ -43,6 +46,7 @@ impl Identity {
         let cluster = parts.next().filter(|name| !name.is_empty())?.to_string();
         let role = match (parts.next()?, parts.next()) {
             ("storage", Some(node)) => Role::Storage(node.parse().ok()?),
+            ("pages", None) => Role::Pages,
             ("compute", None) => Role::Compute,
             ("admin", None) => Role::Admin,
             _ => return None,

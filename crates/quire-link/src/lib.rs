@@ -15,7 +15,7 @@ mod trust;
 pub use trust::{Trust, TrustError, TrustFiles, verify_signed_by};
 
 mod dial;
-pub use dial::{Duplex, connect_session, dial, dial_peer};
+pub use dial::{Duplex, connect_session, dial, dial_pages, dial_peer};
 
 mod kept_call;
 pub use kept_call::{OpenCall, ReusableCall};

@@ -33,6 +33,8 @@ pub(crate) enum Purpose {
     Storage,
     PeerCalls,
     Session,
+    /// Calls to a page server, whose certificate does not let it answer for a storage node.
+    Pages,
 }
 
 /// The paths of the PEM files with which a node authenticates itself and others.
@@ -73,7 +75,7 @@ type Contents = [Vec<u8>; 3];
 pub(crate) struct Configs {
     pub(crate) server: Arc<ServerConfig>,
     /// The client TLS configurations, indexed by [`Purpose`].
-    pub(crate) clients: [Arc<ClientConfig>; 3],
+    pub(crate) clients: [Arc<ClientConfig>; 4],
     pub(crate) own: Identity,
     /// The earliest expiry in the node's certificate chain, as time since 1970.
     expires: Duration,
@@ -154,7 +156,7 @@ fn configs([authority, certificate, key]: &Contents) -> Result<Configs, String> 
         client.alpn_protocols = vec![if purpose == Purpose::Session { SESSION } else { HTTP2 }.to_vec()];
         Ok(Arc::new(client))
     };
-    let clients = [client(Purpose::Storage)?, client(Purpose::PeerCalls)?, client(Purpose::Session)?];
+    let clients = [client(Purpose::Storage)?, client(Purpose::PeerCalls)?, client(Purpose::Session)?, client(Purpose::Pages)?];
     Ok(Configs { server: Arc::new(server), clients, own, expires })
 }
 
@@ -226,7 +228,11 @@ impl ServerCertVerifier for HasRole {
         let algorithms = self.provider.signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)?;
         let identity = Identity::of_certificate(end_entity);
-        let serves = |role| if self.purpose == Purpose::Storage { matches!(role, Role::Storage(_)) } else { role == Role::Compute };
+        let serves = |role| match self.purpose {
+            Purpose::Storage => matches!(role, Role::Storage(_)),
+            Purpose::PeerCalls | Purpose::Session => role == Role::Compute,
+            Purpose::Pages => role == Role::Pages,
+        };
         match identity.is_some_and(|identity| identity.cluster == self.cluster && serves(identity.role)) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::NotValidForName.into()),

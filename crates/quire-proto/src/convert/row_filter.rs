@@ -56,6 +56,7 @@ impl From<&t::RowFilter> for p::ScanRequest {
             conditions,
             top,
             rows_max: filter.rows_max,
+            descriptions: vec![],
         }
     }
 }
@@ -64,7 +65,7 @@ impl TryFrom<p::ScanRequest> for t::RowFilter {
     type Error = Malformed;
 
     fn try_from(request: p::ScanRequest) -> Result<Self> {
-        let p::ScanRequest { table, segment, row_group, columns, positions, conditions, top, rows_max } = request;
+        let p::ScanRequest { table, segment, row_group, columns, positions, conditions, top, rows_max, .. } = request;
         let is_distinct = || columns.iter().enumerate().all(|(at, column)| columns[..at].iter().all(|other| other.id != column.id));
         if !(1..=COLUMNS_MAX).contains(&columns.len()) || !is_distinct() {
             return Err(Malformed("scan.columns"));
