@@ -4,33 +4,43 @@
 //! the rows that it deletes, and a row deleted meanwhile does not come back: its id stays in the delete set. Old objects stay for older
 //! snapshots until `collect` removes them. An entry that comes too late is `Stale` on every replica.
 //!
-//! `choose` picks the work and `merge` does it; both are pure. `indexing` adds the runs that a segment lacks.
+//! The leader plans and commits: `choose` picks jobs from the manifest and `indexing` from the footers. A worker (see `jobs`) runs `merge`
+//! and stores the outputs. No segment is the input of two jobs at once.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
-use quire_kit::{Backoff, Shutdown, random, task};
+use quire_kit::{Backoff, Shutdown, task};
 use quire_objects::{ObjectError, Objects};
 use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentId, SegmentMeta, TableDef, TableId, TableView};
+use tokio::sync::{RwLock, Semaphore};
 
-use crate::put::{self, PutError};
+use crate::jobs::workers::Workers;
+use crate::jobs::{JobError, MergeJob, Stored, Work};
+use crate::put;
 use crate::replica::{ProposeError, Replica};
 
 pub(crate) mod choose;
 mod indexing;
 pub(crate) mod merge;
+mod overlap;
 pub(crate) mod runs;
 
-use choose::{DeleteCount, DeleteCounts, Job};
-use indexing::IndexedSegments;
-use merge::{MergeError, MergeOutput};
+use choose::{DeleteCount, DeleteCounts, Job, Situation};
+use indexing::SeenFooters;
+use merge::MergeError;
 use runs::NewRuns;
 
+/// The number of segments whose deleted rows the leader counts concurrently. Each holds 8 MiB of row ids.
+const COUNTS_AT_ONCE: usize = 2;
+/// The maximum pause after the leader has indexed a segment itself. It pauses for as long as it worked, to leave time for commits.
+const REST_MAX: Duration = Duration::from_secs(1);
 /// The initial backoff before a table's failed compaction is retried.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -40,11 +50,13 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 pub struct CompactOptions {
     /// The interval between checks for compaction work. After a compaction the next check is immediate.
     pub tick: Duration,
+    /// The memory that the jobs of a leader without page servers may take together.
+    pub job_memory_bytes: u64,
 }
 
 impl Default for CompactOptions {
     fn default() -> Self {
-        CompactOptions { tick: Duration::from_secs(1) }
+        CompactOptions { tick: Duration::from_secs(1), job_memory_bytes: 512 << 20 }
     }
 }
 
@@ -63,9 +75,9 @@ pub(crate) enum CompactError {
     /// The rows could not be decoded or encoded.
     #[error(transparent)]
     Merge(#[from] MergeError),
-    /// Uploading an output segment failed.
+    /// The worker failed.
     #[error(transparent)]
-    Put(#[from] PutError),
+    Job(#[from] JobError),
     /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -78,104 +90,161 @@ pub(crate) enum CompactError {
 pub(crate) struct Compactor {
     replica: Arc<Replica>,
     objects: Objects,
-    options: CompactOptions,
+    workers: Arc<Workers>,
+    /// A lock held for reading while an entry that names new segments is proposed, so that `collect` does not delete them as orphans.
+    uploads: Arc<RwLock<()>>,
+    tick: Duration,
     tables: Mutex<HashMap<TableId, TableState>>,
     pass: AtomicU64,
+    /// The number of begun jobs that index a segment, over all tables.
+    indexing: AtomicUsize,
+    counting: Semaphore,
     /// The segments for which index data is being built, each with the time at which a builder reserved the segment.
     claims: Mutex<HashMap<(TableId, SegmentId), Instant>>,
-    /// Serializes segment merges, so that only one is in memory at a time.
-    turn: tokio::sync::Mutex<()>,
 }
 
 /// The compactor's state for one table.
 #[derive(Default)]
 struct TableState {
     counted: DeleteCounts,
-    indexed: IndexedSegments,
+    footers: SeenFooters,
     retry: Option<(Instant, Backoff)>,
+    /// The inputs of the begun jobs.
+    busy: HashSet<SegmentId>,
+    /// The number of begun jobs by [`queue`].
+    begun: HashMap<Queue, usize>,
+}
+
+/// A kind of job, and whether the job is quick. Each queue of a table has its own limit, so that no kind keeps another from the workers.
+type Queue = (&'static str, bool);
+
+fn queue(job: &Job) -> Queue {
+    (job.kind(), job.size().is_quick)
+}
+
+/// A job that runs or waits for a worker. Dropping it frees its inputs for other jobs.
+struct Begun<'a> {
+    compactor: &'a Compactor,
+    table: TableId,
+    job: Job,
+}
+
+impl Drop for Begun<'_> {
+    fn drop(&mut self) {
+        self.compactor.indexing.fetch_sub(usize::from(matches!(self.job, Job::Index(_))), Ordering::Relaxed);
+        if let Some(known) = self.compactor.tables.lock().get_mut(&self.table) {
+            known.begun.entry(queue(&self.job)).and_modify(|count| *count -= 1);
+            for input in self.job.inputs() {
+                known.busy.remove(&input.id);
+            }
+        }
+    }
 }
 
 /// Compacts until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown) {
+    let (mut running, mut next_pass) = (FuturesUnordered::new(), clock::now() + compactor.tick);
     loop {
-        tokio::select! {
-            biased;
-            () = shutdown.triggered() => return,
-            () = clock::sleep(compactor.options.tick) => {}
-        }
-        tokio::select! {
+        let table = tokio::select! {
             biased;
             // a compaction given up in the middle leaves an orphan at worst
             () = shutdown.triggered() => return,
-            () = Box::pin(compactor.run_round()) => {}
-        }
+            () = clock::sleep(next_pass.saturating_duration_since(clock::now())) => {
+                next_pass = clock::now() + compactor.tick;
+                compactor.pass.fetch_add(1, Ordering::Relaxed);
+                None
+            }
+            Some(table) = running.next() => table,
+        };
+        running.extend(compactor.plan(table).into_iter().map(|begun| Box::pin(compactor.run(begun))));
     }
 }
 
 impl Compactor {
     /// Creates a compactor, which is idle until [`run_compactor`] drives it.
-    pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: CompactOptions) -> Compactor {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        objects: Objects,
+        workers: Arc<Workers>,
+        uploads: Arc<RwLock<()>>,
+        tick: Duration,
+    ) -> Compactor {
         Compactor {
             replica,
             objects,
-            options,
+            workers,
+            uploads,
+            tick,
             tables: Mutex::default(),
             pass: AtomicU64::new(0),
+            indexing: AtomicUsize::new(0),
+            counting: Semaphore::new(COUNTS_AT_ONCE),
             claims: Mutex::default(),
-            turn: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Runs compaction jobs until none is left, one job per table in turn.
-    async fn run_round(&self) {
-        let mut busy = true;
-        while busy && self.replica.is_leader() {
-            busy = false;
-            let pass = self.pass.fetch_add(1, Ordering::Relaxed);
-            let view = self.replica.view();
-            self.tables.lock().retain(|table, _| view.tables.contains_key(table));
-            for def in view.catalog.tables.values() {
-                busy |= Box::pin(self.compact_table(def, pass)).await;
-            }
-            // One segment in a pass, so that no table's merges wait for many.
-            for def in view.catalog.tables.values() {
-                if Box::pin(self.index_next(def)).await {
-                    busy = true;
-                    break;
-                }
-            }
+    /// Begins the jobs that are due for one table, or for all tables, as far as the workers can soon take them.
+    fn plan(&self, only: Option<TableId>) -> Vec<Begun<'_>> {
+        if !self.replica.is_leader() {
+            return vec![];
         }
-    }
-
-    /// Tries a table's compaction jobs until one rewrites segments or none is left. Returns whether segments were rewritten.
-    async fn compact_table(&self, def: &Arc<TableDef>, pass: u64) -> bool {
-        // Taken before a job is chosen, so that its inputs are not replaced while it waits.
-        let _turn = self.turn.lock().await;
-        while let Some(job) = self.replica.view().tables.get(&def.id).and_then(|rows| self.next(def, rows, pass)) {
-            let kind = job.kind();
-            match Box::pin(self.compact(def, job, pass)).await {
-                Ok(false) => {}
-                Ok(true) => {
-                    self.tables.lock().entry(def.id).or_default().retry = None;
-                    return true;
-                }
-                Err(error) => {
-                    self.failed(def.id, kind, &error);
-                    return false;
-                }
-            }
-        }
-        false
-    }
-
-    fn next(&self, def: &TableDef, rows: &TableView, pass: u64) -> Option<Job> {
+        let (view, capacity, mut begun) = (self.replica.view(), self.workers.capacity(), vec![]);
         let mut tables = self.tables.lock();
-        let known = tables.entry(def.id).or_default();
-        if known.retry.as_ref().is_some_and(|(at, _)| clock::now() < *at) {
-            return None;
+        let defs: Vec<_> = match only {
+            Some(table) => view.catalog.tables.get(&table).into_iter().collect(),
+            None => {
+                tables.retain(|table, known| view.tables.contains_key(table) || !known.busy.is_empty());
+                view.catalog.tables.values().collect()
+            }
+        };
+        for def in defs {
+            let (rows, known) = (view.tables.get(&def.id), tables.entry(def.id).or_default());
+            let Some(rows) = rows.filter(|_| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now())) else { continue };
+            known.counted.retain(|id, _| rows.segments.iter().any(|s| s.id == *id));
+            known.footers.look(def, rows);
+            while let Some(job) = self.next(def, rows, known, capacity) {
+                begun.push(self.begin(def.id, known, job));
+            }
         }
-        known.counted.retain(|id, _| rows.segments.iter().any(|s| s.id == *id));
-        choose::choose(def, rows, &known.counted, pass)
+        begun
+    }
+
+    /// Chooses a table's next job. `slots` is the number of jobs that the workers run at once.
+    fn next(&self, def: &TableDef, rows: &TableView, known: &TableState, (slots, memory_max): (usize, u64)) -> Option<Job> {
+        let situation = Situation { counted: &known.counted, pass: self.pass.load(Ordering::Relaxed), busy: &known.busy, memory_max };
+        let has_room = |job: &Job| known.begun.get(&queue(job)).is_none_or(|count| *count < slots);
+        let index = || {
+            let mut free = known.footers.incomplete(rows).filter(|segment| !known.busy.contains(&segment.id));
+            free.find(|segment| self.claim(def.id, segment.id)).cloned().map(Job::Index)
+        };
+        let job = choose::worn(def, rows, &situation).filter(has_room).or_else(|| choose::merge(def, rows, &situation).filter(has_room));
+        job.or_else(|| (self.indexing.load(Ordering::Relaxed) < slots).then(index)?)
+            .or_else(|| known.footers.overlapping(def, rows, &known.busy).filter(has_room))
+    }
+
+    fn begin(&self, table: TableId, known: &mut TableState, job: Job) -> Begun<'_> {
+        self.indexing.fetch_add(usize::from(matches!(job, Job::Index(_))), Ordering::Relaxed);
+        *known.begun.entry(queue(&job)).or_default() += 1;
+        known.busy.extend(job.inputs().iter().map(|input| input.id));
+        Begun { compactor: self, table, job }
+    }
+
+    /// Runs a job to its end. Returns the table that may now have another job, or `None` if any table may.
+    async fn run(&self, begun: Begun<'_>) -> Option<TableId> {
+        let (table, start) = (begun.table, clock::now());
+        let result = match &begun.job {
+            Job::Rewrite(segment) => Box::pin(self.purge(&begun, segment)).await.map(|()| false),
+            _ => Box::pin(self.rewrite(&begun, None)).await,
+        };
+        match &result {
+            Ok(_) => self.tables.lock().entry(table).or_default().retry = None,
+            Err(error) => self.failed(table, begun.job.kind(), error),
+        }
+        let Job::Index(_) = begun.job else { return Some(table) };
+        if result.is_ok_and(|is_local| is_local) {
+            clock::sleep(clock::since(start).min(REST_MAX)).await;
+        }
+        None
     }
 
     fn failed(&self, table: TableId, kind: &'static str, error: &CompactError) {
@@ -193,51 +262,67 @@ impl Compactor {
         known.retry = Some((clock::now() + backoff.next_delay(), backoff));
     }
 
-    /// Runs one compaction job. Returns false if the segment has too few deleted rows to be worth rewriting.
-    async fn compact(&self, def: &Arc<TableDef>, job: Job, pass: u64) -> Result<bool, CompactError> {
-        let start = clock::now();
-        let kind = job.kind();
-        // What is deleted from here on is in the outputs and in the delete set.
-        let view = self.replica.view();
-        let deleted = view.tables.get(&def.id).ok_or(CompactError::Gone(def.id))?.deleted.clone();
-        let (inputs, merged) = match job {
-            Job::Merge(inputs) => {
-                let merged = self.merge(def, inputs.clone(), deleted, None).await?;
-                (inputs, merged)
-            }
-            Job::Rewrite(segment) => {
-                let dropped = self.count(&segment, &deleted).await?;
-                let counted = DeleteCount { of: deleted.len(), pass };
-                self.tables.lock().entry(def.id).or_default().counted.insert(segment.id, counted);
-                let merged = match dropped.len() {
-                    all if all == segment.rows => MergeOutput { segments: vec![], dropped },
-                    some if choose::needs_rewrite(some, segment.rows) => self.merge(def, vec![segment.clone()], deleted, None).await?,
-                    _ => return Ok(false),
-                };
-                (vec![segment], merged)
-            }
-        };
-        self.swap(def, &inputs, merged, kind, start).await.map(|()| true)
+    /// Counts a segment's deleted rows, and then drops, rewrites or keeps the segment.
+    async fn purge(&self, begun: &Begun<'_>, segment: &Arc<SegmentMeta>) -> Result<(), CompactError> {
+        let counting = self.counting.acquire().await.expect("the semaphore is never closed");
+        let (start, (_, deleted)) = (clock::now(), self.current(begun)?);
+        let dropped = self.count(segment, &deleted).await?;
+        drop(counting);
+        let counted = DeleteCount { of: deleted.len(), pass: self.pass.load(Ordering::Relaxed) };
+        self.tables.lock().entry(begun.table).or_default().counted.insert(segment.id, counted);
+        match dropped.len() {
+            all if all == segment.rows => self.swap(begun, Stored { outputs: vec![], dropped }, start).await,
+            some if choose::needs_rewrite(some, segment.rows) => self.rewrite(begun, None).await.map(drop),
+            _ => Ok(()),
+        }
     }
 
-    /// Uploads the outputs of a merge and proposes the log entry that replaces the inputs with them.
-    async fn swap(
-        &self,
-        def: &TableDef,
-        inputs: &[Arc<SegmentMeta>],
-        merged: MergeOutput,
-        kind: &'static str,
-        start: Instant,
-    ) -> Result<(), CompactError> {
-        let MergeOutput { segments, dropped } = merged;
-        let outputs = put::all(&self.objects, segments, "compact").await?;
+    /// Returns the definition and the deleted rows of a job's table, if this node leads and the table still has the job's inputs. What is
+    /// deleted from here on is in the outputs and in the delete set.
+    fn current(&self, Begun { table, job, .. }: &Begun<'_>) -> Result<(Arc<TableDef>, RowSet), CompactError> {
+        if !self.replica.is_leader() {
+            return Err(CompactError::NotLeader);
+        }
+        let view = self.replica.view();
+        let has_inputs = |rows: &&Arc<TableView>| job.inputs().iter().all(|input| rows.segments.iter().any(|known| known.id == input.id));
+        let (def, rows) =
+            view.catalog.tables.get(table).zip(view.tables.get(table).filter(has_inputs)).ok_or(CompactError::Gone(*table))?;
+        Ok((def.clone(), rows.deleted.clone()))
+    }
+
+    /// Has a worker merge a job's inputs, and swaps the outputs in. Returns whether this node was the worker.
+    async fn rewrite(&self, begun: &Begun<'_>, new: Option<&NewRuns>) -> Result<bool, CompactError> {
+        let mut attempts = self.workers.attempts(begun.job.size());
+        loop {
+            let worker = attempts.next_worker().await;
+            let (start, is_local, (def, deleted)) = (clock::now(), worker.is_local(), self.current(begun)?);
+            let (inputs, is_recluster) = (begun.job.inputs().to_vec(), matches!(begun.job, Job::Recluster(_)));
+            let job = MergeJob { def, inputs, deleted, term: self.replica.term(), new: new.cloned(), is_recluster };
+            if let Some(stored) = attempts.run(worker, Work::Merge(job)).await? {
+                return self.swap(begun, stored, start).await.map(|()| is_local);
+            }
+        }
+    }
+
+    /// Proposes the log entry that replaces a job's inputs with its stored outputs. Each result is proposed once: after a second, stale
+    /// proposal this function would delete segments that the first has made live.
+    async fn swap(&self, begun: &Begun<'_>, Stored { outputs, dropped }: Stored, start: Instant) -> Result<(), CompactError> {
+        let (table, inputs, kind) = (begun.table, begun.job.inputs(), begun.job.kind());
+        // A worker may have stalled for so long that its outputs were removed as orphans.
+        let kept = self.uploads.read().await;
+        for output in &outputs {
+            if self.objects.head(&key(output)).await?.bytes != output.bytes {
+                return Err(CompactError::Refused(format!("object {} has another length than its worker reported", key(output))));
+            }
+        }
         let (read, written) = (inputs.iter().map(|s| s.bytes).sum::<u64>(), outputs.iter().map(|s| s.bytes).sum::<u64>());
         let rows = outputs.iter().map(|s| s.rows).sum::<u64>();
         let left_out = dropped.len();
-        let entry = Compact { table: def.id, inputs: inputs.iter().map(|s| s.id).collect(), outputs: outputs.clone(), dropped };
+        let entry = Compact { table, inputs: inputs.iter().map(|s| s.id).collect(), outputs: outputs.clone(), dropped };
         let outcome = self.replica.propose(LogEntry::Compact(entry)).await?;
+        drop(kept);
         tracing::debug!(
-            table = def.id.0,
+            table = table.0,
             kind,
             inputs = inputs.len(),
             outputs = outputs.len(),
@@ -259,7 +344,7 @@ impl Compactor {
             }
             Outcome::Stale => {
                 put::remove(&self.objects, &outputs).await;
-                Err(CompactError::Gone(def.id))
+                Err(CompactError::Gone(table))
             }
             other => {
                 put::remove(&self.objects, &outputs).await;
@@ -275,29 +360,8 @@ impl Compactor {
         let (segment, deleted) = (segment.clone(), deleted.clone());
         Ok(task::blocking(move || merge::deleted_of(&segment, pages, &deleted)).await?)
     }
-
-    /// Reads the segments and merges them, off the runtime's threads.
-    async fn merge(
-        &self,
-        def: &Arc<TableDef>,
-        inputs: Vec<Arc<SegmentMeta>>,
-        deleted: RowSet,
-        new: Option<NewRuns>,
-    ) -> Result<MergeOutput, CompactError> {
-        if !self.replica.is_leader() {
-            return Err(CompactError::NotLeader);
-        }
-        let term = self.replica.term();
-        let mut read: Vec<(Arc<SegmentMeta>, Bytes)> = Vec::with_capacity(inputs.len());
-        for segment in inputs {
-            let bytes = self.objects.get_range(&key(&segment), 0..segment.bytes).await?;
-            read.push((segment, bytes));
-        }
-        let def = def.clone();
-        Ok(task::blocking(move || merge::merge(&def, &read, &deleted, new.as_ref(), term, random::u64)).await?)
-    }
 }
 
-fn key(segment: &SegmentMeta) -> String {
+pub(crate) fn key(segment: &SegmentMeta) -> String {
     SegmentMeta::object_key(segment.table, segment.id, segment.term)
 }

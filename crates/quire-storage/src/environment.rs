@@ -21,6 +21,7 @@ use crate::{StorageError, StorageOptions};
 pub(crate) struct NodeEnvironment {
     pub(crate) port: Port,
     pub(crate) connector: Connector,
+    pub(crate) to_page_servers: Connector,
     pub(crate) objects: Objects,
     pub(crate) space: Arc<DiskMonitor>,
     /// The safeguard that a simulation has turned off.
@@ -41,10 +42,10 @@ pub enum Safeguard {
 impl NodeEnvironment {
     /// Builds a node's real environment from its options, and opens the port.
     pub(crate) async fn of(options: &StorageOptions) -> Result<NodeEnvironment, StorageError> {
-        let port = Port::open(options.listen, options.trust.clone()).await;
         Ok(NodeEnvironment {
-            port: port.map_err(|error| StorageError::Listen { address: options.listen.to_string(), error })?,
+            port: Port::open(options.listen, options.trust.clone(), options.insecure).await?,
             connector: Connector::over_network(options.trust.clone()),
+            to_page_servers: Connector::to_page_servers(options.trust.clone()),
             objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
             space: Arc::new(DiskMonitor::of_disk(options.data_dir.clone())),
             without: None,
@@ -69,7 +70,7 @@ fn objects(options: &StorageOptions) -> Result<Objects, ObjectError> {
 
 type ServeResult = Result<(), tonic::transport::Error>;
 
-/// A storage node's listening port.
+/// The listening port of a storage node or page server.
 pub struct Port {
     /// The address that the node listens on.
     pub address: SocketAddr,
@@ -78,9 +79,14 @@ pub struct Port {
 }
 
 impl Port {
-    async fn open(address: SocketAddr, trust: Option<Arc<Trust>>) -> std::io::Result<Port> {
-        let listener = TcpListener::bind(address).await?;
-        let address = listener.local_addr()?;
+    /// Opens a port. Rejects a non-loopback address without certificates, unless `insecure` allows it.
+    pub(crate) async fn open(address: SocketAddr, trust: Option<Arc<Trust>>, insecure: bool) -> Result<Port, StorageError> {
+        if trust.is_none() && !insecure && !address.ip().is_loopback() {
+            return Err(StorageError::Open(address.to_string()));
+        }
+        let failed = |error| StorageError::Listen { address: address.to_string(), error };
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
         let serve = move |routes: Routes, leaving: BoxFuture<'static, ()>| {
             let server = Server::builder()
                 .tcp_nodelay(true)

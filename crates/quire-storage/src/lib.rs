@@ -7,6 +7,7 @@
 //! majority; `raft::state_machine` applies it and publishes the new view. In the background `seal` turns old delta rows into segments,
 //! `compact` merges segments and drops deleted rows, `collect` removes unreferenced objects, and `archive` uploads committed changes for
 //! restores. `pages` serves pages of segments from disk or the object store. `publish` exposes tables to Iceberg readers.
+//! A `page_server` has no log: it serves pages in place of the group's members, and runs the `jobs` that the leader plans.
 #![forbid(unsafe_code)]
 
 mod options;
@@ -17,6 +18,9 @@ pub use error::StorageError;
 
 mod node;
 pub use node::StorageNode;
+
+mod page_server;
+pub use page_server::{PageServer, PageServerOptions};
 
 mod environment;
 
@@ -64,6 +68,8 @@ pub use seal::SealOptions;
 mod compact;
 pub use compact::CompactOptions;
 
+mod jobs;
+
 mod rewrite;
 
 mod put;
@@ -88,6 +94,8 @@ mod report;
 mod pages;
 
 mod picks;
+
+mod seeks;
 
 pub mod simulation;
 

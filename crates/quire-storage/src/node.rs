@@ -11,7 +11,6 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::BasicNode;
 use openraft::{Config, SnapshotPolicy};
-use quire_cache::CacheOptions;
 use quire_kit::{Backoff, Shutdown, clock, task};
 use quire_log::Level;
 use quire_proto::v1;
@@ -26,9 +25,10 @@ use crate::archive::upload::{ArchiveStatus, Uploader, run_uploader};
 use crate::collect::{Collector, run_collector};
 use crate::compact::{Compactor, run_compactor};
 use crate::environment::{NodeEnvironment, Safeguard};
+use crate::jobs::Executor;
+use crate::jobs::workers::Workers;
 use crate::log_damage::{self, OpenedLog};
 use crate::pages::PageStore;
-use crate::picks::Picker;
 use crate::publish::Publisher;
 use crate::raft::cluster::Cluster;
 use crate::raft::elections::{self, HEARTBEAT, PROMISE, Promise, RAFT_LEASE};
@@ -45,12 +45,14 @@ use crate::report::run_reporter;
 use crate::retired::RetiredSegments;
 use crate::rpc::MESSAGE_BYTES_MAX;
 use crate::rpc::admin::AdminService;
+use crate::rpc::announced::AnnouncedServers;
 use crate::rpc::directory::DirectoryService;
 use crate::rpc::holds::Holds;
 use crate::rpc::indexes::IndexService;
+use crate::rpc::known_segments::KnownSegments;
 use crate::rpc::locks::LockService;
 use crate::rpc::members::MembersService;
-use crate::rpc::pages::PageService;
+use crate::rpc::pages::{CurrentLog, PageService};
 use crate::rpc::raft::RaftService;
 use crate::rpc::scans::Scans;
 use crate::rpc::storage::{Guards, StorageService};
@@ -88,7 +90,9 @@ impl StorageNode {
     pub fn start(options: StorageOptions, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
         // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
         Box::pin(async move {
-            check(&options)?;
+            if !options.peers.contains_key(&options.node_id) {
+                return Err(StorageError::Options(format!("node {} is not among the peers", options.node_id)));
+            }
             let environment = NodeEnvironment::of(&options).await?;
             Box::pin(StorageNode::open(options, environment, shutdown)).await
         })
@@ -100,7 +104,7 @@ impl StorageNode {
         shutdown: Shutdown,
     ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let NodeEnvironment { port, connector, objects, space, without } = environment;
+        let NodeEnvironment { port, connector, to_page_servers, objects, space, without } = environment;
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
@@ -119,12 +123,7 @@ impl StorageNode {
         let (unguarded, objects) = (objects, store_check.identity.guarded_objects());
         // A node without a log may be about to claim the store, and the claim relies on this check.
         overwrite_check::refuse(if published.log_name().is_some() { &objects } else { &unguarded }, &shutdown).await?;
-        let cache = CacheOptions {
-            dir: Some(options.data_dir.join("pages")),
-            memory_bytes: 0,
-            disk_bytes: options.cache_disk_bytes,
-            name: "storage",
-        };
+        let cache = PageStore::cache_options(Some(options.data_dir.join("pages")), options.cache_disk_bytes);
         let pages = PageStore::open(objects.clone(), cache).await.map_err(|e| dir_error(e.to_string()))?;
 
         let checked = crate::archive::identity::last_check(store.as_ref()).map_err(|e| dir_error(e.to_string()))?;
@@ -167,9 +166,13 @@ impl StorageNode {
             window: options.keep.objects(),
         });
         let (term, viewed) = (replica.clone(), replica.clone());
-        let scans = Scans::new(Box::new(move || viewed.view()));
-        let pages = Arc::new(pages);
-        let page_service = PageService::new(pages.clone(), Arc::new(move || term.published().log_name().map(|_| term.term())), scans);
+        let current_log: CurrentLog = Arc::new(move || term.published().log_name().map(|log| (log, term.term())));
+        let (pages, segments) = (Arc::new(pages), Arc::new(KnownSegments::new(Some(published.clone()))));
+        let scans = Scans::new(segments.clone(), Some(Box::new(move || viewed.view().lsn)));
+        let page_service = PageService::new(pages.clone(), current_log.clone(), scans);
+        let (announced, executor) = (Arc::new(AnnouncedServers::default()), Executor { objects: objects.clone(), pages: pages.clone() });
+        let workers = Workers::new(published.clone(), announced.clone(), to_page_servers, executor, options.compact.job_memory_bytes);
+        let workers = Arc::new(workers);
         let heard = Arc::new(FollowerLag::default());
 
         let locks = LockService::new(replica.clone(), promise.clone(), options.forget_locks_percent, without);
@@ -185,17 +188,12 @@ impl StorageNode {
             lease: replica.leader_lease.clone(),
             stopping: shutdown.clone(),
         };
-        let publisher = Publisher::new(replica.clone(), objects.clone(), pages.clone(), retired.clone(), &options.keep);
+        let publisher = Publisher::new(replica.clone(), objects.clone(), (pages.clone(), workers.clone()), retired.clone(), &options.keep);
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
-        let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), options.compact.clone()));
-        let indexes = IndexService { replica: replica.clone(), picker: Picker::new(pages.clone()), compactor: compactor.clone() };
+        let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), workers, uploads.clone(), options.compact.tick));
         let changes = MembershipChanger::new(replica.clone(), connector.clone());
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
-            .add_service(
-                v1::pages_server::PagesServer::new(page_service)
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                    .max_encoding_message_size(MESSAGE_BYTES_MAX),
-            )
+            .add_service(page_service.into_server())
             .add_service(
                 v1::raft_server::RaftServer::new(raft_service)
                     .max_decoding_message_size(RAFT_BYTES_MAX)
@@ -206,13 +204,15 @@ impl StorageNode {
                 cluster: cluster.clone(),
                 gate: gate.clone(),
                 published: published.clone(),
+                announced,
+                log: current_log,
                 stopping: shutdown.clone(),
             }))
             .add_service(
                 v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
                     .max_decoding_message_size(MESSAGE_BYTES_MAX),
             )
-            .add_service(v1::indexes_server::IndexesServer::new(indexes).max_decoding_message_size(MESSAGE_BYTES_MAX))
+            .add_service(IndexService::server(pages.clone(), segments, Some((replica.clone(), compactor.clone()))))
             .add_service(v1::tables_server::TablesServer::new(tables))
             .add_service(v1::locks_server::LocksServer::new(locks.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
@@ -376,15 +376,6 @@ impl StorageNode {
         }
         published.ended().map_or(Ok(()), |reason| Err(StorageError::Ended(reason.clone())))
     }
-}
-
-/// Rejects inconsistent options, and a non-loopback address without certificates or `insecure`.
-fn check(options: &StorageOptions) -> Result<(), StorageError> {
-    if !options.peers.contains_key(&options.node_id) {
-        return Err(StorageError::Options(format!("node {} is not among the peers", options.node_id)));
-    }
-    let may_listen = options.trust.is_some() || options.insecure || options.listen.ip().is_loopback();
-    if may_listen { Ok(()) } else { Err(StorageError::Open(options.listen.to_string())) }
 }
 
 /// Triggers the node's shutdown if Raft fails, such as when the log cannot be written. A supervisor is expected to restart the node.

@@ -5,18 +5,24 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arrow::array::ArrayRef;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use quire_cache::{CacheError, CacheOptions, PageCache, Tier};
-use quire_kit::clock;
+use quire_kit::{clock, task};
 use quire_objects::{ObjectError, Objects, OpenObject};
-use quire_types::{PageError, PageRead, PageSource, SegmentId, SegmentMeta, TableId, Term, page_checksum};
+use quire_segment::{Footer, KeyHash, decode, missing_values};
+use quire_types::{ColumnDef, PageError, PageRead, PageSource, SegmentId, SegmentMeta, TableId, Term, page_checksum};
 use tokio::sync::oneshot;
+
+use crate::picks::PickError;
 
 /// The maximum bytes of one read from the object store. A few such reads run concurrently.
 const PIECE_BYTES_MAX: u64 = 4 << 20;
@@ -30,6 +36,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum stored bytes processed inline on a runtime thread. That takes under a millisecond, or a few if the bytes compress very well.
 pub(crate) const SHORT_WORK_BYTES_MAX: usize = 256 << 10;
+
+/// The memory tier of a node's page cache. A node decodes no page into it, so only Bloom filters use it, and they take up to a third.
+const MEMORY_BYTES: u64 = 768 << 20;
 
 /// A storage node's cached access to pages, and its path for storing new segments. Cheap to share.
 pub(crate) struct PageStore {
@@ -61,6 +70,16 @@ impl PageStore {
         Ok(PageStore { objects, cache: PageCache::open(cache, source).await? })
     }
 
+    /// Returns the options of a node's page cache, which has up to `disk_bytes` in `dir`.
+    pub(crate) fn cache_options(dir: Option<PathBuf>, disk_bytes: u64) -> CacheOptions {
+        CacheOptions { dir, memory_bytes: MEMORY_BYTES, disk_bytes, name: "storage" }
+    }
+
+    /// Whether a segment may have a key, by its Bloom filter. A filter that is not in memory excludes nothing.
+    pub(crate) fn may_have(&self, filter: PageRead, key: KeyHash) -> bool {
+        self.cache.may_have(&self.cache.filter_slot(filter), key).unwrap_or(true)
+    }
+
     /// Flushes the page cache's pending writes and closes it.
     pub(crate) async fn close(&self) {
         self.cache.close().await;
@@ -69,6 +88,24 @@ impl PageStore {
     /// Reads one page with its checksum verified, and returns the cache tier that had it.
     pub(crate) async fn read(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
         if quire_segment::is_run_block(read.page) { Box::pin(self.read_part(read)).await } else { self.read_cached(read).await }
+    }
+
+    /// Reads and decodes columns of a row group. A column that was added after the segment was written gets its missing values.
+    pub(crate) async fn decoded(
+        &self,
+        (segment, footer): (&Arc<SegmentMeta>, &Arc<Footer>),
+        row_group: usize,
+        columns: &[ColumnDef],
+    ) -> Result<Vec<ArrayRef>, PickError> {
+        let reads: Vec<_> =
+            columns.iter().filter_map(|column| segment.page_read(row_group, column.id)).map(|read| self.read(read)).collect();
+        let mut pages = try_join_all(reads).await?.into_iter();
+        let (footer, segment, columns) = (footer.clone(), segment.clone(), columns.to_vec());
+        let values = move |column: ColumnDef| match segment.column_ordinal(column.id).and_then(|_| pages.next()) {
+            Some((page, _)) => decode(&footer, &segment, row_group, column.id, column.ty, page),
+            None => missing_values(&column, segment.row_groups[row_group].rows as usize),
+        };
+        Ok(task::blocking(move || columns.into_iter().map(values).collect::<Result<_, _>>()).await?)
     }
 
     /// Reads a verified part of a segment, bypassing the cache if the object store is a local directory.
@@ -150,7 +187,7 @@ impl PageSource for ObjectPages {
             if entry.batches < BATCHES_MAX {
                 entry.batches += 1;
                 let batch = Batch { objects: self.objects.clone(), gathering: self.gathering.clone(), object, counted: true };
-                quire_kit::task::spawn("object pages", batch.run());
+                task::spawn("object pages", batch.run());
             }
         }
         receiver.await.unwrap_or_else(|_| Err(unavailable(&read, "the read was abandoned".to_string())))

@@ -3,8 +3,8 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use arrow::datatypes::Schema;
@@ -12,9 +12,9 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use quire_cache::MemoryCache;
 use quire_kit::task;
-use quire_segment::{Directory, Footer, Pick, PickedColumn, SegmentError, StripDictionary, encode_rows};
+use quire_segment::{Directory, Footer, Pick, PickedColumn, RowDecoder, SegmentError, StripDictionary, encode_rows};
 use quire_types::{ColumnId, PageError, PageId, PageRead, READ_BYTES_MAX, SegmentId, SegmentMeta, SqlType, concatenated};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::pages::{PageStore, ReadPart, SHORT_WORK_BYTES_MAX};
 use crate::rpc::scans::field;
@@ -51,7 +51,7 @@ pub(crate) enum PickError {
 }
 
 pub(crate) struct Picker {
-    store: Arc<PageStore>,
+    pub(crate) store: Arc<PageStore>,
     open: Semaphore,
     /// Bounds the threads that decode Parquet data pages from the cache.
     decoders: Semaphore,
@@ -61,10 +61,25 @@ pub(crate) struct Picker {
 
 type Dictionaries = Arc<MemoryCache<PageId, StripDictionary>>;
 
-struct OpenSegment {
-    footer: Footer,
+/// A segment's parsed footer and its directory of Parquet data pages.
+pub(crate) struct OpenSegment {
+    /// The metadata against which the footer was validated.
+    segment: Arc<SegmentMeta>,
+    pub(crate) footer: Footer,
     directory: Option<Directory>,
+    marks: OnceLock<Option<RecordBatch>>,
     bytes: usize,
+}
+
+impl OpenSegment {
+    /// Returns the sampled values of the leading columns that the segment is sorted by, if the segment has any.
+    pub(crate) fn marks(&self) -> Result<Option<&RecordBatch>, SegmentError> {
+        if let (None, Some(directory)) = (self.marks.get(), &self.directory) {
+            let marks = directory.marks(&RowDecoder::default())?;
+            self.marks.get_or_init(|| marks);
+        }
+        Ok(self.marks.get().and_then(Option::as_ref))
+    }
 }
 
 /// The Parquet data pages and dictionaries that a request for rows by position reads from one segment.
@@ -166,10 +181,38 @@ impl Picker {
         rows: Vec<(Arc<SegmentMeta>, Vec<u32>)>,
         columns: Vec<(ColumnId, SqlType)>,
     ) -> Result<Option<Bytes>, PickError> {
+        let _turn = self.turn().await;
+        let Some((reply, segments)) = self.picked(rows, columns).await? else { return Ok(None) };
+        let is_small = reply.bytes.load(Ordering::Relaxed) <= INLINE_BYTES_MAX;
+        let encode = move || reply.encode(&segments);
+        Ok(Some(if is_small { encode()? } else { task::blocking(encode).await? }))
+    }
+
+    /// Fetches columns of a segment's rows at ascending positions. Returns `None` if the request exceeds the work limits.
+    pub(crate) async fn columns(
+        &self,
+        segment: &Arc<SegmentMeta>,
+        positions: Vec<u32>,
+        columns: &[(ColumnId, SqlType)],
+    ) -> Result<Option<Vec<ArrayRef>>, PickError> {
+        let _turn = self.turn().await;
+        let Some((_, segments)) = self.picked(vec![(segment.clone(), positions)], columns.to_vec()).await? else { return Ok(None) };
+        let columns: Result<_, _> = segments.iter().flatten().map(|arrays| concatenated(arrays)).collect();
+        Ok(Some(columns.map_err(SegmentError::from)?))
+    }
+
+    async fn turn(&self) -> SemaphorePermit<'_> {
+        self.open.acquire().await.expect("the semaphore is never closed")
+    }
+
+    async fn picked(
+        &self,
+        rows: Vec<(Arc<SegmentMeta>, Vec<u32>)>,
+        columns: Vec<(ColumnId, SqlType)>,
+    ) -> Result<Option<(Arc<Reply>, Vec<Values>)>, PickError> {
         if !(1..=VALUES_MAX).contains(&(columns.len() * rows.iter().map(|(_, positions)| positions.len().max(1)).sum::<usize>())) {
             return Ok(None);
         }
-        let _turn = self.open.acquire().await.expect("the semaphore is never closed");
         let plans: Vec<_> = rows.into_iter().map(|(segment, positions)| self.plan(segment, positions, &columns)).collect();
         let plans = try_join_all(plans).await?;
         let decoded: usize = plans.iter().flat_map(Plan::picks).map(Pick::decoded_rows).sum();
@@ -182,10 +225,7 @@ impl Picker {
         let reply = Arc::new(Reply { columns, bytes: AtomicUsize::new(0), is_short_work, dictionaries: self.dictionaries.clone() });
         let segments: Vec<_> = plans.into_iter().map(|plan| self.values(Arc::new(plan), reply.clone())).collect();
         let segments: Option<Vec<_>> = try_join_all(segments).await?.into_iter().collect();
-        let Some(segments) = segments else { return Ok(None) };
-        let is_small = reply.bytes.load(Ordering::Relaxed) <= INLINE_BYTES_MAX;
-        let encode = move || reply.encode(&segments);
-        Ok(Some(if is_small { encode()? } else { task::blocking(encode).await? }))
+        Ok(segments.map(|segments| (reply, segments)))
     }
 
     /// Reads and decodes one segment's requested values. From a local directory, each Parquet data page is decoded as soon as it is read,
@@ -204,10 +244,7 @@ impl Picker {
     }
 
     async fn plan(&self, segment: Arc<SegmentMeta>, positions: Vec<u32>, columns: &[(ColumnId, SqlType)]) -> Result<Plan, PickError> {
-        let opened = match self.opened.get(&segment.id) {
-            Some(opened) => opened,
-            None => Box::pin(self.open(&segment)).await?,
-        };
+        let opened = self.opened(&segment).await?;
         let picks = |id: ColumnId| segment.column_ordinal(id).map(|_| Pick::plan(&segment, opened.directory.as_ref(), id, &positions));
         let columns = columns.iter().map(|(id, _)| picks(*id).transpose()).collect::<Result<_, _>>()?;
         let mut plan = Plan { segment, opened, rows: positions.len(), columns, dictionaries: HashMap::new() };
@@ -216,13 +253,23 @@ impl Picker {
         Ok(plan)
     }
 
-    async fn open(&self, segment: &SegmentMeta) -> Result<Arc<OpenSegment>, PickError> {
+    /// Returns a segment's footer and directory, from the cache if it has them.
+    pub(crate) async fn opened(&self, segment: &Arc<SegmentMeta>) -> Result<Arc<OpenSegment>, PickError> {
+        // Callers may describe one segment in different ways.
+        match self.opened.get(&segment.id).filter(|opened| Arc::ptr_eq(&opened.segment, segment) || opened.segment == *segment) {
+            Some(opened) => Ok(opened),
+            None => Box::pin(self.open(segment)).await,
+        }
+    }
+
+    async fn open(&self, segment: &Arc<SegmentMeta>) -> Result<Arc<OpenSegment>, PickError> {
         let footer = Footer::parse(segment)?;
         let directory = match footer.directory(segment) {
             Some(read) => Some(self.store.read_part(read).await?.0),
             None => None,
         };
         let bytes = FOOTER_GROWTH * segment.footer.len() + directory.as_ref().map_or(0, Bytes::len);
-        Ok(self.opened.insert(segment.id, OpenSegment { footer, directory: directory.map(Directory::new).transpose()?, bytes }))
+        let directory = directory.map(Directory::new).transpose()?;
+        Ok(self.opened.insert(segment.id, OpenSegment { segment: segment.clone(), footer, directory, marks: OnceLock::new(), bytes }))
     }
 }

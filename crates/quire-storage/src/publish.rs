@@ -16,6 +16,8 @@ use quire_objects::{ObjectError, Objects};
 use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, SegmentMeta, TableId, View};
 
 use crate::KeepOptions;
+use crate::jobs::JobError;
+use crate::jobs::workers::Workers;
 use crate::pages::PageStore;
 use crate::readers::{PUBLISHER, PUBLISHER_NAME};
 use crate::replica::Replica;
@@ -58,6 +60,8 @@ enum PublishError {
     Object(#[from] ObjectError),
     #[error(transparent)]
     Iceberg(#[from] quire_iceberg::IcebergError),
+    #[error(transparent)]
+    Job(#[from] JobError),
     #[error("its rows cannot be read: {0}")]
     Rows(String),
 }
@@ -87,6 +91,7 @@ pub(crate) struct Publisher {
     replica: Arc<Replica>,
     objects: Objects,
     pages: Arc<PageStore>,
+    workers: Arc<Workers>,
     retired: Arc<RetiredSegments>,
     keep: Duration,
     pub(crate) publications: Arc<Publications>,
@@ -111,10 +116,12 @@ impl Round<'_> {
     /// taken too long.
     async fn begin_reading(&self, segment: &SegmentMeta) -> Result<tokio::sync::MutexGuard<'_, ()>, PublishError> {
         let reading = self.reading.lock().await;
-        if segment.bytes >= LARGE_BYTES && clock::since(self.began) > READING_MAX {
-            return Err(PublishError::Unprepared);
-        }
-        Ok(reading)
+        self.check_time_for(segment).map(|()| reading)
+    }
+
+    /// Fails for a large segment once the publishing round has taken too long.
+    fn check_time_for(&self, segment: &SegmentMeta) -> Result<(), PublishError> {
+        if segment.bytes >= LARGE_BYTES && clock::since(self.began) > READING_MAX { Err(PublishError::Unprepared) } else { Ok(()) }
     }
 }
 
@@ -128,11 +135,20 @@ impl Publisher {
     pub(crate) fn new(
         replica: Arc<Replica>,
         objects: Objects,
-        pages: Arc<PageStore>,
+        (pages, workers): (Arc<PageStore>, Arc<Workers>),
         retired: Arc<RetiredSegments>,
         keep: &KeepOptions,
     ) -> Publisher {
-        Publisher { replica, objects, pages, retired, keep: keep.objects().min(KEEP), publications: Arc::default(), held: Mutex::default() }
+        Publisher {
+            replica,
+            objects,
+            pages,
+            workers,
+            retired,
+            keep: keep.objects().min(KEEP),
+            publications: Arc::default(),
+            held: Mutex::default(),
+        }
     }
 
     /// Publishes databases as Iceberg tables until `shutdown`. Runs on every node, acts on the leader.

@@ -77,6 +77,14 @@ pub(crate) struct AppliedEntry {
     pub(crate) changes: Vec<Change>,
     /// The delta rows of a small entry, as (table, first row id, encoded rows).
     pub(crate) rows: Vec<(TableId, RowId, Bytes)>,
+    /// The changes as they are sent, encoded when the first compute node asks.
+    pub(crate) encoded: OnceLock<Vec<Bytes>>,
+}
+
+impl AppliedEntry {
+    pub(crate) fn new(lsn: Lsn, changes: Vec<Change>, rows: Vec<(TableId, RowId, Bytes)>) -> AppliedEntry {
+        AppliedEntry { lsn, changes, rows, encoded: OnceLock::new() }
+    }
 }
 
 /// The changes that bring a caller's view from its known LSN up to date.
@@ -199,7 +207,7 @@ impl PublishedState {
         drop(shown);
         let ids_only = (names_only && self.agreed.level() >= Level::FIFTH).then(|| view.clone());
         let changes = if ids_only.is_some() { view.outline() } else { view.dump() };
-        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], ids_only })
+        Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry::new(lsn, changes, vec![]))], ids_only })
     }
 
     /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.

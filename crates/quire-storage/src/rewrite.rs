@@ -1,4 +1,4 @@
-//! Steps shared by sealing and compaction: filtering, sorting and encoding rows with their ids. No clock, no IO.
+//! Turns delta rows with their ids into segments: filters, sorts and encodes them. No clock, no IO.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use bytes::Bytes;
-use quire_segment::{EncodeOptions, EncodedRun, Encoder, SegmentError};
+use quire_segment::{EncodeOptions, SegmentError};
 use quire_types::{ROW_ID_FIELD, RowId, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, Term};
 
 /// Returns the schema with the row id column appended.
@@ -29,25 +29,19 @@ pub(crate) fn without_deleted(rows: RecordBatch, deleted: &RowSet, dropped: &mut
     filter_record_batch(&rows, &live)
 }
 
-/// A callback that builds those index runs (an index's sorted keys) of a segment's rows that the encoder cannot build itself.
-type ExtraRunBuilder<'a> = dyn Fn(&RecordBatch) -> Result<Vec<EncodedRun>, SegmentError> + 'a;
-
 /// Sorts rows by the clustering key and encodes them as full segments, or split into `parts` segments. No rows give no segment.
 pub(crate) fn encode(
     def: &TableDef,
     rows: RecordBatch,
     (term, parts): (Term, usize),
-    more_runs: &ExtraRunBuilder<'_>,
     mut segment_id: impl FnMut() -> u64,
 ) -> Result<Vec<(SegmentMeta, Bytes)>, SegmentError> {
-    let (rows, _) = quire_segment::sort_by_clustering(def, rows)?;
+    let (rows, was_sorted) = quire_segment::sort_by_clustering(def, rows)?;
+    let options = EncodeOptions { row_ids: true, is_scattered: !was_sorted, generation: 0 };
     let mut segments = Vec::new();
     let step = rows.num_rows().div_ceil(parts).clamp(1, SEGMENT_ROWS);
     for start in (0..rows.num_rows()).step_by(step) {
-        let part = rows.slice(start, step.min(rows.num_rows() - start));
-        let encoder = Encoder::new(def, part.clone(), EncodeOptions { row_ids: true })?.with_runs(more_runs(&part)?);
-        encoder.encode_columns()?;
-        let encoded = encoder.finish(def, SegmentId(segment_id()))?;
+        let encoded = quire_segment::encode(def, &rows.slice(start, step.min(rows.num_rows() - start)), SegmentId(segment_id()), options)?;
         segments.push((SegmentMeta { term, ..encoded.meta }, encoded.bytes));
     }
     Ok(segments)

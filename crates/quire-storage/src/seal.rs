@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{FutureExt, StreamExt};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, random, task};
 use quire_objects::Objects;
@@ -26,6 +27,8 @@ pub(crate) mod rows;
 /// The maximum size of the encoded delta rows that are written to segments at once (one seal). They are in memory a few times over while
 /// being sorted and encoded.
 const SEAL_BYTES_MAX: u64 = 256 << 20;
+/// The number of tables that are sealed concurrently. A seal of few rows spends its time waiting for the object store.
+const SEALS_AT_ONCE: usize = 8;
 /// The initial backoff after writing a table's delta rows to segments has failed.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -121,9 +124,11 @@ pub(crate) struct Sealer {
     replica: Arc<Replica>,
     objects: Objects,
     options: SealOptions,
-    /// The per-table ages and failures that decide when delta rows are written to segments. Its lock also allows only one such write at a
-    /// time.
+    /// The per-table ages and failures that decide when delta rows are written to segments. Its lock also allows only one round of such
+    /// writes at a time.
     watch: tokio::sync::Mutex<DeltaTracker>,
+    /// Limits the delta rows that concurrent seals hold in memory to those of one large seal, in KiB.
+    room: tokio::sync::Semaphore,
 }
 
 /// Writes the tables' delta rows to segments as they become due, until `shutdown`. Runs on every node, acts on the leader.
@@ -146,7 +151,13 @@ pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
 impl Sealer {
     /// Creates the background writer of delta rows to segments, which is idle until [`run_sealer`] drives it.
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: SealOptions) -> Sealer {
-        Sealer { replica, objects, options, watch: tokio::sync::Mutex::default() }
+        Sealer {
+            replica,
+            objects,
+            options,
+            watch: tokio::sync::Mutex::default(),
+            room: tokio::sync::Semaphore::new((SEAL_BYTES_MAX >> 10) as usize),
+        }
     }
 
     /// Writes all rows that are in the table's delta now to segments.
@@ -171,11 +182,11 @@ impl Sealer {
         if !self.replica.is_leader() {
             return;
         }
-        for (&table, rows) in &view.tables {
-            if watch.waits(table) || !due(rows, watch.age(table), &self.options) {
-                continue;
-            }
-            match Box::pin(self.seal_while_due(table)).await {
+        let tables = view.tables.iter().filter(|(table, rows)| !watch.waits(**table) && due(rows, watch.age(**table), &self.options));
+        let seals: Vec<_> = tables.map(|(&table, _)| self.seal_while_due(table).map(move |result| (table, result)).boxed()).collect();
+        let mut seals = futures::stream::iter(seals).buffer_unordered(SEALS_AT_ONCE);
+        while let Some((table, result)) = seals.next().await {
+            match result {
                 Ok(()) => watch.succeeded(table),
                 Err(error) => watch.failed(table, &error),
             }
@@ -207,6 +218,8 @@ impl Sealer {
         let (Some(oldest), Some(newest)) = (chosen.first().copied(), chosen.last().copied()) else {
             return Ok(SealCounts::default());
         };
+        let kib = chosen.iter().map(|batch| batch.bytes).sum::<u64>().min(SEAL_BYTES_MAX) >> 10;
+        let _room = self.room.acquire_many(kib as u32).await.expect("the semaphore is never closed");
         let (first, end) = (oldest.first, RowId(newest.first.0 + newest.rows));
         let rows::SealOutput { segments, dropped } = self.encode(&def, chosen, rows.deleted.clone(), term).await?;
         let sealed = SealCounts { rows: segments.iter().map(|(meta, _)| meta.rows).sum(), segments: segments.len() as u64 };

@@ -25,6 +25,7 @@ use crate::replica::PublishedState;
 use crate::retired::RetiredSegments;
 use crate::space::DiskMonitor;
 use crate::store::{Family, OrderedStore, RocksStore};
+use crate::{PageServer, PageServerOptions};
 use crate::{RestoreError, RestoreOptions, RestoreSummary, RestoreTarget, StorageError, StorageNode, StorageOptions};
 use crate::{durable_position, log_damage};
 
@@ -47,8 +48,18 @@ pub struct Machine {
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
     let Machine { port, connector, objects, disk_bytes, without } = machine;
+    let to_page_servers = connector.clone();
     let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
-    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, objects, space, without }, shutdown))
+    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, to_page_servers, objects, space, without }, shutdown))
+}
+
+/// Starts a page server on a simulated machine.
+pub fn start_page_server(
+    options: PageServerOptions,
+    machine: (Port, Connector, Objects),
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<PageServer, StorageError>> {
+    Box::pin(PageServer::open(options, machine, shutdown))
 }
 
 /// Restores a database like [`crate::restore`], from an already opened object store.

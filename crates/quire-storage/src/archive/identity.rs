@@ -243,6 +243,17 @@ impl Identity {
     }
 }
 
+/// Whether an object store names a log as one of its own, or has the log's archive. A page server, which has no log, checks this.
+pub(crate) async fn names_log(objects: &Objects, log: &str) -> Result<bool, ArchiveError> {
+    let mut timelines = Timelines::default();
+    timelines.read(objects).await?;
+    if timelines::first(objects).await?.as_deref() == Some(log) || timelines.is_restored(log) {
+        return Ok(true);
+    }
+    let listing = ArchiveKeys::of(log).list(objects).await?;
+    Ok(!listing.changes.is_empty() || !listing.checkpoints.is_empty())
+}
+
 fn unchecked(objects: &Objects) -> ObjectError {
     ObjectError::Unavailable { reason: format!("this node has not found its database in {} yet", objects.url()) }
 }

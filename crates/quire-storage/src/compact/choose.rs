@@ -1,12 +1,13 @@
 //! Chooses which segments to compact, as a pure function of a table's view and earlier counts of deleted rows.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use quire_types::{ColumnId, Datum, PAGE_BYTES_MAX, RowIds, RowSet, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableView};
 
 use super::merge::columns_of;
+use crate::jobs::budget::JobSize;
 
 /// The number of segments of one size tier that are merged into one of the next. With eight, a row is rewritten at most four times after it
 /// first reaches a segment, and a table has at most seven small segments per tier for longer than a merge takes.
@@ -33,6 +34,8 @@ const DELETED_ONE_IN: u64 = 5;
 const DELETED_MIN: u64 = 1024;
 /// A count of a segment's deleted rows stays valid until the table's delete set has changed by one in this many of the segment's rows.
 const CHANGED_ONE_IN: u64 = 20;
+/// In a clustered table the change must also reach one in this many of the table's rows, since any delete may concern any segment.
+const TABLE_CHANGED_ONE_IN: u64 = 100;
 
 /// A unit of compaction work.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +44,10 @@ pub(crate) enum Job {
     Rewrite(Arc<SegmentMeta>),
     /// Merges small segments into one.
     Merge(Vec<Arc<SegmentMeta>>),
+    /// Rewrites a segment that lacks an index's run, its Bloom filters or the table's order.
+    Index(Arc<SegmentMeta>),
+    /// Merges full segments of a clustered table that overlap into as many that do not.
+    Recluster(Vec<Arc<SegmentMeta>>),
 }
 
 /// A record that a segment's deleted rows were counted and were too few for a rewrite.
@@ -62,7 +69,7 @@ pub(crate) fn is_small(segment: &SegmentMeta) -> bool {
 
 /// Estimates an upper bound of the decoded size of a segment's widest column. The encoder gives a row group as many rows as fill a page of
 /// that column, but at least one row of any size.
-fn decoded_bytes(segment: &SegmentMeta) -> u64 {
+pub(crate) fn decoded_bytes(segment: &SegmentMeta) -> u64 {
     let row_groups = segment.row_groups.len() as u64;
     if row_groups == segment.rows { segment.bytes.saturating_mul(COMPRESSION_MAX) } else { row_groups * PAGE_BYTES_MAX as u64 }
 }
@@ -82,29 +89,41 @@ pub(crate) fn is_dense(segment: &SegmentMeta) -> bool {
     matches!(segment.row_ids, RowIds::Base(_)) || segment.row_id_max.0 - segment.row_id_min.0 + 1 == segment.rows
 }
 
-/// Chooses the most useful compaction job for a table, if any.
-pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &DeleteCounts, pass: u64) -> Option<Job> {
-    let worn = rows.segments.iter().find(|s| may_need_rewrite(s, &rows.deleted, counted.get(&s.id), pass));
-    // A clone that has only shared segments would copy them by a merge.
-    let has_own = || rows.segments.iter().any(|segment| segment.table == def.id);
-    worn.cloned().map(Job::Rewrite).or_else(|| has_own().then(|| merge(def, rows))?)
+/// What the choice of a table's compaction jobs depends on, beside the table's rows.
+pub(crate) struct Situation<'a> {
+    pub(crate) counted: &'a DeleteCounts,
+    pub(crate) pass: u64,
+    /// The segments that are the inputs of other jobs.
+    pub(crate) busy: &'a HashSet<SegmentId>,
+    /// The memory that one job should take at most.
+    pub(crate) memory_max: u64,
 }
 
-fn may_need_rewrite(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&DeleteCount>, pass: u64) -> bool {
+/// Chooses a segment that may have many deleted rows.
+pub(crate) fn worn(def: &TableDef, rows: &TableView, situation: &Situation<'_>) -> Option<Job> {
+    let changed_min =
+        if def.is_clustered() { rows.segments.iter().map(|segment| segment.rows).sum::<u64>() / TABLE_CHANGED_ONE_IN } else { 0 };
+    let is_worn = |s: &&Arc<SegmentMeta>| may_need_rewrite(s, &rows.deleted, situation.counted.get(&s.id), (situation.pass, changed_min));
+    rows.segments.iter().filter(|segment| !situation.busy.contains(&segment.id)).find(is_worn).cloned().map(Job::Rewrite)
+}
+
+fn may_need_rewrite(segment: &SegmentMeta, deleted: &RowSet, counted: Option<&DeleteCount>, (pass, changed_min): (u64, u64)) -> bool {
     if !needs_rewrite(deleted_at_most(segment, deleted), segment.rows) {
         return false;
     }
     match counted {
         Some(then) if then.pass == pass => false,
-        Some(then) => is_dense(segment) || deleted.len().abs_diff(then.of) > segment.rows / CHANGED_ONE_IN,
+        Some(then) => is_dense(segment) || deleted.len().abs_diff(then.of) > changed_min.max(segment.rows / CHANGED_ONE_IN),
         None => true,
     }
 }
 
 /// Chooses neighbouring small segments of one size tier to merge, if a tier has enough of them.
-fn merge(def: &TableDef, rows: &TableView) -> Option<Job> {
+pub(crate) fn merge(def: &TableDef, rows: &TableView, situation: &Situation<'_>) -> Option<Job> {
+    // A clone that has only shared segments would copy them by a merge.
+    rows.segments.iter().find(|segment| segment.table == def.id)?;
     let mut tiers: BTreeMap<(u32, Vec<ColumnId>), Vec<Arc<SegmentMeta>>> = BTreeMap::new();
-    for segment in rows.segments.iter().filter(|s| is_small(s)) {
+    for segment in rows.segments.iter().filter(|s| is_small(s) && !situation.busy.contains(&s.id)) {
         tiers.entry((tier(segment.rows), columns_of(def, segment))).or_default().push(segment.clone());
     }
     let (_, mut segments) = tiers.into_iter().find(|(_, segments)| segments.len() >= FANOUT)?;
@@ -117,8 +136,8 @@ fn merge(def: &TableDef, rows: &TableView) -> Option<Job> {
         decoded += decoded_bytes(s);
         rows <= SEGMENT_ROWS as u64 && bytes <= INPUT_BYTES_MAX && decoded <= INPUT_DECODED_BYTES_MAX
     });
-    let count = fitting.count().max(2);
-    segments.truncate(count);
+    let count = (3..=fitting.count()).rfind(|count| JobSize::of_merge(&segments[..*count], 1).bytes <= situation.memory_max);
+    segments.truncate(count.unwrap_or(2));
     Some(Job::Merge(segments))
 }
 
@@ -167,8 +186,28 @@ impl Job {
         match self {
             Job::Rewrite(_) => "rewrite",
             Job::Merge(_) => "merge",
+            Job::Index(_) => "index",
+            Job::Recluster(_) => "recluster",
         }
     }
+
+    pub(super) fn inputs(&self) -> &[Arc<SegmentMeta>] {
+        match self {
+            Job::Rewrite(segment) | Job::Index(segment) => std::slice::from_ref(segment),
+            Job::Merge(segments) | Job::Recluster(segments) => segments,
+        }
+    }
+
+    pub(super) fn size(&self) -> JobSize {
+        JobSize::of_merge(self.inputs(), if let Job::Recluster(inputs) = self { inputs.len() } else { 1 })
+    }
+}
+
+/// Chooses the job that an idle compactor would begin first, without a limit on memory.
+#[cfg(test)]
+pub(crate) fn choose(def: &TableDef, rows: &TableView, counted: &DeleteCounts, pass: u64) -> Option<Job> {
+    let situation = Situation { counted, pass, busy: &HashSet::new(), memory_max: u64::MAX };
+    worn(def, rows, &situation).or_else(|| merge(def, rows, &situation))
 }
 
 #[cfg(test)]

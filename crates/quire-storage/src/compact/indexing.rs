@@ -1,70 +1,86 @@
-//! Rewrites segments that lack an index's run, because they are older than the index or because the run is computed.
+//! Finds the work that only a segment's footer shows: runs and Bloom filters that the segment lacks, another order than the table's, and
+//! keys that overlap those of other segments.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quire_kit::clock;
-use quire_segment::RUN_ROWS_MIN;
-use quire_types::{SegmentId, SegmentMeta, TableDef, TableId};
+use quire_segment::{Footer, KeySpan, RUN_ROWS_MIN};
+use quire_types::{SegmentId, SegmentMeta, TableDef, TableId, TableView};
 
-use super::runs::{NewRuns, lacks_plain_run};
-use super::{CompactError, Compactor};
+use super::choose::{Job, is_small};
+use super::runs::{NewRuns, lacks_filters, lacks_plain_run};
+use super::{CompactError, Compactor, overlap};
 
-const KIND: &str = "index";
 /// How long one builder has the exclusive right to build a segment's index data. A builder that takes longer only risks wasted work.
 const CLAIM_DURATION: Duration = Duration::from_secs(30);
-/// The maximum pause after indexing a segment. The compactor pauses for as long as it worked, and merges wait meanwhile.
-const REST_MAX: Duration = Duration::from_secs(1);
-/// The maximum number of one table's segment footers parsed in one pass, which takes some milliseconds.
+/// The maximum number of one table's segment footers parsed at a time, which takes some milliseconds.
 const FOOTERS_MAX: usize = 32;
+/// The interval at which new runs ask whether another job has finished with their segment.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The segments that are known to have the data of all indexes over plain columns, for one version of a table's definition.
+/// What the footers of a table's segments have shown, for one version of the table's definition.
 #[derive(Default)]
-pub(super) struct IndexedSegments {
+pub(super) struct SeenFooters {
     version: u64,
-    segments: HashSet<SegmentId>,
+    segments: HashMap<SegmentId, Seen>,
+}
+
+enum Seen {
+    Incomplete,
+    /// The segment has all that storage can give it. A segment of a clustered table has a key span.
+    Complete(Option<KeySpan>),
+}
+
+impl SeenFooters {
+    /// Parses some footers of the table's own segments that are new. Segments shared from another table are skipped, since a rewrite would
+    /// copy them; they get their index data when a compute node asks.
+    pub(super) fn look(&mut self, def: &TableDef, rows: &TableView) {
+        if self.version != def.version || self.segments.len() > 2 * rows.segments.len() {
+            *self = SeenFooters { version: def.version, segments: HashMap::new() };
+        }
+        let own = rows.segments.iter().filter(|segment| segment.table == def.id && segment.rows >= RUN_ROWS_MIN);
+        let unseen: Vec<_> = own.filter(|segment| !self.segments.contains_key(&segment.id)).take(FOOTERS_MAX).collect();
+        self.segments.extend(unseen.into_iter().map(|segment| (segment.id, Seen::of(def, segment))));
+    }
+
+    /// Returns the segments that a rewrite would complete.
+    pub(super) fn incomplete<'a>(&'a self, rows: &'a TableView) -> impl Iterator<Item = &'a Arc<SegmentMeta>> {
+        rows.segments.iter().filter(|segment| matches!(self.segments.get(&segment.id), Some(Seen::Incomplete)))
+    }
+
+    /// Chooses full segments of a clustered table whose keys overlap.
+    pub(super) fn overlapping(&self, def: &TableDef, rows: &TableView, busy: &HashSet<SegmentId>) -> Option<Job> {
+        let full = rows.segments.iter().filter(|segment| def.is_clustered() && !is_small(segment) && !busy.contains(&segment.id));
+        let with_span = full.filter_map(|segment| match self.segments.get(&segment.id)? {
+            Seen::Complete(span) => Some((segment, span.as_ref()?)),
+            Seen::Incomplete => None,
+        });
+        overlap::choose(def, with_span)
+    }
+}
+
+impl Seen {
+    fn of(def: &TableDef, segment: &SegmentMeta) -> Seen {
+        let footer = match Footer::parse(segment) {
+            Ok(footer) => footer,
+            Err(error) => {
+                tracing::warn!(segment = %segment.id, %error, "cannot tell which indexes a segment has");
+                return Seen::Complete(None);
+            }
+        };
+        let order: Vec<_> =
+            def.clustering.iter().copied().filter(|id| def.is_clustered() && segment.column_ordinal(*id).is_some()).collect();
+        let span = footer.key_span().filter(|span| span.columns == order);
+        match !order.is_empty() && span.is_none() || lacks_plain_run(def, segment, &footer) || lacks_filters(def, segment, &footer) {
+            true => Seen::Incomplete,
+            false => Seen::Complete(span.cloned()),
+        }
+    }
 }
 
 impl Compactor {
-    /// Rewrites one segment of the table that lacks the data of an index over plain columns. Returns whether a segment was rewritten.
-    pub(super) async fn index_next(&self, def: &TableDef) -> bool {
-        let Some(segment) = self.unindexed(def) else { return false };
-        let start = clock::now();
-        let added = self.add_runs(def.id, segment, None).await;
-        match &added {
-            Ok(()) => {
-                self.tables.lock().entry(def.id).or_default().retry = None;
-                clock::sleep(clock::since(start).min(REST_MAX)).await;
-            }
-            Err(error) => self.failed(def.id, KIND, error),
-        }
-        added.is_ok()
-    }
-
-    /// Finds and reserves a segment that lacks the data of a column-only index. Skips segments shared from another table, which a rewrite
-    /// would copy, until a compute node asks for their index data.
-    fn unindexed(&self, def: &TableDef) -> Option<Arc<SegmentMeta>> {
-        let (view, mut tables) = (self.replica.view(), self.tables.lock());
-        let known = tables.get_mut(&def.id).filter(|known| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now()))?;
-        let (segments, indexed) = (&view.tables.get(&def.id)?.segments, &mut known.indexed);
-        if indexed.version != def.version || indexed.segments.len() > 2 * segments.len() {
-            *indexed = IndexedSegments { version: def.version, segments: HashSet::new() };
-        }
-        let own = segments.iter().filter(|segment| segment.table == def.id && segment.rows >= RUN_ROWS_MIN);
-        let unseen: Vec<_> = own.filter(|segment| !indexed.segments.contains(&segment.id)).take(FOOTERS_MAX).collect();
-        for segment in unseen {
-            match lacks_plain_run(def, segment) {
-                Ok(true) if self.claim(def.id, segment.id) => return Some(segment.clone()),
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(error) => tracing::warn!(segment = %segment.id, %error, "cannot tell which indexes a segment has"),
-            }
-            indexed.segments.insert(segment.id);
-        }
-        None
-    }
-
     /// Reserves a segment for building its index data. Returns false if another builder has reserved the segment.
     pub(crate) fn claim(&self, table: TableId, segment: SegmentId) -> bool {
         let mut claims = self.claims.lock();
@@ -76,12 +92,17 @@ impl Compactor {
 
     /// Rewrites a segment with its index runs (each index's sorted keys): those over bare columns, and the given ones that a compute node
     /// has evaluated.
-    pub(crate) async fn add_runs(&self, table: TableId, segment: Arc<SegmentMeta>, new: Option<NewRuns>) -> Result<(), CompactError> {
-        let _turn = self.turn.lock().await;
-        let (start, view) = (clock::now(), self.replica.view());
-        let rows = view.tables.get(&table).filter(|rows| rows.segments.iter().any(|known| known.id == segment.id));
-        let (def, rows) = view.catalog.tables.get(&table).zip(rows).ok_or(CompactError::Gone(table))?;
-        let merged = self.merge(def, vec![segment.clone()], rows.deleted.clone(), new).await?;
-        self.swap(def, &[segment], merged, KIND, start).await
+    pub(crate) async fn add_runs(&self, table: TableId, segment: Arc<SegmentMeta>, new: NewRuns) -> Result<(), CompactError> {
+        let begin = || {
+            let mut tables = self.tables.lock();
+            let known = tables.entry(table).or_default();
+            (!known.busy.contains(&segment.id)).then(|| self.begin(table, known, Job::Index(segment.clone())))
+        };
+        loop {
+            match begin() {
+                Some(begun) => return self.rewrite(&begun, Some(&new)).await.map(drop),
+                None => clock::sleep(BUSY_INTERVAL).await,
+            }
+        }
     }
 }

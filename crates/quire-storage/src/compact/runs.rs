@@ -1,32 +1,39 @@
 //! The index runs of a rewritten segment, beyond those that the encoder builds. No clock, no IO.
 //!
-//! Storage cannot evaluate expression keys. It carries a computed run over by row id if all inputs have that run.
+//! Storage cannot evaluate expression keys. It carries a computed run over if all inputs have that run.
 
-use std::collections::HashMap;
-
-use arrow::array::{AsArray, RecordBatch};
-use arrow::datatypes::Int64Type;
+use arrow::array::ArrayRef;
 use bytes::Bytes;
-use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError};
-use quire_types::{ColumnId, SegmentMeta, TableDef};
+use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError, are_dense};
+use quire_types::{ColumnId, Datum, ROW_ID_COLUMN, SegmentMeta, SqlType, TableDef};
 
 /// The index runs (an index's sorted keys) that a compute node has built for a segment, because they need SQL evaluation.
+#[derive(Clone)]
 pub(crate) struct NewRuns {
     pub(crate) runs: Vec<EncodedRun>,
     /// The ids of all index runs (per-segment sorted keys) that the table's indexes use.
     pub(crate) used: Vec<RunId>,
 }
 
-/// The row ids of a compaction's input segment, and its index runs that need SQL evaluation, the newest first.
-pub(super) struct InputRuns {
-    pub(super) runs: Vec<EncodedRun>,
-    pub(super) row_ids: Vec<i64>,
+/// Whether a segment lacks the sorted keys of an index over bare columns, which a storage node can build itself.
+pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+    PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none())
 }
 
-/// Whether a segment lacks the sorted keys of an index over bare columns, which a storage node can build itself.
-pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta) -> Result<bool, SegmentError> {
-    let footer = Footer::parse(segment)?;
-    Ok(PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none()))
+/// Whether a segment was written without Bloom filters, and has an index whose bounds cannot stand in for one.
+pub(super) fn lacks_filters(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+    let needs_filter = |index: PlainRun| !has_dense_integers(segment, index.columns[0].0.id);
+    !footer.knows_filters() && (footer.run_ids().any(RunId::is_computed) || PlainRun::of_indexes(def).flatten().any(needs_filter))
+}
+
+fn has_dense_integers(segment: &SegmentMeta, column: ColumnId) -> bool {
+    let Some(ordinal) = segment.column_ordinal(column) else { return false };
+    let pages = segment.row_groups.iter().filter_map(|group| group.pages.get(ordinal));
+    let integers = pages.flat_map(|page| [&page.min, &page.max]).filter_map(|bound| match bound {
+        Some(Datum::Int(bound)) => Some(*bound),
+        _ => None,
+    });
+    integers.clone().min().zip(integers.max()).is_some_and(|(least, greatest)| are_dense(least, greatest, segment.rows))
 }
 
 /// Returns a segment's index runs (sorted keys) that need SQL evaluation and that a rewrite keeps. A damaged run is dropped, and a compute
@@ -58,33 +65,35 @@ fn may_compute(def: &TableDef) -> bool {
     PlainRun::of_indexes(def).any(|run| run.is_none_or(|run| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text())))
 }
 
-/// Builds the index runs (sorted keys) of a compaction's output segment that the encoder cannot build. The rows have the `stored` columns
-/// followed by their ids.
-pub(super) fn of_output(
+/// Builds the runs that have a key column which was added after the rows were written, and which the encoder therefore does not know.
+/// `load` returns the output's values of a column of `narrow`.
+pub(super) fn of_added_columns(
     def: &TableDef,
-    stored: &[ColumnId],
-    inputs: &[InputRuns],
-    rows: &RecordBatch,
+    narrow: &TableDef,
+    rows: usize,
+    load: &dyn Fn((ColumnId, SqlType)) -> Result<ArrayRef, SegmentError>,
 ) -> Result<Vec<EncodedRun>, SegmentError> {
-    let mut runs = carried_over(inputs, rows.column(stored.len()).as_primitive::<Int64Type>().values())?;
-    // The encoder does not know the columns that were added to the table after the inputs were written.
-    for run in PlainRun::wanted(def, rows.num_rows() as u64, &[]) {
-        if run.columns.iter().any(|(column, _)| !stored.contains(&column.id)) {
-            runs.push(run.encode(stored, rows.columns())?);
+    let mut runs = vec![];
+    for run in PlainRun::wanted(def, rows as u64, &[]) {
+        let mut stored: Vec<_> = run.columns.iter().filter_map(|(column, _)| narrow.column(column.id)).map(|c| (c.id, c.ty)).collect();
+        if stored.len() < run.columns.len() {
+            // The row ids tell the number of rows, if no key column is stored.
+            stored.push((ROW_ID_COLUMN, SqlType::Int8));
+            let values: Vec<_> = stored.iter().map(|column| load(*column)).collect::<Result<_, _>>()?;
+            runs.push(run.encode(&stored.iter().map(|(id, _)| *id).collect::<Vec<_>>(), &values)?);
         }
     }
     Ok(runs)
 }
 
-fn carried_over(inputs: &[InputRuns], row_ids: &[i64]) -> Result<Vec<EncodedRun>, SegmentError> {
-    let of_all = |id: RunId| inputs.iter().map(|input| input.runs.iter().find(|run| run.id == id)).collect::<Option<Vec<_>>>();
-    let shared: Vec<Vec<&EncodedRun>> = inputs.iter().take(1).flat_map(|input| &input.runs).filter_map(|run| of_all(run.id)).collect();
+/// Builds an output's computed runs from those that all inputs have. `moved` returns the position in the output of each input's rows.
+pub(super) fn carried_over(inputs: &[&[EncodedRun]], moved: &dyn Fn() -> Vec<Vec<Option<u32>>>) -> Result<Vec<EncodedRun>, SegmentError> {
+    let of_all = |id: RunId| inputs.iter().map(|runs| runs.iter().find(|run| run.id == id)).collect::<Option<Vec<_>>>();
+    let shared: Vec<Vec<&EncodedRun>> = inputs.iter().take(1).copied().flatten().filter_map(|run| of_all(run.id)).collect();
     if shared.is_empty() {
         return Ok(vec![]);
     }
-    let positions: HashMap<i64, u32> = row_ids.iter().copied().zip(0..).collect();
-    let moved: Vec<Vec<_>> = inputs.iter().map(|input| input.row_ids.iter().map(|id| positions.get(id).copied()).collect()).collect();
-    let mut runs = vec![];
+    let (moved, mut runs) = (moved(), vec![]);
     for parts in shared {
         let mut builder = if Run::in_memory(parts[0].bytes.clone())?.has_terms() { RunBuilder::of_terms() } else { RunBuilder::of_keys() };
         parts.iter().zip(&moved).try_for_each(|(part, moved)| builder.push_moved(part, moved))?;

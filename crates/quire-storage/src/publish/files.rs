@@ -53,11 +53,16 @@ impl Files {
         format!("{}/{folder}/{:020}-{:016x}.{suffix}", self.location(table), lsn.0, random::u64())
     }
 
+    /// Notes an Iceberg file that is about to be written, for garbage collection. Returns the file's object key.
+    pub(super) fn begin(&self, url: &str) -> String {
+        self.unused.lock().insert(url.to_string(), None);
+        url[self.root.len()..].to_string()
+    }
+
     /// Uploads an Iceberg file unless it already exists.
     pub(super) async fn put(&self, url: &str, bytes: Bytes) -> Result<(), ObjectError> {
-        self.unused.lock().insert(url.to_string(), None);
         metrics::counter!("quire_storage_written_bytes_total", "by" => "iceberg").increment(bytes.len() as u64);
-        self.objects.put_if_absent(&url[self.root.len()..], bytes).await.map(drop)
+        self.objects.put_if_absent(&self.begin(url), bytes).await.map(drop)
     }
 
     pub(super) async fn length(&self, url: &str) -> Result<u64, ObjectError> {

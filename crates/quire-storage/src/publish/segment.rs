@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::Int64Type;
-use futures::future::try_join_all;
-use quire_iceberg::{DataFile, DataWriter, Scales, as_published, is_converted, may_be_misread, misread_rows, position_deletes};
+use quire_iceberg::{DataFile, Scales, is_converted, may_be_misread, misread_rows, position_deletes};
 use quire_kit::task;
 use quire_objects::ObjectError;
-use quire_segment::{Footer, decode, missing_values};
+use quire_segment::Footer;
 use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableId, page_checksum};
 
 use super::{PublishError, Round, unreadable};
+use crate::jobs::budget::JobSize;
+use crate::jobs::{ConvertJob, Work};
 
 /// The Iceberg data file and position delete file of one segment.
 pub(super) struct PublishedSegment {
@@ -56,7 +57,9 @@ impl PublishedSegment {
         let suspects: Vec<ColumnDef> = columns.iter().filter(|column| may_be_misread(segment, column)).cloned().collect();
         let is_copy = !reader.footer.has_field_ids()
             || columns.iter().any(|column| is_converted(column.ty) || segment.column_ordinal(column.id).is_none());
-        let _reading = if is_copy || !suspects.is_empty() { Some(round.begin_reading(segment).await?) } else { None };
+        let reading = if suspects.is_empty() { None } else { Some(round.begin_reading(segment).await?) };
+        let misread = reader.misread(&suspects).await?;
+        drop(reading);
         let data = match is_copy {
             true => reader.copy(table, &columns, scales).await?,
             false => DataFile::new(
@@ -65,7 +68,7 @@ impl PublishedSegment {
                 segment.bytes,
             ),
         };
-        let (data, misread) = (Arc::new(data.with_statistics(segment, &columns)), reader.misread(&suspects).await?);
+        let data = Arc::new(data.with_statistics(segment, &columns));
         Ok(PublishedSegment {
             columns: columns.iter().map(|column| (column.id, column.ty, scales.get(&column.id).copied())).collect(),
             data,
@@ -123,17 +126,25 @@ impl<'a> Reader<'a> {
         let url = format!("{}/data/{:016x}-{:016x}.parquet", files.location(table), self.segment.id.0, page_checksum(&contents));
         let bytes = match files.length(&url).await {
             Err(ObjectError::NotFound { .. }) => {
-                let mut writer = DataWriter::new(&columns.iter().map(|column| as_published(column, scales)).collect::<Vec<_>>())?;
-                for row_group in 0..self.segment.row_groups.len() {
-                    let values = self.read(row_group, columns).await?;
-                    writer = task::blocking(move || writer.write(&values).map(|()| writer)).await?;
-                }
-                files.put(&url, writer.finish()?).await?;
+                let job =
+                    ConvertJob { segment: self.segment.clone(), columns: columns.to_vec(), scales: scales.clone(), key: files.begin(&url) };
+                self.convert(job).await?;
                 files.length(&url).await?
             }
             found => found?,
         };
         Ok(DataFile::new(url, self.segment.rows, bytes))
+    }
+
+    async fn convert(&self, job: ConvertJob) -> Result<(), PublishError> {
+        let mut attempts = self.round.publisher.workers.attempts(JobSize::of_conversion(self.segment));
+        loop {
+            let worker = attempts.next_worker().await;
+            self.round.check_time_for(self.segment)?;
+            if attempts.run(worker, Work::Convert(job.clone())).await?.is_some() {
+                return Ok(());
+            }
+        }
     }
 
     async fn misread(&self, columns: &[ColumnDef]) -> Result<BTreeMap<ColumnId, RowSet>, PublishError> {
@@ -164,17 +175,6 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) async fn read(&self, row_group: usize, columns: &[ColumnDef]) -> Result<Vec<ArrayRef>, PublishError> {
-        let reads: Vec<_> = columns
-            .iter()
-            .filter_map(|column| self.segment.page_read(row_group, column.id))
-            .map(|read| self.round.publisher.pages.read(read))
-            .collect();
-        let mut pages = try_join_all(reads).await.map_err(unreadable)?.into_iter();
-        let (footer, segment, columns) = (self.footer.clone(), self.segment.clone(), columns.to_vec());
-        let values = move |column: ColumnDef| match segment.column_ordinal(column.id).and_then(|_| pages.next()) {
-            Some((page, _)) => decode(&footer, &segment, row_group, column.id, column.ty, page),
-            None => missing_values(&column, segment.row_groups[row_group].rows as usize),
-        };
-        task::blocking(move || columns.into_iter().map(values).collect::<Result<_, _>>()).await.map_err(unreadable)
+        self.round.publisher.pages.decoded((self.segment, &self.footer), row_group, columns).await.map_err(unreadable)
     }
 }

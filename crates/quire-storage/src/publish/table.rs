@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use quire_iceberg::{
     Content, DataFile, DataWriter, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_converted, manifest,
@@ -192,12 +193,17 @@ impl Table {
         self.segments
             .iter_mut()
             .for_each(|(id, known)| known.may_have_new_deletes |= newly_deleted.any_in(metas[id].row_id_min..=metas[id].row_id_max));
-        let known: HashSet<SegmentId> = self.segments.keys().copied().collect();
-        for segment in rows.segments.iter() {
-            if !known.contains(&segment.id) {
-                self.segments.insert(segment.id, PublishedSegment::new(round, table, segment, columns, &self.scales).await?);
-            }
+        let (new, scales) = (rows.segments.iter().filter(|segment| !self.segments.contains_key(&segment.id)), &self.scales);
+        let prepare =
+            |segment| PublishedSegment::new(round, table, segment, columns, scales).map(move |made| Ok((segment.id, made?))).boxed();
+        let (mut new, at_once) = (new.map(prepare).collect::<Vec<_>>().into_iter(), round.publisher.workers.capacity().0);
+        let (mut running, mut result): (FuturesUnordered<_>, Result<(), PublishError>) = (new.by_ref().take(at_once).collect(), Ok(()));
+        // After a failure the conversions under way are finished, and none is begun.
+        while let Some(made) = running.next().await {
+            result = made.map(|(id, segment)| drop(self.segments.insert(id, segment))).and(result);
+            running.extend(result.as_ref().ok().and_then(|()| new.next()));
         }
+        result?;
         let deletes: Vec<_> =
             self.segments.iter_mut().map(|(id, known)| known.delete(round, table, metas[id], &rows.deleted).boxed()).collect();
         futures::stream::iter(deletes).buffer_unordered(DELETES_AT_ONCE).try_collect().await

@@ -1,4 +1,4 @@
-//! Connections to the other nodes of the group.
+//! Connections to the other nodes of the group, and to page servers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use quire_link::Trust;
 use quire_proto::v1;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
@@ -34,6 +34,14 @@ impl Connector {
     }
 
     pub(crate) fn over_network(trust: Option<Arc<Trust>>) -> Connector {
+        Connector::dialing(quire_link::dial, trust)
+    }
+
+    pub(crate) fn to_page_servers(trust: Option<Arc<Trust>>) -> Connector {
+        Connector::dialing(quire_link::dial_pages, trust)
+    }
+
+    fn dialing(dial: fn(&Endpoint, Option<Arc<Trust>>) -> Channel, trust: Option<Arc<Trust>>) -> Connector {
         Connector::by(move |address| {
             let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
             let endpoint = endpoint
@@ -42,7 +50,7 @@ impl Connector {
                 .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
                 .keep_alive_timeout(KEEPALIVE_TIMEOUT)
                 .keep_alive_while_idle(true);
-            Some(PeerChannel::new(quire_link::dial(&endpoint, trust.clone()).map_err(|error| Status::from_error(error.into()))))
+            Some(PeerChannel::new(dial(&endpoint, trust.clone()).map_err(|error| Status::from_error(error.into()))))
         })
     }
 

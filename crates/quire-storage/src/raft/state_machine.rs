@@ -386,7 +386,7 @@ impl StateMachine {
                 self.queued_bytes += bytes;
                 batch.writes.push(write);
             }
-            batch.told.push(AppliedEntry { lsn, changes, rows });
+            batch.told.push(AppliedEntry::new(lsn, changes, rows));
             if !notifications.is_empty() {
                 batch.notified.push(CommitNotifications { lsn, notifications });
             }

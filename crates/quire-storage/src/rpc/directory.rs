@@ -113,11 +113,15 @@ fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Sta
     if [&node.name, &node.group, &node.address, &node.token, &node.version].iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
         return Err(Status::invalid_argument(format!("the name, group and address of a node have at most {TEXT_BYTES_MAX} bytes")));
     }
-    if let Some(port) = node.address.strip_prefix(':') {
-        let (Some(from), Ok(port)) = (from, port.parse()) else { return Err(Status::invalid_argument("the node has no address")) };
-        node.address = SocketAddr::new(from.ip().to_canonical(), port).to_string();
-    }
+    node.address = with_host(node.address, from)?;
     Ok(node)
+}
+
+/// Completes an address of the form `:PORT` with the caller's IP address.
+pub(super) fn with_host(address: String, from: Option<SocketAddr>) -> Result<String, Status> {
+    let Some(port) = address.strip_prefix(':') else { return Ok(address) };
+    let (Some(from), Ok(port)) = (from, port.parse()) else { return Err(Status::invalid_argument("the node has no address")) };
+    Ok(SocketAddr::new(from.ip().to_canonical(), port).to_string())
 }
 
 impl Directory {

@@ -1,4 +1,4 @@
-//! The membership service: lists the members, and admits a new node that the leader invites or a member that has lost its log.
+//! The membership service: lists the members and the page servers, and admits a new node that the leader invites or a member that has lost its log.
 //!
 //! A follower with fewer entries than it acknowledged violates Raft's assumptions. The leader does not resend acknowledged entries unless
 //! that follower has announced that its log restarts.
@@ -9,16 +9,23 @@ use futures::stream::{self, BoxStream, StreamExt};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::Shutdown;
+use quire_link::Caller;
 use quire_log::Level;
 use quire_proto::v1;
 use quire_types::NodeId;
 use tonic::{Code, Request, Response, Status};
 
+use super::directory::with_host;
+use super::pages::CurrentLog;
 use crate::raft::Raft;
 use crate::raft::cluster::{Cluster, GroupIdentity};
 use crate::raft::peer_connections::{Connector, PeerChannel};
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::PublishedState;
+use crate::rpc::announced::AnnouncedServers;
+
+/// The maximum total size of the name, address and version in a page server's announcement.
+const TEXT_BYTES_MAX: usize = 1024;
 
 /// The gRPC service for listing members, invitations and log restarts.
 pub(crate) struct MembersService {
@@ -26,8 +33,26 @@ pub(crate) struct MembersService {
     pub(crate) cluster: Cluster,
     pub(crate) gate: RejoinGate,
     pub(crate) published: Arc<PublishedState>,
+    pub(crate) announced: Arc<AnnouncedServers>,
+    /// Returns this node's log and term.
+    pub(crate) log: CurrentLog,
     /// The shutdown signal, which ends the streaming calls.
     pub(crate) stopping: Shutdown,
+}
+
+impl MembersService {
+    fn group(&self) -> v1::ListMembersReply {
+        let members = self.published.members();
+        let address = |(id, address): (&u64, &String)| v1::MemberAddress { node_id: *id, address: address.clone() };
+        v1::ListMembersReply {
+            node_id: *self.raft.node_id(),
+            log: self.published.log_name().unwrap_or_default(),
+            as_of: members.as_of,
+            members: members.addresses.iter().map(address).collect(),
+            removed: members.removed.into_iter().collect(),
+            page_servers: vec![],
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -93,15 +118,21 @@ impl v1::members_server::Members for MembersService {
     }
 
     async fn list(&self, _: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersReply>, Status> {
-        let members = self.published.members();
-        let address = |(id, address): (&u64, &String)| v1::MemberAddress { node_id: *id, address: address.clone() };
-        Ok(Response::new(v1::ListMembersReply {
-            node_id: *self.raft.node_id(),
-            log: self.published.log_name().unwrap_or_default(),
-            as_of: members.as_of,
-            members: members.addresses.iter().map(address).collect(),
-            removed: members.removed.into_iter().collect(),
-        }))
+        Ok(Response::new(v1::ListMembersReply { page_servers: self.announced.list(), ..self.group() }))
+    }
+
+    async fn announce(&self, request: Request<v1::AnnounceRequest>) -> Result<Response<v1::AnnounceReply>, Status> {
+        let from = request.extensions().get::<Caller>().and_then(Caller::address);
+        let v1::AnnounceRequest { server, log, is_leaving } = request.into_inner();
+        let server = server.filter(|server| server.name.len() + server.address.len() + server.version.len() <= TEXT_BYTES_MAX);
+        let too_long = || Status::invalid_argument(format!("the name and address of a page server have at most {TEXT_BYTES_MAX} bytes"));
+        let mut server = server.ok_or_else(too_long)?;
+        server.address = with_host(server.address, from)?;
+        let (own, term) = (self.log)().ok_or_else(|| Status::unavailable("this node has nothing of the log yet"))?;
+        if own == log {
+            self.announced.note(server, is_leaving).map_err(Status::already_exists)?;
+        }
+        Ok(Response::new(v1::AnnounceReply { group: Some(v1::ListMembersReply { log: own, ..self.group() }), term: term.0 }))
     }
 }
 

@@ -8,11 +8,16 @@ use tonic::{Code, Status, Streaming};
 use crate::replica::ProposeError;
 
 pub(crate) mod admin;
+pub(crate) mod announced;
+pub(crate) mod announcer;
 mod decisions;
 mod descriptions;
 pub(crate) mod directory;
 pub(crate) mod holds;
 pub(crate) mod indexes;
+mod job_messages;
+pub(crate) mod jobs;
+pub(crate) mod known_segments;
 mod listen;
 pub(crate) mod locks;
 pub(crate) mod members;

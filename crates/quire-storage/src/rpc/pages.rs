@@ -9,7 +9,7 @@ use quire_cache::Tier;
 use quire_kit::clock;
 use quire_objects::ObjectError;
 use quire_proto::v1;
-use quire_types::{PageError, PageRead, READ_BYTES_MAX, RowFilter, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
+use quire_types::{PageError, PageRead, READ_BYTES_MAX, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -43,26 +43,32 @@ const UPLOADING_KIB_MAX: usize = 1 << 20;
 /// The timeout between two parts of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Returns the name of the log that a node serves, and the Raft term that it believes is current; `None` while it knows no log.
+pub(crate) type CurrentLog = Arc<dyn Fn() -> Option<(String, Term)> + Send + Sync>;
+
 /// The gRPC service that serves pages and accepts segment uploads.
 #[derive(Clone)]
 pub(crate) struct PageService {
     store: Arc<PageStore>,
-    /// Returns the Raft term that this node believes is current; `None` while the node has no log.
-    term: Arc<dyn Fn() -> Option<Term> + Send + Sync>,
+    log: CurrentLog,
     reading: Arc<Semaphore>,
     uploading: Arc<Semaphore>,
     scans: Arc<Scans>,
 }
 
 impl PageService {
-    pub(crate) fn new(store: Arc<PageStore>, term: Arc<dyn Fn() -> Option<Term> + Send + Sync>, scans: Scans) -> PageService {
+    pub(crate) fn new(store: Arc<PageStore>, log: CurrentLog, scans: Scans) -> PageService {
         PageService {
             scans: Arc::new(scans),
             store,
-            term,
+            log,
             reading: Arc::new(Semaphore::new(READING_KIB_MAX)),
             uploading: Arc::new(Semaphore::new(UPLOADING_KIB_MAX)),
         }
+    }
+
+    pub(crate) fn into_server(self) -> v1::pages_server::PagesServer<PageService> {
+        v1::pages_server::PagesServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 }
 
@@ -82,7 +88,8 @@ impl v1::pages_server::Pages for PageService {
         }
         let _room = acquire(&self.uploading, header.length).await?;
         let bytes = collect(&mut parts, &header).await?;
-        let term = (self.term)().ok_or_else(|| Status::unavailable("this node has nothing of the log yet"))?;
+        let log = (self.log)().filter(|(log, _)| header.log_id.is_empty() || header.log_id == *log);
+        let (_, term) = log.ok_or_else(|| Status::unavailable("this node has nothing of the log yet"))?;
         let (table, segment) = (TableId(header.table), SegmentId(header.segment));
         self.store.store(table, segment, term, bytes).await.map_err(|e| upload_status(&e))?;
         metrics::counter!("quire_storage_upload_bytes_total").increment(header.length);
@@ -108,8 +115,7 @@ impl v1::pages_server::Pages for PageService {
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanReply>, Status> {
-        let filter = RowFilter::try_from(request.into_inner()).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.scans.answer(&self.store, filter).await.map(Response::new)
+        self.scans.answer(&self.store, request.into_inner()).await.map(Response::new)
     }
 }
 

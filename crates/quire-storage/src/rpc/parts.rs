@@ -1,11 +1,13 @@
 //! Splits a snapshot update into messages by size, since one change may be a single row id or the metadata of a segment with a thousand
 //! columns.
 
+use std::sync::Arc;
+
 use prost::Message;
-use quire_proto::v1;
+use quire_proto::{encode_brief, v1};
 use quire_types::{Change, RowSet, View};
 
-use crate::replica::ViewUpdate;
+use crate::replica::{AppliedEntry, ViewUpdate};
 
 /// The size at which a snapshot message is closed. A single change may be larger, but it arrived in one message itself.
 const PART_BYTES: usize = 4 << 20;
@@ -18,33 +20,47 @@ const NAMES_MAX: usize = 128 << 10;
 /// The maximum size of the delta rows sent along with a snapshot. More rows are worth their own request.
 const SNAPSHOT_ROWS_BYTES_MAX: usize = 128 << 10;
 
-/// Builds one or more messages for a snapshot update. `rows` go with the last message.
-pub(crate) fn of(since: ViewUpdate, rows: Vec<v1::SnapshotRows>) -> impl Iterator<Item = v1::SnapshotReply> + Send {
+/// Builds one or more messages for a snapshot update. `interest` is absent for callers of earlier versions, which get the long form of
+/// changes and the rows of all tables.
+pub(crate) fn of(since: ViewUpdate, interest: Option<&v1::Interest>) -> impl Iterator<Item = v1::SnapshotReply> + Send + use<> {
     let ViewUpdate { log_name, lsn, full, told, ids_only } = since;
-    let part = || v1::SnapshotReply { log_id: log_name.clone(), lsn: lsn.0, full, ..Default::default() };
-    let (mut parts, mut last, mut bytes) = (vec![], part(), 0);
-    for change in told.iter().flat_map(|told| &told.changes).flat_map(messages) {
-        let length = change.encoded_len();
-        if bytes > 0 && bytes + length > PART_BYTES {
-            parts.push(std::mem::replace(&mut last, part()));
-            bytes = 0;
+    let mut parts = Parts { done: vec![], last: v1::SnapshotReply { log_id: log_name, lsn: lsn.0, full, ..Default::default() }, bytes: 0 };
+    if interest.is_some() {
+        for change in told.iter().flat_map(|told| told.encoded.get_or_init(|| encode_brief(&told.changes, messages))) {
+            parts.with_room(change.len()).brief_changes.push(change.clone());
         }
-        bytes += length;
-        last.changes.push(change);
+    } else {
+        for change in told.iter().flat_map(|told| &told.changes).flat_map(messages) {
+            parts.with_room(change.encoded_len()).changes.push(change);
+        }
     }
     for segments in ids_only.iter().flat_map(|view| names(view)) {
-        let length = segments.encoded_len();
-        if bytes > 0 && bytes + length > PART_BYTES {
-            parts.push(std::mem::replace(&mut last, part()));
-            bytes = 0;
-        }
-        bytes += length;
-        last.segments.push(segments);
+        parts.with_room(segments.encoded_len()).segments.push(segments);
     }
-    parts.iter_mut().for_each(|part| part.continues = true);
-    last.rows = rows;
-    parts.push(last);
-    parts.into_iter()
+    parts.last.rows = inline_rows(&told, interest);
+    parts.done.into_iter().chain([parts.last])
+}
+
+/// The messages of a snapshot update that is being built.
+struct Parts {
+    done: Vec<v1::SnapshotReply>,
+    last: v1::SnapshotReply,
+    /// The size of the last message so far.
+    bytes: usize,
+}
+
+impl Parts {
+    /// Returns the message that takes so many further bytes.
+    fn with_room(&mut self, bytes: usize) -> &mut v1::SnapshotReply {
+        if self.bytes > 0 && self.bytes + bytes > PART_BYTES {
+            let next =
+                v1::SnapshotReply { log_id: self.last.log_id.clone(), lsn: self.last.lsn, full: self.last.full, ..Default::default() };
+            self.done.push(v1::SnapshotReply { continues: true, ..std::mem::replace(&mut self.last, next) });
+            self.bytes = 0;
+        }
+        self.bytes += bytes;
+        &mut self.last
+    }
 }
 
 /// Converts a change to protobuf, splitting a large delete into several changes.
@@ -79,12 +95,13 @@ fn names(view: &View) -> impl Iterator<Item = v1::NamedSegments> {
     })
 }
 
-/// Selects the delta rows to send along with a snapshot: those of the small commits since the reader's last snapshot, up to a size limit.
-pub(super) fn inline_rows(since: &ViewUpdate) -> Vec<v1::SnapshotRows> {
+/// Selects the delta rows to send along with a snapshot: those of small commits to the tables that the caller reads, up to a size limit.
+fn inline_rows(told: &[Arc<AppliedEntry>], interest: Option<&v1::Interest>) -> Vec<v1::SnapshotRows> {
+    let is_read = |table: u32| interest.is_none_or(|interest| interest.reads_all || interest.tables.binary_search(&table).is_ok());
     let mut left = SNAPSHOT_ROWS_BYTES_MAX;
     let mut along = vec![];
-    for (table, first, rows) in since.told.iter().flat_map(|told| &told.rows) {
-        if rows.len() <= left {
+    for (table, first, rows) in told.iter().flat_map(|told| &told.rows) {
+        if rows.len() <= left && is_read(table.0) {
             left -= rows.len();
             along.push(v1::SnapshotRows { table: table.0, first: first.0, rows: rows.clone() });
         }
@@ -94,17 +111,23 @@ pub(super) fn inline_rows(since: &ViewUpdate) -> Vec<v1::SnapshotRows> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use quire_types::{CatalogChange, CommentTarget, FIRST_DATABASE, Lsn, RowId, TableId};
 
     use super::*;
-    use crate::replica::AppliedEntry;
 
     fn cut(changes: Vec<Change>) -> Vec<v1::SnapshotReply> {
-        let told = vec![Arc::new(AppliedEntry { lsn: Lsn(7), changes, rows: vec![] })];
-        of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, ids_only: None }, vec![v1::SnapshotRows::default()])
-            .collect()
+        for_caller(changes, None)
+    }
+
+    fn for_caller(changes: Vec<Change>, interest: Option<&v1::Interest>) -> Vec<v1::SnapshotReply> {
+        let told = vec![Arc::new(AppliedEntry::new(Lsn(7), changes, vec![(TableId(5), RowId(1), "rows".into())]))];
+        of(ViewUpdate { log_name: "log".into(), lsn: Lsn(7), full: true, told, ids_only: None }, interest).collect()
+    }
+
+    #[test]
+    fn rows_go_only_to_callers_that_read_their_table() {
+        let rows = |tables: &[u32], reads_all| for_caller(vec![], Some(&v1::Interest { tables: tables.to_vec(), reads_all }))[0].rows.len();
+        assert_eq!([rows(&[], false), rows(&[4, 6], false), rows(&[4, 5], false), rows(&[], true)], [0, 0, 1, 1]);
     }
 
     fn comment(bytes: usize) -> Change {

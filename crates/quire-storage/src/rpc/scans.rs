@@ -1,4 +1,4 @@
-//! Pushdown: a node filters a row group for a compute node, with processor time that commits can spare.
+//! Pushdown: a node filters a row group for a compute node, with processor time that commits can spare. A page server has no commits.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -16,11 +16,12 @@ use quire_kit::task;
 use quire_proto::v1;
 use quire_proto::v1::scan_reply::Outcome;
 use quire_segment::{Footer, SegmentError, decode, decode_packed, encode_rows, selected_rows, unpack};
-use quire_types::{ColumnId, FIELD_COLUMN_ID, Lsn, READ_BYTES_MAX, RowFilter, SegmentMeta, SqlType, View, bytes_of, compact};
+use quire_types::{ColumnId, FIELD_COLUMN_ID, Lsn, READ_BYTES_MAX, RowFilter, SegmentMeta, SqlType, bytes_of, compact};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::pages::PageStore;
+use crate::rpc::known_segments::KnownSegments;
 
 /// The maximum number of concurrent pushdown scans, including those waiting for a processor. Each holds at most [`READ_BYTES_MAX`] of
 /// pages.
@@ -31,9 +32,11 @@ const SAMPLE: Duration = Duration::from_millis(250);
 
 /// Executes and throttles a storage node's pushdown scans.
 pub(crate) struct Scans {
-    view: Box<dyn Fn() -> Arc<View> + Send + Sync>,
+    segments: Arc<KnownSegments>,
+    /// Returns the LSN of the node's log; `None` on a page server.
+    lsn: Option<Box<dyn Fn() -> Lsn + Send + Sync>>,
     open: Semaphore,
-    /// Limits the decoding of pushdown scans to half of the processors.
+    /// Limits the decoding of pushdown scans to half of the processors, on a node with a log.
     decoders: Arc<Semaphore>,
     /// The time and LSN of the last sample of the commit rate, and whether the rate was high.
     sample: Mutex<(Instant, Lsn, bool)>,
@@ -47,17 +50,22 @@ struct FilteredRowGroup {
 }
 
 impl Scans {
-    pub(crate) fn new(view: Box<dyn Fn() -> Arc<View> + Send + Sync>) -> Scans {
-        let decoders = (std::thread::available_parallelism().map_or(1, usize::from) / 2).max(1);
-        let sample = Mutex::new((clock::now(), view().lsn, false));
-        Scans { view, open: Semaphore::new(OPEN_MAX), decoders: Arc::new(Semaphore::new(decoders)), sample }
+    pub(crate) fn new(segments: Arc<KnownSegments>, lsn: Option<Box<dyn Fn() -> Lsn + Send + Sync>>) -> Scans {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let decoders = Arc::new(Semaphore::new(if lsn.is_some() { (processors / 2).max(1) } else { processors }));
+        let sample = Mutex::new((clock::now(), lsn.as_ref().map_or(Lsn(0), |lsn| lsn()), false));
+        Scans { segments, lsn, open: Semaphore::new(OPEN_MAX), decoders, sample }
     }
 
-    pub(super) async fn answer(&self, store: &PageStore, filter: RowFilter) -> Result<v1::ScanReply, Status> {
-        let view = (self.view)();
-        let segment = view.tables.get(&filter.table).and_then(|rows| rows.segments.iter().find(|segment| segment.id == filter.segment));
-        let mut reply = match (segment, self.open.try_acquire()) {
-            (Some(segment), Ok(_open)) if !self.has_many_commits(view.lsn) => self.scan(store, filter, segment.clone()).await?,
+    pub(super) async fn answer(&self, store: &PageStore, mut request: v1::ScanRequest) -> Result<v1::ScanReply, Status> {
+        self.segments.learn(std::mem::take(&mut request.descriptions)).map_err(Status::invalid_argument)?;
+        let filter = RowFilter::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let segment = match self.segments.find(filter.table.0, std::iter::once(filter.segment.0)) {
+            Ok(mut found) => found.swap_remove(0),
+            Err(undescribed) => return Ok(v1::ScanReply { undescribed, ..without_rows(Outcome::Declined) }),
+        };
+        let mut reply = match self.open.try_acquire() {
+            Ok(_open) if !self.lsn.as_ref().is_some_and(|lsn| self.has_many_commits(lsn())) => self.scan(store, filter, segment).await?,
             _ => without_rows(Outcome::Declined),
         };
         reply.checksum = reply.checksum_of_rows();
@@ -153,7 +161,7 @@ impl FilteredRowGroup {
         let mut frame = lz4_flex::frame::FrameEncoder::new(vec![]);
         frame.write_all(&rows).expect("writing to a vector does not fail");
         let rows = frame.finish().expect("writing to a vector does not fail").into();
-        Ok(v1::ScanReply { outcome: Outcome::Found as i32, positions: positions.values().to_vec(), rows, checksum: 0 })
+        Ok(v1::ScanReply { outcome: Outcome::Found as i32, positions: positions.values().to_vec(), rows, ..Default::default() })
     }
 }
 

@@ -88,7 +88,11 @@ impl StorageService {
         caught_up.await.map_err(|_| Status::unavailable("this node has not caught up with the log"))
     }
 
-    async fn take_snapshot(&self, request: v1::SnapshotRequest) -> Result<(ViewUpdate, Duration, Option<v1::LockAnswers>), Status> {
+    async fn take_snapshot(
+        &self,
+        request: v1::SnapshotRequest,
+        interest: Option<Arc<v1::Interest>>,
+    ) -> Result<(ViewUpdate, Duration, Option<v1::LockAnswers>), Status> {
         let _heard = request.locks.as_ref().map(|operations| self.locks.hear(operations));
         let lease = self.replica.linearize_leased().await.map_err(propose_status)?;
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
@@ -99,7 +103,7 @@ impl StorageService {
         };
         let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
         let since = since.ok_or_else(|| Status::unavailable("the log is being set up"))?;
-        connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn));
+        connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn, interest.clone()));
         Ok((since, lease, locks))
     }
 
@@ -118,7 +122,8 @@ impl StorageService {
     async fn snapshot_parts(&self, mut request: v1::SnapshotRequest) -> Result<Parts<v1::SnapshotReply>, Status> {
         let began = clock::now();
         let (known_lsn, checks) = (request.known_lsn, std::mem::take(&mut request.read_checks));
-        let result = self.take_snapshot(request).await;
+        let interest = request.interest.take().map(Arc::new);
+        let result = self.take_snapshot(request, interest.clone()).await;
         let milliseconds = clock::since(began).as_secs_f64() * 1e3;
         match &result {
             Ok((since, ..)) => {
@@ -129,13 +134,12 @@ impl StorageService {
         let (since, lease, locks) = result?;
         let outdated_tables = if checks.is_empty() { vec![] } else { Box::pin(self.check_reads(checks)).await? };
         let mut of_last_part = (locks, outdated_tables, self.watched.list());
-        let rows = parts::inline_rows(&since);
         let leased = move |part: v1::SnapshotReply| {
             let (locks, outdated_tables, watched_tables) =
                 if part.continues { Default::default() } else { std::mem::take(&mut of_last_part) };
             Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, outdated_tables, watched_tables, ..part })
         };
-        Ok(Box::pin(futures::stream::iter(parts::of(since, rows).map(leased))))
+        Ok(Box::pin(futures::stream::iter(parts::of(since, interest.as_deref()).map(leased))))
     }
 
     /// Builds the snapshot of an earlier point for a time travel request. The inner error says why the point is unreadable.
@@ -157,7 +161,7 @@ impl StorageService {
         self.guards.retired.readers.hold_also(reader(&request.reader)?, lsn);
         let full = !request.known_lsns.contains(&lsn.0);
         let changes = if full { point.view.dump() } else { vec![] };
-        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry { lsn, changes, rows: vec![] })], ids_only: None }))
+        Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry::new(lsn, changes, vec![]))], ids_only: None }))
     }
 
     async fn look_up(&self, request: v1::TransactionOutcomeRequest) -> Result<Option<Outcome>, Status> {
@@ -305,7 +309,7 @@ impl v1::storage_server::Storage for StorageService {
         let result = self.read_past(request.into_inner()).await;
         tracing::debug!(rpc = "past", lsn = ?result.as_ref().map(|found| found.as_ref().map(|since| since.lsn)));
         Ok(Response::new(match result? {
-            Ok(since) => Box::pin(futures::stream::iter(parts::of(since, vec![]).map(move |part| reply(Answer::Part(part))))),
+            Ok(since) => Box::pin(futures::stream::iter(parts::of(since, None).map(move |part| reply(Answer::Part(part))))),
             Err(reason) => Box::pin(futures::stream::iter([reply(Answer::Unreadable(reason))])),
         }))
     }

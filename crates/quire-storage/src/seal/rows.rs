@@ -31,7 +31,7 @@ pub(crate) fn encode(
     segment_id: impl FnMut() -> u64,
 ) -> Result<SealOutput, SealError> {
     let (rows, dropped) = live(def, batches, deleted)?;
-    let segments = rewrite::encode(def, rows, (term, parts), &|_| Ok(vec![]), segment_id);
+    let segments = rewrite::encode(def, rows, (term, parts), segment_id);
     Ok(SealOutput { segments: segments.map_err(|e| SealError::Encode { table: def.id, reason: e.to_string() })?, dropped })
 }
 

@@ -16,7 +16,7 @@ use quire_types::{
 
 use super::two_columns::{Rows, T, read, table};
 use crate::compact::choose::{self, DeleteCount, DeleteCounts, Job};
-use crate::compact::merge::{self, MergeOutput};
+use crate::compact::merge::{self, Merge};
 use crate::persist::{self, StoreIndex};
 use crate::seal::rows;
 use crate::store::{OrderedStore, RocksStore};
@@ -202,9 +202,9 @@ impl World {
     fn begin_compact(&mut self, inputs: Vec<Arc<SegmentMeta>>) {
         let deleted = self.state.view().tables[&T].deleted.clone();
         let read: Vec<_> = inputs.iter().map(|s| (s.clone(), self.objects[&s.id].clone())).collect();
-        let ids = self.ids();
-        let MergeOutput { segments, dropped } = merge::merge(&self.def(), &read, &deleted, None, Term(1), ids).unwrap();
-        let outputs = self.put(segments);
+        let (mut ids, merge) = (self.ids(), Merge::plan(self.def(), read, &deleted, (None, false)).unwrap());
+        let segments = (0..merge.outputs()).map(|output| merge.encode(output, SegmentId(ids()), Term(1)).unwrap()).collect();
+        let (outputs, dropped) = (self.put(segments), merge.dropped.clone());
         self.begun.push(LogEntry::Compact(Compact { table: T, inputs: inputs.iter().map(|s| s.id).collect(), outputs, dropped }));
     }
 
@@ -217,6 +217,7 @@ impl World {
             match choose::choose(&def, &rows, &counted, 1) {
                 None => return,
                 Some(Job::Merge(inputs)) => return self.begin_compact(inputs),
+                Some(Job::Index(_) | Job::Recluster(_)) => unreachable!("footers decide those"),
                 Some(Job::Rewrite(segment)) => {
                     let object = &self.objects[&segment.id];
                     let reads = merge::row_id_reads(&segment);

@@ -46,7 +46,7 @@ fn view(segments: Vec<Arc<SegmentMeta>>, deleted: impl IntoIterator<Item = u64>)
 fn merged(rows: &TableView) -> Vec<u64> {
     match choose(&table(), rows, &DeleteCounts::new(), 1) {
         Some(Job::Merge(segments)) => segments.iter().map(|s| s.id.0).collect(),
-        Some(Job::Rewrite(segment)) => panic!("rewrite of {}", segment.id),
+        Some(other) => panic!("{} of {}", other.kind(), other.inputs()[0].id),
         None => vec![],
     }
 }

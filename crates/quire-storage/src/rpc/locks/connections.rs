@@ -91,6 +91,8 @@ pub(super) struct Node {
     requests: Arc<()>,
     /// The LSN of the last snapshot sent to the node.
     sent_lsn: Lsn,
+    /// The tables whose rows the node wanted with its last snapshot.
+    interest: Option<Arc<v1::Interest>>,
 }
 
 impl Node {
@@ -128,14 +130,14 @@ impl StreamGuard {
     /// Returns the LSN of the node's last snapshot and the changes since, if they are small. Sent with a grant, they save the next holder
     /// of a contended row a round trip.
     fn next_snapshot(&self, published: &PublishedState) -> Option<(Lsn, v1::SnapshotReply)> {
-        let from = self.state.lock().nodes.get(&self.client)?.sent_lsn;
+        let (from, interest) = self.state.lock().nodes.get(&self.client).map(|node| (node.sent_lsn, node.interest.clone()))?;
         if from == Lsn(0) || published.view().lsn.0 > from.0 + GRANT_ENTRIES_MAX {
             return None;
         }
         let since = published.since(&published.log_name()?, from, true).filter(|since| !since.full)?;
-        let rows = parts::inline_rows(&since);
-        let snapshot = parts::of(since, rows).next().filter(|part| !part.continues && part.encoded_len() <= GRANT_BYTES_MAX)?;
-        self.state.lock().note_snapshot(self.client, Lsn(snapshot.lsn));
+        let snapshot =
+            parts::of(since, interest.as_deref()).next().filter(|part| !part.continues && part.encoded_len() <= GRANT_BYTES_MAX)?;
+        self.state.lock().note_snapshot(self.client, Lsn(snapshot.lsn), interest);
         Some((from, snapshot))
     }
 }
@@ -181,9 +183,9 @@ impl State {
         self.nodes.get_mut(&client).into_iter().for_each(|node| node.listing = Listing::Expelling);
     }
 
-    fn note_snapshot(&mut self, client: ClientId, lsn: Lsn) {
+    fn note_snapshot(&mut self, client: ClientId, lsn: Lsn, interest: Option<Arc<v1::Interest>>) {
         if let Some(node) = self.nodes.get_mut(&client) {
-            node.sent_lsn = node.sent_lsn.max(lsn);
+            (node.sent_lsn, node.interest) = (node.sent_lsn.max(lsn), interest);
         }
     }
 
@@ -343,7 +345,16 @@ impl LockService {
     fn attach_stream(&self, state: &mut State, client: ClientId, epoch: u64, listing: Listing) -> Result<Replies<v1::LockEvent>, Status> {
         let leadership = state.leadership.ok_or_else(not_ready)?;
         let (events, outgoing) = mpsc::unbounded_channel();
-        let node = Node { events: Some(events), listing, epoch, sequence: 0, silent_looks: 0, requests: Arc::default(), sent_lsn: Lsn(0) };
+        let node = Node {
+            events: Some(events),
+            listing,
+            epoch,
+            sequence: 0,
+            silent_looks: 0,
+            requests: Arc::default(),
+            sent_lsn: Lsn(0),
+            interest: None,
+        };
         state.nodes.insert(client, node);
         let guard = StreamGuard { state: self.state.clone(), leadership, client, epoch };
         let replica = Arc::downgrade(&self.replica);
@@ -373,8 +384,8 @@ impl LockService {
     }
 
     /// Records that the snapshot at `lsn` is being sent to a compute node.
-    pub(crate) fn note_snapshot(&self, connection: u64, lsn: Lsn) {
-        self.state.lock().note_snapshot(ClientId(connection), lsn);
+    pub(crate) fn note_snapshot(&self, connection: u64, lsn: Lsn, interest: Option<Arc<v1::Interest>>) {
+        self.state.lock().note_snapshot(ClientId(connection), lsn, interest);
     }
 
     /// Returns a guard that keeps a compute node from counting as unresponsive while its lock request waits, such as behind a large log

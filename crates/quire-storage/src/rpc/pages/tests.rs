@@ -15,7 +15,8 @@ async fn serve() -> (tempfile::TempDir, PagesClient<Channel>) {
     let objects = Objects::open(&format!("file://{}/objects", dir.path().display())).unwrap();
     let cache = CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, name: "test" };
     let store = PageStore::open(objects, cache).await.unwrap();
-    let service = PageService::new(Arc::new(store), Arc::new(|| Some(Term(7))), crate::rpc::scans::Scans::new(Box::new(Arc::default)));
+    let scans = Scans::new(Arc::new(crate::rpc::known_segments::KnownSegments::new(None)), None);
+    let service = PageService::new(Arc::new(store), Arc::new(|| Some(("log".into(), Term(7)))), scans);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let server = tonic::transport::Server::builder()
@@ -27,7 +28,7 @@ async fn serve() -> (tempfile::TempDir, PagesClient<Channel>) {
 
 fn upload(segment: u64, content: &[u8], length: u64, checksum: u64) -> Vec<v1::UploadRequest> {
     use v1::upload_request::Part;
-    let header = v1::UploadHeader { table: 3, segment, length, checksum };
+    let header = v1::UploadHeader { table: 3, segment, length, checksum, log_id: String::new() };
     let data = content.chunks(1000).map(|c| Part::Data(Bytes::copy_from_slice(c)));
     std::iter::once(Part::Header(header)).chain(data).map(|part| v1::UploadRequest { part: Some(part) }).collect()
 }
