@@ -11,6 +11,7 @@ use crate::leader::Leader;
 use crate::lock_connection::LockConnections;
 use crate::node::{Dialer, Node};
 use crate::nodes::Nodes;
+use crate::read_tables::ReadTables;
 use crate::recent_rows::RecentRows;
 use crate::snapshot::Snapshots;
 use crate::watched_tables::WatchedTables;
@@ -58,10 +59,7 @@ pub(crate) struct Inner {
     pub(crate) watched_tables: WatchedTables,
     /// The connection to the leader's lock table, with the locks of this node's transactions.
     pub(crate) locks: LockConnections,
-    /// The time until which scan pushdown is suspended after a failure at storage.
-    pub(crate) scans_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
-    /// The time until which requests for single rows by position are suspended after a failure at storage.
-    pub(crate) picks_paused_until: parking_lot::Mutex<Option<quire_kit::clock::Instant>>,
+    pub(crate) read_tables: ReadTables,
     /// The queue of commits that wait to be sent.
     pub(crate) commits: Commits,
     /// The cache of delta rows that arrived with snapshots.
@@ -75,7 +73,7 @@ pub(crate) struct Inner {
 }
 
 /// Returns this machine's host name, or an empty string if the system does not provide it.
-fn machine() -> String {
+pub fn host_name() -> String {
     std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_string()
 }
 
@@ -104,12 +102,11 @@ impl StorageClient {
             snapshots: Snapshots::default(),
             watched_tables: WatchedTables::default(),
             locks: LockConnections::default(),
-            scans_paused_until: parking_lot::Mutex::default(),
-            picks_paused_until: parking_lot::Mutex::default(),
+            read_tables: ReadTables::default(),
             commits: Commits::default(),
             recent_rows: RecentRows::default(),
             reader: quire_kit::random::u128(),
-            reader_name: format!("{}:{}", machine(), std::process::id()),
+            reader_name: format!("{}:{}", host_name(), std::process::id()),
             past: PastViewCache::default(),
             nodes,
         };

@@ -15,13 +15,13 @@ pub use error::ClientError;
 
 mod client;
 mod recent_rows;
-pub use client::StorageClient;
+pub use client::{StorageClient, host_name};
 
 mod tables;
 pub use tables::History;
 
 mod status;
-pub use status::{Hold, MemberStatus, NodeStatus};
+pub use status::{Hold, MemberStatus, NodeStatus, PageServerStatus};
 
 mod node;
 pub use node::{Dialer, Line};
@@ -79,10 +79,17 @@ mod pages;
 
 mod watched_tables;
 
+mod read_tables;
+
+mod shortcuts;
+
 mod scans;
 pub use scans::ScanReply;
 
 mod indexes;
+
+mod lookups;
+pub use lookups::{FoundKeys, KeySearch, Seek, SeekAnswer};
 pub use quire_types::PICKED_ROWS_MAX;
 
 mod scan_share;

@@ -1,4 +1,4 @@
-//! One storage node: its address and its connections.
+//! One storage node or page server: its address and its connections.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use quire_proto::v1::storage_client::StorageClient;
 use quire_proto::v1::tables_client::TablesClient;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
@@ -36,19 +36,29 @@ const FRAME_BYTES_MAX: u32 = 128 << 10;
 /// A gRPC channel to one storage node, which connects on first use and reconnects after a failure.
 pub type Line = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 
-/// Makes the channels to storage nodes. Cheap to clone.
+type Dial = Arc<dyn Fn(&str) -> Result<Line, String> + Send + Sync>;
+
+/// Makes the channels to storage nodes and page servers. Cheap to clone.
 #[derive(Clone)]
-pub struct Dialer(Arc<dyn Fn(&str) -> Result<Line, String> + Send + Sync>);
+pub struct Dialer {
+    dial: Dial,
+    /// Dials a page server, which has a certificate of another role.
+    dial_pages: Dial,
+}
 
 impl Dialer {
     /// Creates a dialer from a function, such as a simulated network. The function's error says why an address is invalid.
     pub fn by(dial: impl Fn(&str) -> Result<Line, String> + Send + Sync + 'static) -> Dialer {
-        Dialer(Arc::new(dial))
+        let dial: Dial = Arc::new(dial);
+        Dialer { dial_pages: dial.clone(), dial }
     }
 
     /// Creates a dialer for the real network, which uses mutual TLS if `trust` is given.
     pub(crate) fn over_network(trust: Option<Arc<Trust>>) -> Dialer {
-        Dialer::by(move |address| connect_lazily(address, trust.clone()))
+        let by = |dial: fn(&Endpoint, Option<Arc<Trust>>) -> Channel, trust: Option<Arc<Trust>>| -> Dial {
+            Arc::new(move |address| connect_lazily(address, &|endpoint| dial(endpoint, trust.clone())))
+        };
+        Dialer { dial: by(quire_link::dial, trust.clone()), dial_pages: by(quire_link::dial_pages, trust) }
     }
 }
 
@@ -63,7 +73,7 @@ impl std::fmt::Debug for Dialer {
 #[error("{0}")]
 pub(crate) struct BadAddress(String);
 
-/// A storage node. Connections are made when first used, and made anew when they break.
+/// A storage node or page server. Connections are made when first used, and made anew when they break.
 #[derive(Debug)]
 pub(crate) struct Node {
     address: String,
@@ -92,6 +102,11 @@ impl Node {
     /// Creates a handle for another node of the group, with the same TLS configuration.
     pub(crate) fn beside(&self, address: &str) -> Node {
         Node::new(address, self.dialer.clone())
+    }
+
+    /// Creates a handle for a page server of the group.
+    pub(crate) fn page_server(&self, address: &str) -> Node {
+        Node::new(address, Dialer { dial: self.dialer.dial_pages.clone(), ..self.dialer.clone() })
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -142,7 +157,7 @@ impl Node {
     }
 
     fn channel(&self, slot: &OnceLock<Result<Line, String>>) -> Result<Line, Status> {
-        slot.get_or_init(|| (self.dialer.0)(&self.address)).clone().map_err(|reason| Status::from_error(Box::new(BadAddress(reason))))
+        slot.get_or_init(|| (self.dialer.dial)(&self.address)).clone().map_err(|reason| Status::from_error(Box::new(BadAddress(reason))))
     }
 }
 
@@ -150,7 +165,7 @@ fn sized_storage(client: StorageClient<Line>) -> StorageClient<Line> {
     client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-fn connect_lazily(address: &str, trust: Option<Arc<Trust>>) -> Result<Line, String> {
+fn connect_lazily(address: &str, dial: &dyn Fn(&Endpoint) -> Channel) -> Result<Line, String> {
     let uri = if address.contains("://") { address.to_string() } else { format!("http://{address}") };
     let endpoint = Endpoint::from_shared(uri).map_err(|e| format!("{address:?} is no address: {e}"))?;
     if endpoint.uri().host().is_none_or(str::is_empty) {
@@ -166,5 +181,5 @@ fn connect_lazily(address: &str, trust: Option<Arc<Trust>>) -> Result<Line, Stri
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX);
-    Ok(Line::new(quire_link::dial(&endpoint, trust).map_err(|error| Status::from_error(error.into()))))
+    Ok(Line::new(dial(&endpoint).map_err(|error| Status::from_error(error.into()))))
 }

@@ -1,4 +1,4 @@
-//! The set of storage nodes: the configured addresses, and the group's current members.
+//! The set of storage nodes: the configured addresses, the group's current members, and its page servers.
 //!
 //! Members change during a client's life. The client polls the membership, so the configured addresses need to reach the group only once.
 
@@ -17,6 +17,7 @@ use crate::client::StorageClient;
 use crate::leader_watch::LeaderWatches;
 use crate::node::{Line, Node};
 use crate::page_queue::PageQueue;
+use crate::shortcuts::Pauses;
 
 /// The interval between polls of the group's membership. A client loses the group if all nodes that it knows leave between two polls.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,21 +33,27 @@ pub(crate) struct Nodes {
 #[derive(Debug)]
 struct KnownNodes {
     members: Arc<[Member]>,
+    page_servers: Arc<[Member]>,
+    /// What the page servers have announced of themselves.
+    announced: Vec<v1::PageServer>,
     /// The nodes by the id that each reported. The address that this client reached is preferred to the one that the group lists.
     by_number: BTreeMap<u64, Arc<Node>>,
 }
 
-/// A member of the storage group, with its page queue.
+/// A member of the storage group or a page server, with its page queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
+    /// The name by which pages are assigned to the node.
+    pub(crate) name: Arc<str>,
     pub(crate) node: Arc<Node>,
     /// The queue of page reads for this node.
     pub(crate) pages: Arc<PageQueue>,
+    pub(crate) pauses: Arc<Pauses>,
 }
 
 impl Member {
     fn new(node: Arc<Node>) -> Member {
-        Member { pages: Arc::new(PageQueue::new(node.clone())), node }
+        Member { name: node.address().into(), pages: Arc::new(PageQueue::new(node.clone())), pauses: Arc::default(), node }
     }
 }
 
@@ -56,7 +63,10 @@ type Answer = (Arc<Node>, v1::ListMembersReply);
 impl Nodes {
     pub(crate) fn new(configured: Vec<Arc<Node>>) -> Nodes {
         let members = configured.iter().cloned().map(Member::new).collect();
-        Nodes { configured, known: Mutex::new(KnownNodes { members, by_number: BTreeMap::new() }) }
+        Nodes {
+            configured,
+            known: Mutex::new(KnownNodes { members, page_servers: Arc::default(), announced: vec![], by_number: BTreeMap::new() }),
+        }
     }
 
     /// Returns the nodes at the configured addresses.
@@ -69,7 +79,18 @@ impl Nodes {
         self.known.lock().members.clone()
     }
 
-    async fn look(&self) {
+    /// Returns the page servers that the members list, and then the members.
+    pub(crate) fn serving_pages(&self) -> [Arc<[Member]>; 2] {
+        let known = self.known.lock();
+        [known.page_servers.clone(), known.members.clone()]
+    }
+
+    pub(crate) fn announced(&self) -> Vec<v1::PageServer> {
+        self.known.lock().announced.clone()
+    }
+
+    /// Asks the configured nodes and the members for their lists.
+    pub(crate) async fn look(&self) {
         let members = self.members();
         let others = members.iter().map(|member| &member.node).filter(|node| !self.configured.iter().any(|known| Arc::ptr_eq(known, node)));
         let asked = self.configured.iter().chain(others).cloned();
@@ -96,6 +117,24 @@ impl Nodes {
             tracing::info!(?addresses, "the storage group has other members");
             known.members = members.into();
         }
+        self.learn_page_servers(&mut known, page_servers(&answers));
+    }
+
+    fn learn_page_servers(&self, known: &mut KnownNodes, listed: Vec<&v1::PageServer>) {
+        known.announced = listed.iter().copied().cloned().collect();
+        let is_same = |old: &Member, new: &v1::PageServer| *old.name == new.name && old.node.address() == new.address;
+        if listed.len() == known.page_servers.len() && known.page_servers.iter().zip(&listed).all(|(old, new)| is_same(old, new)) {
+            return;
+        }
+        tracing::info!(names = ?listed.iter().map(|server| &server.name).collect::<Vec<_>>(), "the storage group has other page servers");
+        let member = |server: &v1::PageServer| match known.page_servers.iter().find(|old| is_same(old, server)) {
+            Some(old) => Some(old.clone()),
+            None => Some(Member {
+                name: server.name.as_str().into(),
+                ..Member::new(Arc::new(self.configured.first()?.page_server(&server.address)))
+            }),
+        };
+        known.page_servers = listed.into_iter().filter_map(member).collect();
     }
 
     fn find(&self, known: &KnownNodes, member: &v1::MemberAddress) -> Option<Member> {
@@ -109,6 +148,14 @@ impl Nodes {
         let same = known.members.iter().find(|old| Arc::ptr_eq(&old.node, &node));
         Some(same.cloned().unwrap_or_else(|| Member::new(node)))
     }
+}
+
+/// Returns the page servers that any of the nodes lists, by name. Of two with one name, the one that started later counts.
+fn page_servers(answers: &[Answer]) -> Vec<&v1::PageServer> {
+    let mut servers: Vec<&v1::PageServer> = answers.iter().flat_map(|(_, reply)| &reply.page_servers).collect();
+    servers.sort_by_key(|server| (server.name.as_str(), std::cmp::Reverse(server.started_us)));
+    servers.dedup_by_key(|server| server.name.clone());
+    servers
 }
 
 async fn ask(mut client: MembersClient<Line>) -> Option<v1::ListMembersReply> {
@@ -149,7 +196,7 @@ mod tests {
 
     fn reply(node_id: u64, as_of: u64, members: &[(u64, &str)]) -> v1::ListMembersReply {
         let member = |(node_id, address): &(u64, &str)| v1::MemberAddress { node_id: *node_id, address: (*address).to_string() };
-        v1::ListMembersReply { node_id, log: "f1".into(), as_of, members: members.iter().map(member).collect(), removed: vec![] }
+        v1::ListMembersReply { node_id, log: "f1".into(), as_of, members: members.iter().map(member).collect(), ..Default::default() }
     }
 
     fn addresses(nodes: &Nodes) -> Vec<String> {

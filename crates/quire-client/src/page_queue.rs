@@ -69,10 +69,6 @@ impl PageQueue {
         PageQueue { node, state: Mutex::default() }
     }
 
-    pub(crate) fn address(&self) -> &str {
-        self.node.address()
-    }
-
     /// Whether a request to the node failed recently.
     pub(crate) fn is_down(&self) -> bool {
         self.state.lock().down_until.is_some_and(|until| clock::now() < until)

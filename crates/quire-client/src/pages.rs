@@ -1,6 +1,5 @@
-//! Page reads: the choice of the storage node, and failover to the next.
+//! Page reads: the choice of the page server or storage node, and failover to the next.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,9 +9,8 @@ use quire_types::{PageError, PageId, PageRead, PageSource, SegmentId, SegmentMet
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::client::StorageClient;
-use crate::node::Node;
-use crate::nodes::Member;
-use crate::page_queue::{Miss, PageQueue};
+use crate::nodes::{Member, Nodes};
+use crate::page_queue::Miss;
 
 /// The initial inactivity timeout of a page request, after which the next replica is tried. It doubles in each round.
 const PATIENCE_FIRST: Duration = Duration::from_secs(2);
@@ -20,32 +18,34 @@ const PATIENCE_MAX: Duration = Duration::from_secs(10);
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// Orders the replicas for a page by rendezvous hashing, so that each page is cached on only one node. Recently failed nodes come last. A
-/// row group's columns are adjacent in the object and share a node, which reads them together.
-fn order(members: &[Member], page: PageId) -> Vec<Arc<PageQueue>> {
-    let mut queues: Vec<Arc<PageQueue>> = members.iter().map(|member| member.pages.clone()).collect();
-    queues.sort_by_cached_key(|q| (q.is_down(), std::cmp::Reverse(score(q.address(), page.segment.0, page.row_group))));
-    queues
+/// The number of page servers that are asked for a page before the group's members.
+const PAGE_SERVERS_ASKED: usize = 2;
+
+/// Orders nodes for a row group by rendezvous hashing, so that each page is cached on only one node. Recently failed nodes come last. A row
+/// group's columns are adjacent in the object and share a node, which reads them together. All that lookups read of a segment goes by its
+/// first row group.
+fn ranked(nodes: &[Member], segment: SegmentId, row_group: u32) -> Vec<&Member> {
+    let row_group = if row_group < PageId::FIRST_PART { u64::from(row_group) } else { 0 };
+    let seed = segment.0.wrapping_add(row_group.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    let mut nodes: Vec<&Member> = nodes.iter().collect();
+    nodes.sort_by_cached_key(|node| (node.pages.is_down(), std::cmp::Reverse(xxh3_64_with_seed(node.name.as_bytes(), seed))));
+    nodes
 }
 
-impl StorageClient {
-    /// Returns the first node in a segment's rendezvous order, preferring nodes that have not failed recently.
-    pub(crate) fn answering_node(&self, segment: SegmentId) -> Option<Arc<Node>> {
-        let members = self.inner.nodes.members();
-        let best = members.iter().max_by_key(|member| (!member.pages.is_down(), score(member.node.address(), segment.0, 0)));
-        best.map(|member| member.node.clone())
+impl Nodes {
+    /// Returns the nodes to ask for a row group, in turn: two page servers that have not just failed, and then the group's members.
+    pub(crate) fn in_order(&self, segment: SegmentId, row_group: u32) -> Vec<Member> {
+        let [page_servers, members] = self.serving_pages();
+        let page_servers = ranked(&page_servers, segment, row_group).into_iter().filter(|server| !server.pages.is_down());
+        page_servers.take(PAGE_SERVERS_ASKED).chain(ranked(&members, segment, row_group)).cloned().collect()
     }
 
-    /// The nodes in rendezvous order for a segment's row group.
-    pub(crate) fn nodes_for(&self, segment: u64, row_group: u32) -> Vec<Arc<Node>> {
-        let mut nodes: Vec<Arc<Node>> = self.inner.nodes.members().iter().map(|member| member.node.clone()).collect();
-        nodes.sort_by_cached_key(|n| std::cmp::Reverse(score(n.address(), segment, row_group)));
-        nodes
+    /// Returns the node that may scan or search a row group: one of its two page servers, or its member if the group has no page server.
+    pub(crate) fn owner(&self, segment: SegmentId, row_group: u32, is_willing: &dyn Fn(&Member) -> bool) -> Option<Member> {
+        let [page_servers, members] = self.serving_pages();
+        let (nodes, count) = if page_servers.is_empty() { (members, 1) } else { (page_servers, PAGE_SERVERS_ASKED) };
+        ranked(&nodes, segment, row_group).into_iter().take(count).find(|node| is_willing(node)).cloned()
     }
-}
-
-fn score(address: &str, segment: u64, row_group: u32) -> u64 {
-    xxh3_64_with_seed(address.as_bytes(), segment.wrapping_add(u64::from(row_group).wrapping_mul(0x9E37_79B9_7F4A_7C15)))
 }
 
 #[async_trait]
@@ -53,7 +53,7 @@ impl PageSource for StorageClient {
     async fn page(&self, read: PageRead) -> Result<Bytes, PageError> {
         let deadline = self.inner.deadlines.page + read.extra_time();
         let end = clock::now() + deadline;
-        let mut replicas = order(&self.inner.nodes.members(), read.page);
+        let mut replicas = self.inner.nodes.in_order(read.page.segment, read.page.row_group);
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut patience = PATIENCE_FIRST;
         let mut lost: Option<PageError> = None;
@@ -62,7 +62,7 @@ impl PageSource for StorageClient {
             let mut asked_again = Vec::new();
             for replica in replicas {
                 let left = end.saturating_duration_since(clock::now());
-                let miss = match clock::timeout(left, replica.fetch(read, patience + read.extra_time())).await {
+                let miss = match clock::timeout(left, replica.pages.fetch(read, patience + read.extra_time())).await {
                     Ok(Ok(bytes)) => return Ok(bytes),
                     Ok(Err(miss)) => miss,
                     Err(_) => {
@@ -99,13 +99,13 @@ impl PageSource for StorageClient {
 
 #[cfg(test)]
 mod tests {
-    use quire_types::ColumnId;
+    use std::sync::Arc;
 
     use super::*;
-    use crate::nodes::Nodes;
+    use crate::node::Node;
 
     #[test]
-    fn row_groups_spread_evenly_and_one_stays_together() {
+    fn row_groups_spread_evenly() {
         let nodes: Vec<_> = ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"]
             .iter()
             .map(|a| Arc::new(Node::new(a, crate::Dialer::over_network(None))))
@@ -114,10 +114,8 @@ mod tests {
         let mut first = [0usize; 3];
         for segment in 0..300u64 {
             for row_group in 0..8 {
-                let page = |column| PageId { segment: SegmentId(segment * 7919), row_group, column: ColumnId(column) };
-                let replicas = order(&members, page(1));
-                assert_eq!(replicas[0].address(), order(&members, page(9))[0].address());
-                first[nodes.iter().position(|n| n.address() == replicas[0].address()).expect("one of them")] += 1;
+                let replicas = ranked(&members, SegmentId(segment * 7919), row_group);
+                first[nodes.iter().position(|n| n.address() == replicas[0].node.address()).expect("one of them")] += 1;
             }
         }
         assert!(first.iter().all(|&n| (700..900).contains(&n)), "{first:?}");

@@ -1,24 +1,18 @@
 //! Pushdown: storage filters a row group and sends the rows that are left.
 
 use std::io::Read;
-use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use prost::Message;
-use quire_kit::clock;
 use quire_proto::v1;
 use quire_proto::v1::scan_reply::Outcome;
-use quire_types::{READ_BYTES_MAX, RowFilter};
-use tonic::{Code, Status};
+use quire_types::{READ_BYTES_MAX, RowFilter, SegmentMeta};
+use tonic::Status;
 
 use crate::client::StorageClient;
-
-/// The timeout for a pushed-down scan. It may wait for the object store twice, and behind the node's other scans.
-const DEADLINE: Duration = Duration::from_secs(3);
-/// How long pushdown is suspended after a failure. Pages are read instead, which have retries and other replicas.
-const PAUSE: Duration = Duration::from_secs(5);
-/// How long pushdown is suspended if storage does not support it. An earlier version logs each such call.
-const REFUSED_PAUSE: Duration = Duration::from_secs(300);
+use crate::node::Node;
+use crate::shortcuts::Shortcut;
 
 /// Storage's answer to a [`RowFilter`].
 #[derive(Debug)]
@@ -39,42 +33,33 @@ pub enum ScanReply {
 }
 
 impl StorageClient {
-    /// Pushes a filter down to the storage node that caches the row group, without retries. Any failure counts as declined, and the
+    /// Pushes a filter down to the node that caches a row group of `segment`, without retries. Any failure counts as declined, and the
     /// fallback to pages reports real errors.
-    pub async fn scan(&self, filter: &RowFilter) -> ScanReply {
-        if self.inner.scans_paused_until.lock().is_some_and(|until| clock::now() < until) {
-            return ScanReply::Declined;
-        }
-        let status = match clock::timeout(DEADLINE, self.ask_for_scan(filter)).await {
-            Ok(Ok(reply)) => return reply,
-            Ok(Err(status)) => status,
-            Err(_) => Status::deadline_exceeded("no rows in time"),
-        };
-        tracing::debug!(%status, "storage has not filtered a row group: its pages are read");
-        let pause = if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) { REFUSED_PAUSE } else { PAUSE };
-        *self.inner.scans_paused_until.lock() = Some(clock::now() + pause);
-        ScanReply::Declined
+    pub async fn scan(&self, segment: &SegmentMeta, filter: &RowFilter) -> ScanReply {
+        let Some(taker) = self.taker(Shortcut::Scan, filter.segment, filter.row_group) else { return ScanReply::Declined };
+        let ask = |descriptions| ask_for_scan(&taker.node, v1::ScanRequest { descriptions, ..filter.into() }).boxed();
+        taker.try_shortcut(Shortcut::Scan, &[segment], &ask).await.unwrap_or(ScanReply::Declined)
     }
+}
 
-    async fn ask_for_scan(&self, filter: &RowFilter) -> Result<ScanReply, Status> {
-        let Some(node) = self.nodes_for(filter.segment.0, filter.row_group).into_iter().next() else { return Ok(ScanReply::Declined) };
-        let reply = node.pages()?.scan(v1::ScanRequest::from(filter)).await?.into_inner();
-        let moved_bytes = reply.encoded_len() as u64;
-        metrics::counter!("quire_client_scan_bytes_total").increment(moved_bytes);
-        match reply.outcome() {
-            Outcome::Declined => Ok(ScanReply::Declined),
-            Outcome::TooMany => Ok(ScanReply::TooMany),
-            Outcome::Found if reply.checksum != reply.checksum_of_rows() => {
-                tracing::warn!(node = node.address(), "checksum mismatch in filtered rows, reading their pages");
-                metrics::counter!("quire_client_page_checksum_failures_total").increment(1);
-                Ok(ScanReply::Declined)
-            }
-            Outcome::Found => {
-                let mut rows = vec![];
-                let read = lz4_flex::frame::FrameDecoder::new(reply.rows.as_ref()).take(READ_BYTES_MAX as u64).read_to_end(&mut rows);
-                read.map_err(|error| Status::data_loss(format!("malformed rows: {error}")))?;
-                Ok(ScanReply::Found { positions: reply.positions, rows: rows.into(), moved_bytes })
-            }
+async fn ask_for_scan(node: &Node, request: v1::ScanRequest) -> Result<(ScanReply, Vec<u64>), Status> {
+    let reply = node.pages()?.scan(request).await?.into_inner();
+    let moved_bytes = reply.encoded_len() as u64;
+    metrics::counter!("quire_client_scan_bytes_total").increment(moved_bytes);
+    let answer = match reply.outcome() {
+        Outcome::Declined => ScanReply::Declined,
+        Outcome::TooMany => ScanReply::TooMany,
+        Outcome::Found if reply.checksum != reply.checksum_of_rows() => {
+            tracing::warn!(node = node.address(), "checksum mismatch in filtered rows, reading their pages");
+            metrics::counter!("quire_client_page_checksum_failures_total").increment(1);
+            ScanReply::Declined
         }
-    }
+        Outcome::Found => {
+            let mut rows = vec![];
+            let read = lz4_flex::frame::FrameDecoder::new(reply.rows.as_ref()).take(READ_BYTES_MAX as u64).read_to_end(&mut rows);
+            read.map_err(|error| Status::data_loss(format!("malformed rows: {error}")))?;
+            ScanReply::Found { positions: reply.positions, rows: rows.into(), moved_bytes }
+        }
+    };
+    Ok((answer, reply.undescribed))
 }

@@ -273,11 +273,12 @@ async fn refresh(inner: &Arc<Inner>, read_checks: Vec<(v1::ReadCheck, oneshot::S
             let state = inner.snapshots.state.lock();
             (state.known.clone(), state.definitions)
         };
-        let result = ask(&node, known.as_ref(), locks.clone(), read_checks.clone()).await.and_then(|mut answer| {
-            let (answers, outdated) = (answer.locks.take(), std::mem::take(&mut answer.outdated_tables));
-            inner.watched_tables.set(std::mem::take(&mut answer.watched_tables));
-            Ok((take_answer(inner, known, answer, definitions)?, answers, outdated))
-        });
+        let result =
+            ask(&node, known.as_ref(), locks.clone(), read_checks.clone(), inner.read_tables.interest()).await.and_then(|mut answer| {
+                let (answers, outdated) = (answer.locks.take(), std::mem::take(&mut answer.outdated_tables));
+                inner.watched_tables.set(std::mem::take(&mut answer.watched_tables));
+                Ok((take_answer(inner, known, answer, definitions)?, answers, outdated))
+            });
         if let Err(status) = &result {
             inner.snapshots.state.lock().trouble = Some(crate::error::reason(node.address(), status));
         }
@@ -309,6 +310,7 @@ async fn ask(
     known: Option<&LeasedView>,
     locks: Option<v1::LockOperations>,
     read_checks: Vec<v1::ReadCheck>,
+    interest: v1::Interest,
 ) -> Result<Answer, Status> {
     let request = v1::SnapshotRequest {
         log_id: known.map(|k| k.log_id.clone()).unwrap_or_default(),
@@ -316,6 +318,7 @@ async fn ask(
         names_only: true,
         locks,
         read_checks,
+        interest: Some(interest),
     };
     let asked = clock::now();
     joined(snapshot_calls::ask(node, request).await?, asked)
@@ -344,9 +347,11 @@ fn joined(parts: Vec<v1::SnapshotReply>, asked: Instant) -> Result<Answer, Statu
         (answer.locks, answer.outdated_tables, answer.watched_tables) = (part.locks, part.outdated_tables, part.watched_tables);
         answer.rows.extend(part.rows);
         answer.segments.extend(part.segments);
+        let malformed = |error: quire_proto::Malformed| Status::data_loss(format!("malformed snapshot: {error}"));
         for change in part.changes {
-            answer.changes.push(Change::try_from(change).map_err(|e| Status::data_loss(format!("malformed snapshot: {e}")))?);
+            answer.changes.push(Change::try_from(change).map_err(malformed)?);
         }
+        part.brief_changes.into_iter().try_for_each(|change| quire_proto::decode_brief(change, &mut answer.changes)).map_err(malformed)?;
     }
     answer.ok_or_else(|| Status::data_loss("a snapshot without parts"))
 }

@@ -85,6 +85,21 @@ pub struct MemberStatus {
     pub matched_index: Option<u64>,
 }
 
+/// A page server, as it has last announced itself to the storage group.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct PageServerStatus {
+    /// The name by which pages are assigned to the server.
+    pub name: String,
+    pub address: String,
+    /// The server's version of Quire.
+    pub version: String,
+    /// When the server started, in microseconds since 1970-01-01 UTC.
+    pub started_us: u64,
+    pub running_jobs: u32,
+    /// The jobs that the server has completed since it started.
+    pub finished_jobs: u64,
+}
+
 /// A retention hold: a reason why storage keeps a past state of the database readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
@@ -120,17 +135,45 @@ impl StorageClient {
 
     /// Fetches the cluster's status from the leader.
     pub async fn leader_status(&self) -> Result<NodeStatus, ClientError> {
+        self.leader_status_within(DEADLINE).await
+    }
+
+    /// Fetches the log's feature level from the leader, and waits through an election.
+    pub async fn level(&self) -> Result<u32, ClientError> {
+        Ok(self.leader_status_within(self.inner.deadlines.snapshot).await?.level)
+    }
+
+    async fn leader_status_within(&self, deadline: Duration) -> Result<NodeStatus, ClientError> {
         let attempt = |node: Arc<Node>| async move {
             let status = node.admin()?.status(v1::StatusRequest {}).await?.into_inner();
             if status.leader == status.node_id { Ok(status) } else { Err(tonic::Status::unavailable("this node does not lead the log")) }
         };
-        let status = self.inner.leader.call(DEADLINE, attempt).await;
+        let status = self.inner.leader.call(deadline, attempt).await;
         status.map(NodeStatus::from).map_err(|failed| ClientError::Unavailable { reason: failed.reason })
     }
 
     /// Fetches the status from each member of the storage group, omitting members that do not answer.
     pub async fn members_status(&self) -> Vec<NodeStatus> {
         join_all(self.inner.nodes.members().iter().map(|member| ask(&member.node))).await.into_iter().flatten().collect()
+    }
+
+    /// Fetches the page servers that any storage node lists, by name.
+    pub async fn page_servers(&self) -> Vec<PageServerStatus> {
+        self.inner.nodes.look().await;
+        self.known_page_servers()
+    }
+
+    /// Returns the page servers as of the last poll of [`StorageClient::follow_members`].
+    pub fn known_page_servers(&self) -> Vec<PageServerStatus> {
+        let status = |v1::PageServer { name, address, version, started_us, running_jobs, finished_jobs, .. }| PageServerStatus {
+            name,
+            address,
+            version,
+            started_us,
+            running_jobs,
+            finished_jobs,
+        };
+        self.inner.nodes.announced().into_iter().map(status).collect()
     }
 
     /// Fetches the status from each configured node, in the order of the addresses.

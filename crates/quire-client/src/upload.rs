@@ -1,4 +1,4 @@
-//! Uploads of segments to the object store, through a storage node.
+//! Uploads of segments to the object store, through a page server or a storage node.
 
 use std::time::Duration;
 
@@ -33,8 +33,14 @@ impl StorageClient {
         }
         let transfer = Duration::from_secs(length / TRANSFER_BYTES_PER_SECOND_MIN);
         let end = clock::now() + self.inner.deadlines.upload + transfer;
-        let header = v1::UploadHeader { table: table.0, segment: segment.0, length, checksum: checksum(&file) };
-        let nodes = self.nodes_for(segment.0, 0).into_iter().cycle();
+        let header = v1::UploadHeader {
+            table: table.0,
+            segment: segment.0,
+            length,
+            checksum: checksum(&file),
+            log_id: self.log_id().unwrap_or_default(),
+        };
+        let nodes = self.inner.nodes.in_order(segment, 0).into_iter().map(|member| member.node).cycle();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut last = String::from("no storage address is configured");
         for node in nodes {
@@ -42,7 +48,7 @@ impl StorageClient {
             if left.is_zero() {
                 break;
             }
-            let status = match clock::timeout(left.min(ATTEMPT_MAX + transfer), send(&node, header, &file)).await {
+            let status = match clock::timeout(left.min(ATTEMPT_MAX + transfer), send(&node, header.clone(), &file)).await {
                 Ok(Ok(term)) => return Ok(term),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("the upload was not acknowledged in time"),

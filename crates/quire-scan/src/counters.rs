@@ -64,11 +64,14 @@ impl ScanCounters {
                 self.pages_disk.fetch_add(1, Ordering::Relaxed);
                 self.bytes_disk.fetch_add(moved, Ordering::Relaxed);
             }
-            Tier::Remote => {
-                self.pages_remote.fetch_add(1, Ordering::Relaxed);
-                self.bytes_remote.fetch_add(moved, Ordering::Relaxed);
-            }
+            Tier::Remote => self.remote(moved),
         }
+    }
+
+    /// Counts a page or an answer of `moved` bytes from storage.
+    pub fn remote(&self, moved: u64) {
+        self.pages_remote.fetch_add(1, Ordering::Relaxed);
+        self.bytes_remote.fetch_add(moved, Ordering::Relaxed);
     }
 
     /// Adds the fraction `used / rows` of the columns' memory size to the scan's counter of bytes examined.

@@ -165,7 +165,7 @@ pub trait ColumnSource: Send + Sync + 'static {
     }
 
     /// Asks storage to filter a row group and send the matching rows.
-    async fn filtered(&self, _filter: &RowFilter) -> FilterResponse {
+    async fn filtered(&self, _segment: &SegmentMeta, _filter: &RowFilter) -> FilterResponse {
         FilterResponse::Declined
     }
 

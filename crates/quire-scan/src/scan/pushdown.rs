@@ -156,7 +156,7 @@ impl Scan {
             selection,
             rows_max: self.rows_max(segment, row_group) as u32,
         };
-        match self.source.filtered(&filter).await {
+        match self.source.filtered(segment, &filter).await {
             FilterResponse::Rows { positions, columns: values, moved_bytes } => {
                 ScanCounters::add(&self.counters.row_groups_pushed, 1);
                 ScanCounters::add(&self.counters.bytes_remote, moved_bytes as usize);
