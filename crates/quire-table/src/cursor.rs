@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -142,13 +142,7 @@ impl Cursor {
         let state = &mut *self.0;
         let key = state.path.as_ref().and_then(|path| path.checked.as_ref()).expect("the path is that of a key");
         let Lookup { index, probe, .. } = &mut state.lookup;
-        if keys.columns().iter().any(|column| column.is_null(row)) {
-            probe.clear();
-        } else if let Some(parts) = key.run_parts(keys, row)? {
-            probe.set_row(index.parts(), &parts, 0)?;
-        } else {
-            probe.set_row(index.parts(), keys.columns(), row)?;
-        }
+        probe.set_key(index.parts(), key, keys, row)?;
         state.begin(Direction::Unordered, usize::MAX, false);
         Ok(())
     }
@@ -181,10 +175,10 @@ impl Cursor {
 
     /// Fetches the data that the cursor did not find in memory when it last tried to advance.
     pub fn load(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
-        let Lookup { index, reader, .. } = &mut self.0.lookup;
+        let State { lookup: Lookup { index, reader, .. }, columns, .. } = &mut *self.0;
         async move {
             let fetched = ScanCounters::default();
-            reader.fetch(index, &fetched).await?;
+            reader.fetch(index, columns, &fetched).await?;
             let counts = &mut reader.counts;
             counts.pages_memory += fetched.pages_memory.load(Ordering::Relaxed);
             counts.pages_disk += fetched.pages_disk.load(Ordering::Relaxed);

@@ -9,7 +9,7 @@ use arrow::compute::cast;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quire_cache::{CacheError, PageCache};
+use quire_cache::{CacheError, MemoryCache, PageCache};
 use quire_client::{StorageClient, View};
 use quire_kit::clock::{self, Instant};
 use quire_scan::{ScanError, Tier};
@@ -22,6 +22,7 @@ use crate::access::{TableAccess, TableAccessCache};
 use crate::delta_runs::{DeltaRuns, TableRuns, VisibleRun};
 use crate::indexes::key_form::KeyForms;
 use crate::indexes::run_forms::RunForms;
+use crate::indexes::seeks::{Found, SearchKey};
 use crate::kept_parts::ComputedPageIds;
 use crate::page_looks::PageAccessCounts;
 use crate::partitions::PartitionsCache;
@@ -33,6 +34,8 @@ use crate::usage::Usage;
 
 /// The most parsed segment footers that are cached. One is some tens of kilobytes, so this is about 100 MB, the footers of 4 billion rows.
 const FOOTERS_MAX: usize = 4096;
+/// The capacity of the cache of searches at storage: some ten thousand.
+const SEARCHES_BYTES_MAX: usize = 8 << 20;
 /// The time between two sweeps that evict cached delta rows which have moved to segments, and segments that compaction has replaced. A
 /// reader of an old snapshot has to decode that data again after each sweep.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -50,6 +53,8 @@ pub struct PageColumns {
     rows: RowDecoder,
     accesses: TableAccessCache,
     pub(crate) single_values: SingleValues,
+    /// The results of the latest searches that storage has made in indexes.
+    pub(crate) searches: MemoryCache<SearchKey, Found>,
     /// The pages from which storage has been asked for filtered rows.
     pub(crate) filtered: Mutex<HashSet<PageId>>,
     pub runs: RunForms,
@@ -76,6 +81,7 @@ impl PageColumns {
             rows: RowDecoder::default(),
             accesses: TableAccessCache::default(),
             single_values: SingleValues::default(),
+            searches: MemoryCache::new(SEARCHES_BYTES_MAX, Found::bytes),
             filtered: Mutex::default(),
             runs: RunForms::default(),
             forms: KeyForms::default(),
@@ -100,6 +106,22 @@ impl PageColumns {
 
     pub(crate) fn row_decoder(&self) -> &RowDecoder {
         &self.rows
+    }
+
+    /// Decodes the rows that storage has picked. Returns `None` unless they are so many and have these columns.
+    pub(crate) fn picked_rows(&self, bytes: &[u8], count: usize, columns: &[(ColumnId, SqlType)]) -> Option<RecordBatch> {
+        let is_as_asked = |rows: &RecordBatch| {
+            rows.num_rows() == count
+                && rows.columns().iter().map(|column| column.data_type().clone()).eq(columns.iter().map(|(_, ty)| ty.arrow()))
+        };
+        // A copy, so that the values keep no more than their own bytes.
+        match self.rows.decode(&Bytes::copy_from_slice(bytes)) {
+            Ok(rows) if is_as_asked(&rows) => Some(rows),
+            other => {
+                tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
+                None
+            }
+        }
     }
 
     pub fn footer(&self, segment: &SegmentMeta) -> Result<Arc<Footer>, ScanError> {

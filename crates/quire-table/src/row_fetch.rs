@@ -1,12 +1,12 @@
-//! Fetches all that a [`RowReader`] has missed, at once: blocks of runs, whole pages where they are worth their memory, and otherwise
-//! single rows, which storage picks in one request.
+//! Fetches all that a [`RowReader`] has missed, at once: searches at storage, blocks of runs, whole pages where they are worth their
+//! memory, and otherwise single rows, which storage picks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{Array, ArrayRef, UInt8Array};
+use arrow::array::{ArrayRef, UInt8Array};
 use arrow::buffer::Buffer;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use quire_types::{ColumnId, PageId, PageRead, SegmentId, SegmentMeta, SqlType, T
 
 use crate::execution::errors::scan_error;
 use crate::indexes::batch_index::BatchIndex;
+use crate::indexes::seeks;
 use crate::indexes::spans::{Index, Span, SpanOrder, first_row};
 use crate::page_reader::{PageColumns, decode_error, moved};
 use crate::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
@@ -36,13 +37,13 @@ const PAGES_MAX: usize = 8;
 /// more.
 const RUNS_MAX: usize = 4;
 /// A column counts as fitting in memory if it takes at most the page cache's size divided by this number.
-const CACHE_PER_COLUMN: u64 = 4;
+pub(crate) const CACHE_PER_COLUMN: u64 = 4;
 /// An index counts as fitting in memory if it takes at most the page cache's size divided by this number. A table has several indexes.
 const CACHE_PER_INDEX: u64 = 16;
 /// The most index leaves that are read ahead at a time: a few megabytes.
 const LEAVES_AHEAD: usize = 256;
 /// The most rows of a segment for which a lookup always reads whole pages instead of single values, however large the table is.
-const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
+pub(crate) const SMALL_SEGMENT_ROWS_MAX: u64 = 32_768;
 /// When a lookup needs this many values of a page at once, the page is read whole if its column fits in memory.
 const MANY_VALUES: usize = 64;
 
@@ -50,6 +51,7 @@ enum FetchedData {
     Page(PageId, ArrayRef),
     Values(Vec<(Place, Window)>),
     BetweenMarks(Place, Window),
+    Searches(seeks::Results),
     /// A fetch that returns no data because it has cached its result: sampled keys with their segment's index, or a batch's index in the
     /// batch.
     Kept,
@@ -71,7 +73,7 @@ impl RowReader {
     }
 
     /// Whether a page's whole column fits in its share of the page cache, assuming that its other pages have as many bytes per row.
-    fn fits(&self, segment: &SegmentMeta, read: PageRead) -> bool {
+    pub(crate) fn fits(&self, segment: &SegmentMeta, read: PageRead) -> bool {
         let row_bytes = decoded_bytes(segment, read) / u64::from(segment.row_groups[read.page.row_group as usize].rows.max(1));
         row_bytes.saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN
     }
@@ -79,32 +81,37 @@ impl RowReader {
     /// Whether a lookup of single values should wait for their whole page to be read. If not, a frequently used page starts loading in the
     /// background.
     fn takes_whole(&self, page: PageId, wanted: &WantedPage) -> Result<bool, SqlError> {
-        let (segment, source) = (&wanted.segment, &self.source);
+        let segment = &wanted.segment;
         let Some(read) = segment.page_read(page.row_group as usize, page.column) else { return Ok(true) };
-        let fits = self.fits(segment, read);
-        if wanted.is_whole || self.is_small(segment, page) || fits && wanted.values.len() >= MANY_VALUES {
+        if wanted.is_whole || self.is_small(segment, page) || self.fits(segment, read) && wanted.values.len() >= MANY_VALUES {
             return Ok(true);
         }
-        let room = (!fits).then(|| source.cache().memory_bytes_max() / CACHE_PER_COLUMN);
+        self.note_look(segment, page, wanted.ty).map(|()| false)
+    }
+
+    /// Counts a lookup that has done without a page, and starts loading the page in the background if it is used often.
+    pub(crate) fn note_look(&self, segment: &Arc<SegmentMeta>, page: PageId, ty: SqlType) -> Result<(), SqlError> {
+        let (Some(read), source) = (segment.page_read(page.row_group as usize, page.column), &self.source) else { return Ok(()) };
+        let room = (!self.fits(segment, read)).then(|| source.cache().memory_bytes_max() / CACHE_PER_COLUMN);
         if source.looks.is_whole_due(page, decoded_bytes(segment, read), room) {
             // The cache reads a page in a task of its own, which the first poll starts.
-            Box::pin(source.page(segment, page.row_group as usize, page.column, wanted.ty))
-                .now_or_never()
-                .transpose()
-                .map_err(scan_error)?;
+            Box::pin(source.page(segment, page.row_group as usize, page.column, ty)).now_or_never().transpose().map_err(scan_error)?;
         }
-        Ok(false)
+        Ok(())
+    }
+
+    /// Whether an index fits in its share of the page cache, given the size of its leaves in one segment.
+    pub(crate) fn index_fits(&self, leaf_bytes: u64, segment: &SegmentMeta) -> bool {
+        leaf_bytes.div_ceil(segment.rows.max(1)).saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_INDEX
     }
 
     /// Starts loading the other leaf blocks of a segment's frequently used index, if the index fits in memory. Otherwise each leaf would
     /// cost some lookup a request.
-    fn read_leaves_ahead(&self, span: &Span, missed: PageRead) -> Result<(), SqlError> {
+    fn read_leaves_ahead(&self, span: &Span) -> Result<(), SqlError> {
         let (SpanOrder::Stored(stored, _), cache) = (&span.order, self.source.cache()) else { return Ok(()) };
         let Some(root) = cache.decoded_if_resident(&stored.root().page) else { return Ok(()) };
         let run = stored.open(kept_bytes(&root)).map_err(run_error)?;
-        let row_bytes = (u64::from(missed.length) * run.leaf_count() as u64).div_ceil(span.segment.rows);
-        let fits = row_bytes.saturating_mul(self.table_rows) <= cache.memory_bytes_max() / CACHE_PER_INDEX;
-        if !fits || !self.source.looks.is_whole_due(stored.root().page, 0, None) {
+        if !self.index_fits(stored.leaf_bytes(), &span.segment) || !self.source.looks.is_whole_due(stored.root().page, 0, None) {
             return Ok(());
         }
         let mut started = 0;
@@ -119,20 +126,36 @@ impl RowReader {
         Ok(())
     }
 
-    /// Fetches all pages, values and index blocks that the reader needed and did not find in memory.
-    pub(crate) async fn fetch(&mut self, index: &Arc<Index>, counters: &ScanCounters) -> Result<(), SqlError> {
+    /// Fetches all pages, values and index blocks that the reader needed and did not find in memory. `columns` are the table
+    /// positions of the columns that will be read of the rows that searches find.
+    pub(crate) async fn fetch(&mut self, index: &Arc<Index>, columns: &[usize], counters: &ScanCounters) -> Result<(), SqlError> {
         let mut misses = self.misses.take().expect("something was missed");
         let fetch = Fetch { source: &self.source, counters };
-        let (mut reads, mut picked, mut runs): (Vec<FetchFuture<'_>>, _, _) = (vec![], vec![], 0);
+        let (mut searches, sent): (Vec<_>, Vec<_>);
+        let (mut reads, mut picked, mut runs): (Vec<FetchFuture<'_>>, _, _) = (vec![], vec![], 0..RUNS_MAX);
+        searches = vec![];
         for order in misses.wanted_orders.drain(..) {
-            if let WantedOrder::Block(span, read) = &order {
-                self.read_leaves_ahead(span, *read)?;
+            match order {
+                WantedOrder::Search(search) => searches.push(search),
+                WantedOrder::Block(span, read) => {
+                    self.read_leaves_ahead(&span)?;
+                    reads.push(fetch.block(index, span, read).boxed());
+                }
+                WantedOrder::Run(span) => reads.extend(runs.next().map(|_| fetch.run(index, span).boxed())),
+                WantedOrder::Marks(span) => reads.push(fetch.marks(index, span).boxed()),
+                WantedOrder::Batch(batch) => {
+                    let index = index.clone();
+                    reads.push(
+                        async move { task::blocking(move || BatchIndex::make(&batch, &index)).await.map(|()| FetchedData::Kept) }.boxed(),
+                    );
+                }
             }
-            let is_run = matches!(order, WantedOrder::Run(_));
-            runs += usize::from(is_run);
-            if !is_run || runs <= RUNS_MAX {
-                reads.push(fetch.order(index, order).boxed());
-            }
+        }
+        sent = self.columns_to_send(index, columns, &searches);
+        if !searches.is_empty() {
+            reads.push(
+                seeks::ask(fetch.source, index, (&searches, &sent), counters).map(|results| Ok(FetchedData::Searches(results))).boxed(),
+            );
         }
         for (page, mut wanted) in misses.wanted_pages.drain() {
             wanted.values.sort_unstable();
@@ -157,6 +180,11 @@ impl RowReader {
                 FetchedData::Page(page, values) => drop(misses.pages.insert(page, values)),
                 FetchedData::Values(values) => misses.values.extend(values),
                 FetchedData::BetweenMarks(place, window) => drop(misses.between_marks.insert(place, window)),
+                FetchedData::Searches(results) => {
+                    self.note_results(index, &searches, &sent, &results)?;
+                    misses.searches.extend(results.searches);
+                    misses.values.extend(results.values);
+                }
                 FetchedData::Kept => {}
             }
         }
@@ -165,7 +193,11 @@ impl RowReader {
     }
 }
 
-async fn cached_block(source: &PageColumns, segment: &SegmentMeta, read: PageRead) -> Result<(ArrayRef, quire_cache::Tier), CacheError> {
+pub(crate) async fn cached_block(
+    source: &PageColumns,
+    segment: &SegmentMeta,
+    read: PageRead,
+) -> Result<(ArrayRef, quire_cache::Tier), CacheError> {
     let rows = segment.rows;
     let checked = move |bytes: Bytes| {
         // A copy: the bytes may be a small part of a large reply.
@@ -195,32 +227,22 @@ impl<'a> Fetch<'a> {
         RowGroup { source: self.source, segment, number, counters: self.counters }
     }
 
-    async fn order(self, index: &Arc<Index>, wanted: WantedOrder) -> Result<FetchedData, SqlError> {
-        match wanted {
-            WantedOrder::Block(span, read) => self.block(index, &span, read).await,
-            WantedOrder::Run(span) => index.build(self.source, &span, self.counters).await.map(|(page, run)| FetchedData::Page(page, run)),
-            WantedOrder::Marks(span) => {
-                let group = self.row_group(&span.segment, span.row_groups.start);
-                let marks = self
-                    .source
-                    .strips
-                    .sooner(false, group.marks().map(|marks| marks.map(Some)).boxed(), async { Ok(None) }.boxed())
-                    .await?;
-                if let SpanOrder::Clustered(kept) = &span.order {
-                    kept.get_or_init(|| marks.filter(|columns| columns.len() >= index.parts().len()));
-                }
-                Ok(FetchedData::Kept)
-            }
-            WantedOrder::Batch(batch) => {
-                let index = index.clone();
-                task::blocking(move || BatchIndex::make(&batch, &index)).await.map(|()| FetchedData::Kept)
-            }
+    async fn run(self, index: &Index, span: Arc<Span>) -> Result<FetchedData, SqlError> {
+        index.build(self.source, &span, self.counters).await.map(|(page, run)| FetchedData::Page(page, run))
+    }
+
+    async fn marks(self, index: &Index, span: Arc<Span>) -> Result<FetchedData, SqlError> {
+        let marks = self.row_group(&span.segment, span.row_groups.start).marks().map(|marks| marks.map(Some));
+        let marks = self.source.strips.sooner(false, marks.boxed(), async { Ok(None) }.boxed()).await?;
+        if let SpanOrder::Clustered(kept) = &span.order {
+            kept.get_or_init(|| marks.filter(|columns| columns.len() >= index.parts().len()));
         }
+        Ok(FetchedData::Kept)
     }
 
     /// Fetches a block of the index that a segment stores. If that fails or is late, builds the index entries from column pages, which
     /// caches may have while the object store is down.
-    async fn block(self, index: &Index, span: &Span, read: PageRead) -> Result<FetchedData, SqlError> {
+    async fn block(self, index: &Index, span: Arc<Span>, read: PageRead) -> Result<FetchedData, SqlError> {
         let stored = async {
             let block =
                 cached_block(self.source, &span.segment, read).await.map_err(|error| decode_error(format!("page {}", read.page), error))?;
@@ -232,7 +254,7 @@ impl<'a> Fetch<'a> {
             if let SpanOrder::Stored(_, has_failed) = &span.order {
                 has_failed.store(true, Ordering::Relaxed);
             }
-            index.build(self.source, span, self.counters).await
+            index.build(self.source, &span, self.counters).await
         };
         self.source.strips.sooner(false, stored.boxed(), built.boxed()).await.map(|(page, block)| FetchedData::Page(page, block))
     }
@@ -264,22 +286,16 @@ impl<'a> Fetch<'a> {
         if count > PICKED_ROWS_MAX {
             return None;
         }
-        let bytes = self.source.client.pick(table, &pick.rows, &pick.columns).await?;
-        let is_as_asked = |rows: &RecordBatch| {
-            rows.num_rows() == count
-                && rows.columns().iter().map(|column| column.data_type().clone()).eq(pick.columns.iter().map(|(_, ty)| ty.arrow()))
-        };
-        // A copy, so that the values keep no more than their own bytes.
-        let rows = match self.source.row_decoder().decode(&Bytes::copy_from_slice(&bytes)) {
-            Ok(rows) if is_as_asked(&rows) => rows,
-            other => {
-                tracing::warn!(error = other.err().map(|error| error.to_string()), "storage has sent other rows than it was asked for");
-                return None;
-            }
-        };
-        self.counters.page(Tier::Remote, bytes.len() as u64, rows.column(0));
-        let values = pick.values(wanted, &rows);
-        self.source.single_values.keep(&values, bytes.len());
+        let mut values = vec![];
+        for (places, bytes) in self.source.client.pick(table, &pick.rows, &pick.columns).await? {
+            let of_segment = |at: &usize| pick.rows[*at].1.iter().map(|position| (pick.rows[*at].0.id, *position)).collect::<Vec<_>>();
+            let asked: Vec<(SegmentId, u32)> = places.iter().flat_map(of_segment).collect();
+            let rows = self.source.picked_rows(&bytes, asked.len(), &pick.columns)?;
+            self.counters.page(Tier::Remote, bytes.len() as u64, rows.column(0));
+            let of_node = pick.values(wanted, &asked, &rows);
+            self.source.single_values.keep(&of_node, bytes.len());
+            values.extend(of_node);
+        }
         Some(values)
     }
 
@@ -296,30 +312,28 @@ impl<'a> Fetch<'a> {
 
 /// A request for storage to pick values: each wanted column of each wanted row. Both lists are in ascending order.
 struct Pick {
-    rows: Vec<(SegmentId, Vec<u32>)>,
+    rows: Vec<(Arc<SegmentMeta>, Vec<u32>)>,
     columns: Vec<(ColumnId, SqlType)>,
 }
 
 impl Pick {
     fn of(wanted: &[(PageId, WantedPage)]) -> Pick {
-        let (mut rows, mut columns) = (BTreeMap::<SegmentId, Vec<u32>>::new(), BTreeMap::new());
+        let (mut rows, mut columns) = (BTreeMap::new(), BTreeMap::new());
         for (page, wanted) in wanted {
-            rows.entry(page.segment).or_default().extend(&wanted.values);
+            rows.entry(page.segment).or_insert_with(|| (wanted.segment.clone(), vec![])).1.extend_from_slice(&wanted.values);
             columns.insert(page.column, wanted.ty);
         }
-        for positions in rows.values_mut() {
+        for (_, positions) in rows.values_mut() {
             positions.sort_unstable();
             positions.dedup();
         }
-        Pick { rows: rows.into_iter().collect(), columns: columns.into_iter().collect() }
+        Pick { rows: rows.into_values().collect(), columns: columns.into_iter().collect() }
     }
 
-    /// Extracts the wanted values from storage's answer, each with its page and position.
-    fn values(&self, wanted: &[(PageId, WantedPage)], answer: &RecordBatch) -> Vec<(Place, Window)> {
-        let rows: Vec<(SegmentId, u32)> =
-            self.rows.iter().flat_map(|(segment, positions)| positions.iter().map(move |at| (*segment, *at))).collect();
+    /// Extracts the wanted values from one node's answer, each with its page and position. `rows` are those of the answer, ascending.
+    fn values(&self, wanted: &[(PageId, WantedPage)], rows: &[(SegmentId, u32)], answer: &RecordBatch) -> Vec<(Place, Window)> {
         let mut values = vec![];
-        for (page, wanted) in wanted {
+        for (page, wanted) in wanted.iter().filter(|(page, _)| rows.binary_search_by_key(&page.segment, |row| row.0).is_ok()) {
             let column = answer.column(self.columns.partition_point(|(id, _)| *id < page.column));
             let row = |position: u32| rows.partition_point(|row| *row < (page.segment, position));
             windows(*page, &wanted.values, column, row, &mut values);

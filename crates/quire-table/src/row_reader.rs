@@ -17,6 +17,7 @@ use quire_segment::{Block, Leaf, MARK_ROWS, Run, SegmentError};
 use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentId, SegmentMeta, SqlType};
 
 use crate::execution::errors::scan_error;
+use crate::indexes::seeks::{Found, SearchKey, WantedSearch};
 use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::{PageColumns, decode_error, missing};
 use crate::usage::CursorCounts;
@@ -131,6 +132,7 @@ pub(crate) struct WantedPage {
 /// A part of an index that a lookup needs fetched or built.
 pub(crate) enum WantedOrder {
     Block(Arc<Span>, PageRead),
+    Search(WantedSearch),
     Run(Arc<Span>),
     Marks(Arc<Span>),
     Batch(Arc<MemoryRows>),
@@ -145,6 +147,8 @@ pub(crate) struct Misses {
     pub(crate) pages: HashMap<PageId, ArrayRef>,
     pub(crate) values: HashMap<Place, Window>,
     pub(crate) between_marks: HashMap<Place, Window>,
+    /// The results of searches at storage; `None` for one that storage has declined.
+    pub(crate) searches: HashMap<SearchKey, Option<Found>>,
 }
 
 pub(crate) struct RowReader {
@@ -282,7 +286,7 @@ impl RowReader {
 
 /// Returns the page of a column that contains a position of the segment, and the positions of all its rows.
 #[inline]
-fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, Range<u32>) {
+pub(crate) fn page_at(segment: &SegmentMeta, column: ColumnId, position: u32) -> (PageId, Range<u32>) {
     let (mut row_group, mut rows) = (0, 0..segment.row_groups[0].rows);
     while rows.end <= position {
         row_group += 1;

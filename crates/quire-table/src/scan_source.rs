@@ -50,7 +50,7 @@ impl ColumnSource for PageColumns {
         }
     }
 
-    async fn filtered(&self, filter: &RowFilter) -> FilterResponse {
+    async fn filtered(&self, segment: &SegmentMeta, filter: &RowFilter) -> FilterResponse {
         {
             let mut asked = self.filtered.lock();
             if asked.len() >= FILTERED_PAGES_MAX {
@@ -58,7 +58,7 @@ impl ColumnSource for PageColumns {
             }
             asked.extend(filter.columns.iter().map(|&(column, _)| PageId { segment: filter.segment, row_group: filter.row_group, column }));
         }
-        let (positions, rows, moved_bytes) = match self.client.scan(filter).await {
+        let (positions, rows, moved_bytes) = match self.client.scan(segment, filter).await {
             ScanReply::Found { positions, rows, moved_bytes } => (positions, rows, moved_bytes),
             ScanReply::TooMany => return FilterResponse::TooMany,
             ScanReply::Declined => return FilterResponse::Declined,

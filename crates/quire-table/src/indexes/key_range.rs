@@ -2,14 +2,15 @@
 
 use std::ops::Bound;
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef, RecordBatch};
 use quire_error::SqlError;
-use quire_segment::{KEY_BYTES_MAX, key_successor};
+use quire_segment::{KEY_BYTES_MAX, KeyHash, key_successor};
 use quire_types::SqlType;
 use quire_values::RowValue;
 use smallvec::SmallVec;
 
 use crate::indexes::run_form::{FAILED_KEY, RunPart};
+use crate::indexes::unique_key::UniqueKey;
 
 /// A byte string that sorts after every encoded index key.
 pub(crate) const BEYOND_ALL: &[u8] = &[u8::MAX];
@@ -44,6 +45,8 @@ pub struct Probe {
     pub(crate) high: Vec<u8>,
     /// The offset, in the encoded lower bound of an index search, at which each key part with an equality ends.
     pub(crate) equal_ends: SmallVec<[usize; 4]>,
+    /// Whether the search has equalities only, so that it finds all keys that begin with `low`.
+    has_no_bounds: bool,
     /// The original bounds of an index search, if they were longer than the keys that indexes store and have been truncated and widened.
     pub uncut: Option<Box<[Vec<u8>; 2]>>,
     /// Whether the index search seeks the rows whose key expressions have failed. Page bounds say nothing about such rows.
@@ -64,7 +67,20 @@ impl Probe {
         self.low >= self.high
     }
 
+    /// Returns the bytes with which all wanted keys begin, if the search has equalities and nothing else.
+    #[inline]
+    pub(crate) fn prefix(&self) -> Option<&[u8]> {
+        (self.has_no_bounds && !self.equal_ends.is_empty()).then_some(&self.low)
+    }
+
+    /// Hashes so many leading parts of the wanted keys for a Bloom filter; `None` if the search has fewer equalities.
+    #[inline]
+    pub(crate) fn hash_of(&self, parts: usize) -> Option<KeyHash> {
+        self.equal_ends.get(parts.checked_sub(1)?).map(|end| KeyHash::of(&self.low[..*end]))
+    }
+
     pub fn clear(&mut self) {
+        self.has_no_bounds = false;
         self.low.clear();
         self.low.reserve(KEY_BYTES);
         self.high.clear();
@@ -92,6 +108,7 @@ impl Probe {
         self.high.extend_from_slice(&self.low);
         if matches!((range.lower, range.upper), (Bound::Unbounded, Bound::Unbounded)) {
             key_successor(&mut self.high);
+            self.has_no_bounds = true;
         } else {
             let rest = &parts[range.equal.len()..];
             let (lower, upper) = if rest[0].order.descending { (&mut self.high, &mut self.low) } else { (&mut self.low, &mut self.high) };
@@ -114,6 +131,18 @@ impl Probe {
         Ok(())
     }
 
+    /// Sets an index search's range to the unique key at `row` of `keys`. A key with a null finds nothing.
+    pub(crate) fn set_key(&mut self, parts: &[RunPart], key: &UniqueKey, keys: &RecordBatch, row: usize) -> Result<(), SqlError> {
+        if keys.columns().iter().any(|column| column.is_null(row)) {
+            self.clear();
+            return Ok(());
+        }
+        match key.run_parts(keys, row)? {
+            Some(values) => self.set_row(parts, &values, 0),
+            None => self.set_row(parts, keys.columns(), row),
+        }
+    }
+
     /// Sets an index search's range to the keys whose first part is null, or to those whose first part is not null.
     pub(crate) fn set_null(&mut self, first: &RunPart, is_null: bool) {
         self.clear();
@@ -129,6 +158,7 @@ impl Probe {
     fn end_prefix(&mut self) {
         self.high.extend_from_slice(&self.low);
         key_successor(&mut self.high);
+        self.has_no_bounds = true;
         self.widen();
     }
 

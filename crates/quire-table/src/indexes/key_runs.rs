@@ -51,6 +51,11 @@ impl UniqueKey {
         collated_form(table, UNDECLARED, (&index, collations), &mut sql)
     }
 
+    /// Whether the key's columns are the parts by which its index is sorted.
+    pub(crate) fn has_own_parts(&self) -> bool {
+        self.form.is_none() && self.collations.iter().all(Option::is_none)
+    }
+
     /// Converts the unique key at `row` to the parts by which its index is sorted. Returns `None` if the key's columns already are those
     /// parts.
     pub fn run_parts(&self, keys: &RecordBatch, row: usize) -> Result<Option<Vec<ArrayRef>>, SqlError> {

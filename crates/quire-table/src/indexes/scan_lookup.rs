@@ -92,7 +92,7 @@ pub(crate) async fn few_rows(
         if read.len() == columns.len() {
             return Ok(read);
         }
-        reader.fetch(&access.all_rows, search.counters).boxed().await?;
+        reader.fetch(&access.all_rows, &[], search.counters).boxed().await?;
     }
 }
 
@@ -218,7 +218,7 @@ impl<'a> SpanSearch<'a> {
     }
 
     fn fetch(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
-        self.lookup.reader.fetch(&self.lookup.index, self.search.counters).boxed()
+        self.lookup.reader.fetch(&self.lookup.index, &[], self.search.counters).boxed()
     }
 
     fn in_row_group(&self, position: u32) -> Option<u32> {

@@ -11,10 +11,11 @@ use arrow::array::{ArrayRef, UInt8Array};
 use foldhash::HashMap;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
+use quire_cache::FilterSlot;
 use quire_error::SqlError;
 use quire_kit::task;
 use quire_scan::{ColumnSource, ScanCounters};
-use quire_segment::{RUN_ROWS_MIN, StoredRun, key_successor};
+use quire_segment::{Footer, KeyHash, PlainRun, RUN_ROWS_MIN, RunId, StoredRun, key_successor};
 use quire_types::{ColumnId, Datum, PageId, RowGroupMeta, SegmentMeta, Segments, TableDef};
 
 use crate::execution::errors::scan_error;
@@ -54,9 +55,33 @@ pub struct Span {
     pub rows: Range<u32>,
     pub bounds: KeyBounds,
     pub order: SpanOrder,
+    pub(crate) filter: Option<SpanFilter>,
     pub(crate) dead: DeadRanks,
     /// Whether the index entries for a part of a segment are known to include no row whose key expressions have failed.
     pub(crate) has_no_failed_rows: AtomicBool,
+}
+
+/// The Bloom filter over the keys that an index has in a segment.
+pub(crate) struct SpanFilter {
+    pub(crate) id: RunId,
+    pub(crate) slot: Arc<FilterSlot>,
+    /// The number of parts of the filter's keys. A segment's order may have more than the index.
+    parts: usize,
+    has_first_parts: bool,
+}
+
+impl SpanFilter {
+    /// Returns the number of leading key parts to hash for a search with so many equalities; `None` if the filter cannot answer it.
+    #[inline]
+    pub(crate) fn hashed_parts(&self, equalities: usize) -> Option<usize> {
+        if equalities >= self.parts { Some(self.parts) } else { (self.has_first_parts && equalities > 0).then_some(1) }
+    }
+
+    /// Returns the hash for which a search asks the filter.
+    #[inline]
+    pub(crate) fn hash(&self, probe: &Probe) -> Option<KeyHash> {
+        probe.hash_of(self.hashed_parts(probe.equal_ends.len())?)
+    }
 }
 
 pub enum SpanOrder {
@@ -120,21 +145,32 @@ impl Index {
     /// Returns the part of a segment that contains a row group and is covered by one sorted order of the index.
     pub(crate) fn span(&self, source: &PageColumns, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<Span, SqlError> {
         let (all, one) = (0..segment.row_groups.len(), row_group..row_group + 1);
-        let (order, row_groups) = match &self.form {
-            None => (SpanOrder::None, all),
+        let (order, row_groups, filter) = match &self.form {
+            None => (SpanOrder::None, all, None),
             Some(form) => {
                 let footer = source.footer(segment).map_err(scan_error)?;
+                let filter = |(id, parts): (RunId, usize)| {
+                    let filter = footer.filter(segment, id)?;
+                    Some(SpanFilter { id, slot: source.cache().filter_slot(filter.read), parts, has_first_parts: filter.has_first_parts })
+                };
                 match footer.run(segment, form.id) {
-                    Some(run) => (SpanOrder::Stored(run, AtomicBool::new(false)), all),
-                    None if form.is_clustered(&footer) => (SpanOrder::Clustered(OnceLock::new()), one),
-                    None => (SpanOrder::InMemory, one),
+                    Some(run) => (SpanOrder::Stored(run, AtomicBool::new(false)), all, filter((form.id, self.parts().len()))),
+                    None if form.is_clustered(&footer) => {
+                        (SpanOrder::Clustered(OnceLock::new()), one, self.order_of(&footer).and_then(filter))
+                    }
+                    None => (SpanOrder::InMemory, one, None),
                 }
             }
         };
         let rows = first_row(segment, row_groups.start)..first_row(segment, row_groups.end);
         let bounds = KeyBounds::of(self.parts(), segment, &segment.row_groups[row_groups.clone()]);
         let (dead, has_no_failed_rows) = (DeadRanks::new(rows.len()), AtomicBool::new(false));
-        Ok(Span { segment: segment.clone(), dead, has_no_failed_rows, row_groups, rows, bounds, order })
+        Ok(Span { segment: segment.clone(), dead, has_no_failed_rows, row_groups, rows, bounds, order, filter })
+    }
+
+    /// Returns the fingerprint and the number of key parts of a segment's order, if the segment has any Bloom filter.
+    fn order_of(&self, footer: &Footer) -> Option<(RunId, usize)> {
+        footer.has_filters().then(|| PlainRun::of_order(&self.table, footer.sorted_by()))?.map(|order| (order.id, order.columns.len()))
     }
 
     /// Returns the id under which the page cache stores the index entries built in memory for a part of a segment.

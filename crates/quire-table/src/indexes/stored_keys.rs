@@ -1,4 +1,5 @@
-//! Finds which of some unique keys a table already contains. Few keys are looked up one by one; for many, the table's keys are scanned.
+//! Finds which of some unique keys a table already contains. Few keys are looked up one by one. Many are narrowed by bounds
+//! and Bloom filters, and the row groups that may still have many of them are scanned.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use quire_types::{Datum, Lsn, RowId, SegmentMeta, TableDef, TableView};
 use crate::access::OpenTable;
 use crate::cursor::Cursor;
 use crate::execution::errors::scan_error;
-use crate::indexes::spans::first_row;
+use crate::indexes::filtered_keys::FilteredKeys;
+use crate::indexes::spans::{Index, first_row};
 use crate::indexes::unique_key::{UniqueKey, arrow_error};
 use crate::page_reader::PageColumns;
 
@@ -69,12 +71,12 @@ impl UniqueKey {
         let stored =
             segments().map(|segment| segment.rows).sum::<u64>() + table.committed.view.delta_rows() + rows.own.batches.rows() as u64;
         let searches = (keys.num_rows() * segments().count().max(1)) as u64;
-        let mut counts = vec![0; keys.num_rows()];
+        let (mut counts, path) = (vec![0; keys.num_rows()], access.path_of_key(self)?);
         let searched = match keys.num_rows() <= SEARCHED_MAX || searches * ROWS_PER_SEARCH <= stored {
             true => (0..keys.num_rows()).collect(),
-            false => Box::pin(self.count_many(keys, (&table, &rows.own), &mut counts, enough)).await?,
+            false => Box::pin(self.count_many(keys, (&table, &rows.own, &path.index), &mut counts, enough)).await?,
         };
-        let mut cursor = Cursor::new(table.clone(), Some(access.path_of_key(self)?), Arc::default());
+        let mut cursor = Cursor::new(table.clone(), Some(path), Arc::default());
         for key in searched {
             quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
             cursor.seek_key(keys, key)?;
@@ -94,19 +96,27 @@ impl UniqueKey {
     async fn count_many(
         &self,
         keys: &RecordBatch,
-        (table, own): (&OpenTable, &OwnRows),
+        (table, own, index): (&OpenTable, &OwnRows, &Index),
         counts: &mut [usize],
         enough: usize,
     ) -> Result<Vec<usize>, SqlError> {
         let (def, committed) = (table.def(), &table.committed);
         let bounds = if self.is_hashed() { (None, None) } else { quire_segment::bounds(keys.column(0), def.columns[self.positions[0]].ty) };
-        let (mut searched, mut row_groups) = (vec![], vec![]);
+        let (mut searched, mut row_groups, mut filtered) = (vec![], vec![], FilteredKeys::new(self, keys, index, &table.source));
         for segment in own.segments.iter().chain(committed.view.segments.iter()) {
+            quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
+            let before = (searched.len(), row_groups.len());
             for row_group in 0..segment.row_groups.len() {
                 match self.few_within_bounds(def, (keys, &bounds), segment, row_group)? {
                     Some(few) => searched.extend(few),
                     None => row_groups.push((segment, row_group)),
                 }
+            }
+            if row_groups.len() > before.1
+                && let Some(few) = Box::pin(filtered.few_in(segment)).await?
+            {
+                searched.splice(before.0.., few);
+                row_groups.truncate(before.1);
             }
         }
         searched.sort_unstable();

@@ -13,6 +13,7 @@ use crate::access::OpenTable;
 use crate::indexes::batch_index::{BatchIndex, DeadRanks};
 use crate::indexes::clustered_search;
 use crate::indexes::key_range::Probe;
+use crate::indexes::seeks::{self, Sought};
 use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::indexes::term_search::TermSearch;
 use crate::row_reader::{RowReader, WantedOrder, Window, run_error};
@@ -261,14 +262,22 @@ fn in_span(lookup: &mut Lookup, span: &Arc<Span>, scratch: &mut Vec<u8>) -> Resu
     let Lookup { index, probe, reader, .. } = lookup;
     let all = 0..span.rows.len() as u32;
     let has_all = probe.low <= span.bounds.least && span.bounds.beyond <= probe.high && index.has_every_row();
-    Ok(match span.order {
-        _ if probe.seeks_failed && span.has_no_failed_rows.load(Ordering::Relaxed) => listed(vec![]),
-        SpanOrder::None | SpanOrder::Clustered(_) if has_all => Some((Entries::Span(vec![]), all)),
-        _ if has_all => Some((Entries::Run(None), all)),
-        SpanOrder::Clustered(_) => {
-            clustered_search::ranks(reader, index.parts(), span, probe, scratch)?.map(|ranks| (Entries::Span(vec![]), ranks))
+    let is_in_order = matches!(span.order, SpanOrder::None | SpanOrder::Clustered(_));
+    let entries = |leaf: Option<(u32, Block)>| if is_in_order { Entries::Span(vec![]) } else { Entries::Run(leaf) };
+    if probe.seeks_failed && span.has_no_failed_rows.load(Ordering::Relaxed) {
+        return Ok(listed(vec![]));
+    }
+    if has_all {
+        return Ok(Some((entries(None), all)));
+    }
+    Ok(match seeks::sought(reader, index, span, probe)? {
+        Sought::Absent => listed(vec![]),
+        Sought::Found(found) => Some((entries(found.leaf.map(|leaf| (found.ranks.start, leaf))), found.ranks)),
+        Sought::Wanted => None,
+        Sought::Here if is_in_order => {
+            clustered_search::ranks(reader, index.parts(), span, probe, scratch)?.map(|ranks| (entries(None), ranks))
         }
-        _ => match reader.run(index, span)? {
+        Sought::Here => match reader.run(index, span)? {
             Some(run) => in_run(reader, span, &run, probe)?,
             None => None,
         },
