@@ -1,5 +1,4 @@
-//! VACUUM, ANALYZE, REINDEX and CLUSTER. They have no work to do in Quire: they check names and privileges, and wait for locks as in
-//! PostgreSQL.
+//! VACUUM, ANALYZE and REINDEX. They have no work to do in Quire: they check names and privileges, and wait for locks as in PostgreSQL.
 
 use std::sync::Arc;
 
@@ -7,7 +6,7 @@ use quire_binder::Privilege;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
-use quire_syntax::statements::maintenance::{Cluster, Reindex, ReindexKind, Vacuum};
+use quire_syntax::statements::maintenance::{Reindex, ReindexKind, Vacuum};
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
 
 use crate::SqlError;
@@ -61,34 +60,6 @@ fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction
         ReindexKind::Database if transaction.catalog().own_name() == shown => Ok(RightsTarget::Database(transaction.catalog().database)),
         ReindexKind::Database => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "can only reindex the currently open database")),
     }
-}
-
-/// Runs CLUSTER, which only checks names and ownership and takes the locks. Rows are always sorted by the primary key, and by no other
-/// index.
-pub(crate) async fn run_cluster(
-    cx: &StatementContext,
-    Cluster { table, index }: &Cluster,
-    transaction: &mut Transaction,
-) -> Result<Response, SqlError> {
-    let path = cx.search_path();
-    if let Some(name) = table {
-        let table = cx.resolver(transaction, &path).table(name)?;
-        cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-        let index = index.as_ref().map(fold);
-        if let Some(index) = index.filter(|index| !table.indexes().any(|(_, name, _)| name == index)) {
-            return Err(SqlError::new(
-                sqlstate::UNDEFINED_OBJECT,
-                format!("index \"{index}\" for table \"{}\" does not exist", table.name),
-            ));
-        }
-        let scope = transaction.scope();
-        for table in with_partitions(&scope.catalog, &table) {
-            if owns(cx, RightsTarget::Relation(table.id)) {
-                lock_in_turn(cx, &scope, &table, LockMode::AccessExclusive, IfLocked::Wait).await?;
-            }
-        }
-    }
-    Ok(Response::Complete("CLUSTER".into()))
 }
 
 /// Runs VACUUM or ANALYZE, which only check names and ownership and take the locks. Storage compacts by itself, and statistics are
@@ -159,10 +130,10 @@ async fn lock_in_turn(cx: &StatementContext, scope: &Scope, table: &TableDef, mo
     Ok(())
 }
 
-fn owns(cx: &StatementContext, target: RightsTarget) -> bool {
+pub(crate) fn owns(cx: &StatementContext, target: RightsTarget) -> bool {
     cx.allows(&[Privilege::whole(target, Rights::OWNERSHIP)]).is_ok()
 }
 
-fn with_partitions(catalog: &Catalog, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
+pub(crate) fn with_partitions(catalog: &Catalog, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {
     if table.is_partitioned() { catalog.descendants(table) } else { vec![table.clone()] }
 }

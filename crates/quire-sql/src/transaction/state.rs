@@ -588,7 +588,9 @@ impl Transaction {
 
     /// Replaces a table's definition. `ordinals` has the previous ordinal of each constraint. The transaction's own rows are converted to
     /// the new definition, and comments follow renamed constraints.
-    pub(crate) fn redefine(&mut self, what: &str, def: TableDef, ordinals: &[Option<u32>]) -> Result<(), SqlError> {
+    pub(crate) fn redefine(&mut self, what: &str, mut def: TableDef, ordinals: &[Option<u32>]) -> Result<(), SqlError> {
+        // The index that has ordered the table may be gone.
+        def.clustering = def.chosen_clustering();
         if let Some(write) = self.writes.get_mut(def.id) {
             write.version = def.version;
             write.widen(&def)?;

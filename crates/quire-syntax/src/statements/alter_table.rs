@@ -35,8 +35,8 @@ pub enum ExtendedAlterAction {
     Parameters(Vec<(String, String)>),
     /// ADD CONSTRAINT … EXCLUDE, which adds an exclusion constraint.
     Exclude(Box<Exclusion>),
-    /// CLUSTER ON, with the name of the index.
-    ClusterOn(Ident),
+    /// CLUSTER ON with the name of an index, or SET WITHOUT CLUSTER.
+    ClusterOn(Option<Ident>),
     SetSchema(Ident),
     AlterConstraint {
         name: Ident,
@@ -126,7 +126,7 @@ fn parse_known_actions(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlErro
 }
 
 fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>, SqlError> {
-    const OF_TABLE: [&[&str]; 4] = [&["SET", "LOGGED"], &["SET", "UNLOGGED"], &["SET", "WITHOUT", "CLUSTER"], &["SET", "WITHOUT", "OIDS"]];
+    const OF_TABLE: [&[&str]; 3] = [&["SET", "LOGGED"], &["SET", "UNLOGGED"], &["SET", "WITHOUT", "OIDS"]];
     let mut reader = TokenReader { tokens, at: 0 };
     let action = if OF_TABLE.iter().any(|words| reader.words(words)) {
         ExtendedAlterAction::Storage { column: None }
@@ -144,7 +144,9 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>,
     } else if let Some(exclusion) = exclusions::added(&mut reader)? {
         ExtendedAlterAction::Exclude(Box::new(exclusion))
     } else if reader.words(&["CLUSTER", "ON"]) {
-        ExtendedAlterAction::ClusterOn(reader.ident()?)
+        ExtendedAlterAction::ClusterOn(Some(reader.ident()?))
+    } else if reader.words(&["SET", "WITHOUT", "CLUSTER"]) {
+        ExtendedAlterAction::ClusterOn(None)
     } else if reader.words(&["SET", "SCHEMA"]) {
         ExtendedAlterAction::SetSchema(reader.ident()?)
     } else if reader.words(&["ALTER", "CONSTRAINT"]) {

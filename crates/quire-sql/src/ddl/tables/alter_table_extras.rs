@@ -20,6 +20,7 @@ use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
 use crate::ddl::tables::alter_table::{alter_table_with, set_schema};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
+use crate::ddl::tables::cluster::mark_clustered;
 use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
 use crate::dml::response::Response;
@@ -74,13 +75,7 @@ pub(crate) fn alter_further(
         ExtendedAlterAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
         ExtendedAlterAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
         ExtendedAlterAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
-        ExtendedAlterAction::ClusterOn(index) => {
-            let (table, index) = (&alteration.def().name, fold(index));
-            match alteration.def().indexes().any(|(_, name, _)| name == index) {
-                true => Ok(()),
-                false => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{table}\" does not exist"))),
-            }
-        }
+        ExtendedAlterAction::ClusterOn(index) => mark_clustered(cx, alteration, index.as_ref().map(fold).as_deref()),
         ExtendedAlterAction::AlterConstraint { name, deferrable } => {
             let (table, name) = (alteration.def().name.clone(), fold(name));
             let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);

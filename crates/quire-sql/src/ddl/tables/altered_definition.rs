@@ -40,6 +40,8 @@ pub(crate) struct Alteration<'a> {
     pub(crate) added: Vec<ColumnId>,
     /// Whether the table's rows have to be rewritten.
     pub(crate) rewrite: bool,
+    /// Whether the rewrite is that of CLUSTER, which sorts the rows and changes none.
+    pub(crate) is_reordered: bool,
 }
 
 impl<'a> Alteration<'a> {
@@ -53,6 +55,7 @@ impl<'a> Alteration<'a> {
             keeps_equal: false,
             added: vec![],
             rewrite: false,
+            is_reordered: false,
         }
     }
 

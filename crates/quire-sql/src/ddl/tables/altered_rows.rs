@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, Test};
+use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, SortKey, Test};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
@@ -43,6 +43,8 @@ pub(crate) struct NewDefinition {
     pub(crate) conversions: Vec<(ColumnId, Option<ast::Expr>)>,
     /// Whether the changes of column types preserve equality across all tables, so that foreign keys need no new check.
     pub(crate) keeps_equal: bool,
+    /// Whether the rewrite is that of CLUSTER, which sorts the rows and changes none.
+    pub(crate) is_reordered: bool,
 }
 
 /// A function that builds a bound condition over a table's rows.
@@ -224,7 +226,7 @@ async fn check_index_keys(cx: &mut StatementContext, def: &TableDef, index: &Con
 
 /// Rewrites all rows of a table under its altered definition, and checks them against its constraints.
 pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let NewDefinition { old, mut def, origins, conversions, keeps_equal, .. } = new;
+    let NewDefinition { old, mut def, origins, conversions, keeps_equal, is_reordered, .. } = new;
     // No row that was stored under the old definition remains.
     def.columns.iter_mut().for_each(|c| {
         c.missing = None;
@@ -246,7 +248,9 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
             });
         }
         values.extend(values.is_empty().then(|| Expr::boolean(true)));
-        select(binder, values, vec![rows], None)
+        let target = |id: &ColumnId| targets.iter().position(|at| def.columns[*at].id == *id).filter(|_| is_reordered);
+        let order = def.clustering.iter().map_while(target).map(|key| SortKey { key, descending: false, nulls_first: false }).collect();
+        Query { order, ..select(binder, values, vec![rows], None) }
     };
     let planned = query::plan(&cx.context, &cx.cell, values).await?;
     let (_, mut rows) = query::start(&cx.context, &planned).await?;
@@ -255,7 +259,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let def = Arc::new(def);
     let fresh = PendingWrite::emptied(def.version);
     let mut checked = def.as_ref().clone();
-    checked.constraints.retain(|constraint| !constraint.not_valid);
+    checked.constraints.retain(|constraint| !constraint.not_valid && !is_reordered);
     // Only the statement's own expressions run as its role: USING, and the defaults of new columns.
     let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
     let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;

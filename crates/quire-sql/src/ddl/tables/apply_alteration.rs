@@ -7,6 +7,7 @@ use crate::SqlError;
 use crate::ddl::indexes::index_forms::check_indexes;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
+use crate::ddl::tables::cluster::unmark_if_too_early;
 use crate::ddl::tables::expressions::{check_computable, evaluate_constants};
 use crate::ddl::tables::table_builder::NewTable;
 use crate::dml::constraints::deferred_constraints::check_no_pending_events;
@@ -19,6 +20,7 @@ pub(crate) async fn finish_alteration(
     mut alteration: Alteration<'_>,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
+    Box::pin(unmark_if_too_early(cx, &mut alteration)).await?;
     alteration.note_constraints();
     alteration.rebind_constraints()?;
     let added_keys: Vec<ColumnId> = alteration
@@ -35,7 +37,7 @@ pub(crate) async fn finish_alteration(
     for id in added_keys {
         alteration.forbid_null(id)?;
     }
-    let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, .. } = alteration;
+    let Alteration { old, builder, mut origins, not_null, conversions, keeps_equal, added, rewrite, is_reordered, .. } = alteration;
     check_no_pending_events(cx, &old, transaction).await?;
     let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
     notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
@@ -62,7 +64,7 @@ pub(crate) async fn finish_alteration(
         // Its partitions have the rows.
         return transaction.redefine("ALTER TABLE", def, &origins);
     }
-    let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal };
+    let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal, is_reordered };
     match rewrite {
         true => rewrite_rows(cx, new, transaction).await,
         false => check_existing_rows(cx, new, transaction).await,

@@ -7,6 +7,7 @@ pub(crate) mod altered_definition;
 pub(crate) mod altered_foreign_keys;
 pub(crate) mod altered_rows;
 pub(super) mod apply_alteration;
+pub(crate) mod cluster;
 pub(crate) mod column_types;
 pub(crate) mod create_table_like;
 pub(crate) mod expressions;

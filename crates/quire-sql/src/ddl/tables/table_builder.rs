@@ -507,7 +507,7 @@ impl<'a> TableBuilder<'a> {
                 return Err(constraint_exists(&constraint.name, &self.def.name));
             }
         }
-        self.def.clustering = self.def.primary_key().map(<[_]>::to_vec).unwrap_or_default();
+        self.def.clustering = self.def.chosen_clustering();
         Ok(NewTable { def: self.def, sequences: self.sequences, comments: self.comments, notices: self.notices })
     }
 

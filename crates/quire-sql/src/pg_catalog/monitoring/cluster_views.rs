@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::common::ScalarValue;
-use quire_client::{LoadSample, MemberStatus, Peer, PeerLoad, StorageClient};
+use quire_client::{LoadSample, MemberStatus, PageServerStatus, Peer, PeerLoad, StorageClient};
 use quire_node::cluster::{ClusterRequest, SessionSnapshot};
 use quire_node::profiles::Profile;
 use quire_node::statement_totals::{Total, merged};
@@ -40,7 +40,9 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
         }
         "quire_nodes" => {
             let (peers, shows_reads) = (cell.open_sessions().peers.as_ref()?.all().await, hiding().is_empty());
-            peers.iter().map(|peer| node(peer, load(&peer.load, shows_reads), may_read_all_stats(cell, &catalog))).collect()
+            let shows_address = may_read_all_stats(cell, &catalog);
+            let page_servers = client.known_page_servers().into_iter().map(|server| page_server(server, shows_address));
+            peers.iter().map(|peer| node(peer, load(&peer.load, shows_reads), shows_address)).chain(page_servers).collect()
         }
         "quire_load" => match cell.open_sessions().peers.as_ref()?.history().await {
             Ok(samples) => {
@@ -152,6 +154,18 @@ fn node(peer: &Peer, mut row: Row, shows_address: bool) -> Row {
         ("processors", int(peer.processors)),
     ]));
     row
+}
+
+fn page_server(server: PageServerStatus, shows_address: bool) -> Row {
+    Row::from([
+        ("name", text(server.name)),
+        ("kind", text("pages")),
+        ("address", ScalarValue::Utf8(shows_address.then_some(server.address))),
+        ("version", text(server.version)),
+        ("state", text("ready")),
+        ("started", moment(Some(server.started_us as i64))),
+        ("running", figure(server.running_jobs.into())),
+    ])
 }
 
 fn sample(sample: &LoadSample, mut row: Row) -> Row {

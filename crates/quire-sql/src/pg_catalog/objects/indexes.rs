@@ -87,6 +87,7 @@ pub(crate) fn indexes(catalog: &Catalog) -> Vec<Row> {
                 ("indisexclusion", truth(kind.exclusion().is_some())),
                 ("indisprimary", truth(matches!(kind, ConstraintKind::PrimaryKey(_)))),
                 ("indimmediate", truth(table.constraints[ordinal as usize].deferrable == Deferrable::Not)),
+                ("indisclustered", truth(table.constraints[ordinal as usize].is_clustered)),
                 ("indisvalid", truth(true)),
                 ("indisready", truth(true)),
                 ("indislive", truth(true)),
