@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use comfy_table::{Table, presets};
-use quire_client::{NodeStatus, StorageClient};
+use quire_client::{NodeStatus, PageServerStatus, StorageClient};
 use serde::Serialize;
 
 use crate::cli::{Format, Status};
@@ -25,7 +25,8 @@ struct Node {
 
 /// Runs `quire admin status`. The exit code is a failure if no node answers or none is the leader.
 pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
-    let answers = StorageClient::trusting(args.storage.storage, args.storage.node.open()?).status().await;
+    let client = StorageClient::trusting(args.storage.storage, args.storage.node.open()?);
+    let (answers, page_servers) = futures::future::join(client.status(), client.page_servers()).await;
     let leader_index =
         answers.iter().filter_map(|(_, a)| a.as_ref().ok()).filter(|s| s.leader == Some(s.node_id)).map(|s| s.last_log_index).max();
     let nodes: Vec<Node> = answers
@@ -42,8 +43,13 @@ pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
         })
         .collect();
     match args.format {
-        Format::Json => quire_kit::say!("{}", serde_json::to_string_pretty(&serde_json::json!({ "nodes": nodes }))?),
-        Format::Table => print(&nodes),
+        Format::Json => {
+            quire_kit::say!("{}", serde_json::to_string_pretty(&serde_json::json!({ "nodes": nodes, "page_servers": page_servers }))?)
+        }
+        Format::Table => {
+            print(&nodes);
+            print_page_servers(&page_servers);
+        }
     }
     Ok(if leader_index.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -135,4 +141,22 @@ fn print(nodes: &[Node]) {
     for error in nodes.iter().filter_map(|n| n.error.as_ref()) {
         quire_kit::say!("{error}");
     }
+}
+
+fn print_page_servers(servers: &[PageServerStatus]) {
+    if servers.is_empty() {
+        return;
+    }
+    let mut table = Table::new();
+    table.load_preset(presets::ASCII_MARKDOWN).set_header(["page server", "address", "version", "jobs running", "jobs done"]);
+    for server in servers {
+        table.add_row([
+            &server.name,
+            &server.address,
+            &server.version,
+            &server.running_jobs.to_string(),
+            &server.finished_jobs.to_string(),
+        ]);
+    }
+    quire_kit::say!("\n{table}");
 }

@@ -30,8 +30,8 @@ const DEFAULT_NODES: [u64; 3] = [1, 2, 3];
 /// The names and contents of files to write, each key before its certificate.
 type NewFiles = Vec<(String, String)>;
 
-/// Runs `quire admin certs`: signs certificates for storage nodes, compute nodes and administrators. Creates the authority if the directory
-/// has none.
+/// Runs `quire admin certs`: signs certificates for storage nodes, page servers, compute nodes and administrators. Creates the authority if
+/// the directory has none.
 pub(crate) fn make(args: &Certs) -> anyhow::Result<ExitCode> {
     let dir = &args.dir;
     let now = i64::try_from(clock::wall().as_secs()).ok().and_then(|now| DateTime::from_timestamp(now, 0));
@@ -80,6 +80,7 @@ pub(crate) fn make(args: &Certs) -> anyhow::Result<ExitCode> {
 fn file_stem(role: Role) -> String {
     match role {
         Role::Storage(node) => format!("storage-{node}"),
+        Role::Pages => "pages".to_string(),
         Role::Compute => "compute".to_string(),
         Role::Admin => "admin".to_string(),
     }
@@ -91,6 +92,7 @@ fn existing_certificates(dir: &Path) -> anyhow::Result<BTreeMap<Role, Option<Str
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let role = match name.strip_suffix(".crt") {
+            Some("pages") => Some(Role::Pages),
             Some("compute") => Some(Role::Compute),
             Some("admin") => Some(Role::Admin),
             stem => stem.and_then(|stem| stem.strip_prefix("storage-")?.parse().ok()).map(Role::Storage),
@@ -127,7 +129,7 @@ fn roles_to_sign(args: &Certs, cluster: &str, existing: &BTreeMap<Role, Option<S
     if roles.is_empty() {
         roles.extend(DEFAULT_NODES.map(Role::Storage));
     }
-    roles.extend([Role::Compute, Role::Admin].into_iter().filter(|role| !only_adds || is_missing(role)));
+    roles.extend([Role::Pages, Role::Compute, Role::Admin].into_iter().filter(|role| !only_adds || is_missing(role)));
     roles
 }
 

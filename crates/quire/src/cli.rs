@@ -29,6 +29,8 @@ pub(crate) enum Command {
     Dev(Dev),
     /// Run one storage node
     Storage(Storage),
+    /// Run a page server, which takes reads and background work off the storage nodes
+    Pages(crate::pages::Pages),
     /// Run one compute node
     Compute(Compute),
     /// Run a proxy: one address for clients, whose sessions move between compute nodes
@@ -167,7 +169,7 @@ pub(crate) struct Seal {
     pub(crate) seal_parts: u8,
 }
 
-/// The flags that decide how long storage retains old data, and when it slows commits down.
+/// The flags that decide how long storage retains old data, when it slows commits down, and what its background work may take.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct StorageLimits {
     /// How long old snapshots stay readable
@@ -188,6 +190,9 @@ pub(crate) struct StorageLimits {
     /// Unmerged segments of a table above which commits slow down
     #[arg(long, env = "QUIRE_SMALL_SEGMENTS_MAX", value_name = "N", default_value_t = 128, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) small_segments_max: u64,
+    /// Memory for merges and indexes while there is no page server
+    #[arg(long, env = "QUIRE_JOB_MEMORY", value_name = "SIZE", default_value = "512MiB")]
+    pub(crate) job_memory: ByteSize,
 }
 
 #[derive(Debug, Args)]
@@ -572,7 +577,7 @@ fn deployment(text: &str) -> Result<(String, String), String> {
     Ok((group_name(group)?, cluster_name(name)?))
 }
 
-fn short_text(text: &str) -> Result<String, String> {
+pub(crate) fn short_text(text: &str) -> Result<String, String> {
     if (1..=300).contains(&text.len()) { Ok(text.to_string()) } else { Err("1 to 300 bytes".into()) }
 }
 

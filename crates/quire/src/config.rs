@@ -92,10 +92,12 @@ fn find_flag<'a>(command: &'a clap::Command, flag: &str) -> Option<&'a clap::Arg
     command.get_arguments().find(|arg| arg.get_long() == Some(flag))
 }
 
-/// Returns the environment variable of a flag of `quire storage`, `quire compute` or `quire proxy`.
+/// Returns the environment variable of a flag of `quire storage`, `quire compute`, `quire proxy` or `quire pages`.
 fn variable_of_node_flag(flag: &str) -> Option<OsString> {
     let quire = Cli::command();
-    ["storage", "compute", "proxy"].into_iter().find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
+    ["storage", "compute", "proxy", "pages"]
+        .into_iter()
+        .find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
 }
 
 /// Maps a setting from a node's configuration file to the flag of `command` that has the same environment variable, and returns that flag's

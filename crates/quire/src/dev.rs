@@ -12,7 +12,7 @@ use anyhow::{Context, anyhow, bail};
 use quire_kit::{Shutdown, clock, telemetry};
 use quire_pg::Access;
 use quire_sql::DEFAULT_GROUP;
-use quire_storage::{CompactOptions, StorageError, StorageOptions};
+use quire_storage::{StorageError, StorageOptions};
 use quire_types::NodeId;
 
 use crate::cli::{Dev, PeerPort, Switch};
@@ -224,7 +224,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
         object_store: object_store.clone(),
         cache_disk_bytes: args.cache_disk.as_u64(),
         seal: storage::seal_options(args.seal),
-        compact: CompactOptions::default(),
+        compact: storage::compact_options(args.upkeep),
         keep: storage::keep_options(args.upkeep),
         pressure: storage::pressure_options(args.upkeep),
         forget_locks_percent: 0,

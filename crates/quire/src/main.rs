@@ -1,6 +1,6 @@
 //! `quire`: one program for every role.
 //!
-//! `cli` defines the command line, and `config` adds the environment and the configuration file. Each command has a module: `storage`,
+//! `cli` defines the command line, and `config` adds the environment and the configuration file. Each command has a module: `storage`, `pages`,
 //! `compute` and `proxy` run one node each, `dev` runs several in one process, and `demo` runs TPC-H on such a cluster. `admin` and
 //! `members` inspect and change a running storage group, `certs` creates certificates, `restore` needs only the object store, and
 //! `generate` prints completions and pages of the manual.
@@ -36,6 +36,7 @@ mod container;
 mod http;
 mod life;
 mod open_files;
+mod pages;
 mod parquet_child;
 mod ports;
 
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
         Err(config::Failure::Clap(error)) => error.exit(),
         Err(config::Failure::File(error)) => return failed(&error),
     };
-    if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Compute(_) | Command::Proxy(_)) {
+    if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Pages(_) | Command::Compute(_) | Command::Proxy(_)) {
         open_files::raise_limit();
         allocator::restart_with_options();
     }
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => life::run_command(demo::run(args)),
         Command::Dev(args) => dev::run(args),
         Command::Storage(args) => storage::run(args),
+        Command::Pages(args) => pages::run(args),
         Command::Compute(args) => compute::run(args),
         Command::Proxy(args) => proxy::run(args),
         Command::Restore(args) => life::run_command(restore::run(args)),

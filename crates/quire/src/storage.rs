@@ -120,6 +120,10 @@ pub(crate) fn seal_options(seal: Seal) -> SealOptions {
     SealOptions { rows_max: seal.seal_rows, age_max: seal.seal_age, tick, parts: seal.seal_parts.into(), ..usual }
 }
 
+pub(crate) fn compact_options(upkeep: StorageLimits) -> CompactOptions {
+    CompactOptions { job_memory_bytes: upkeep.job_memory.as_u64(), ..CompactOptions::default() }
+}
+
 pub(crate) fn keep_options(upkeep: StorageLimits) -> KeepOptions {
     KeepOptions { retention: upkeep.retention, history: upkeep.history, orphan_age: upkeep.orphan_age }
 }
@@ -151,7 +155,7 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
         object_store: args.object_store,
         cache_disk_bytes: args.cache_disk.as_u64(),
         seal: seal_options(args.seal),
-        compact: CompactOptions::default(),
+        compact: compact_options(args.upkeep),
         keep: keep_options(args.upkeep),
         pressure: pressure_options(args.upkeep),
         forget_locks_percent: args.forget_locks,
