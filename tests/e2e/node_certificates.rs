@@ -110,7 +110,10 @@ async fn adding_and_renewing_replace_no_key_and_no_authority() -> Result<()> {
     let (ran, changed) = changed_by(dir, &["--nodes", "4"]).await?;
     ensure!(changed == "storage-4.crt storage-4.key" && ran.out.contains("cluster shop"), "{changed}: {ran:?}");
     let (ran, changed) = changed_by(dir, &["--days", "400"]).await?;
-    ensure!(changed == "admin.crt compute.crt storage-1.crt storage-4.crt" && ran.out.contains("cluster shop"), "{changed}: {ran:?}");
+    ensure!(
+        changed == "admin.crt compute.crt pages.crt storage-1.crt storage-4.crt" && ran.out.contains("cluster shop"),
+        "{changed}: {ran:?}"
+    );
 
     fs::rename(dir.join("ca.key"), other.join("ca.key"))?;
     let (ran, changed) = changed_by(dir, &["--nodes", "5"]).await?;

@@ -12,11 +12,12 @@ use crate::dev::{connect, file_url, temporary_dir};
 use crate::ports::{self, Ports};
 use crate::{Link, Process};
 
-/// A test cluster whose storage nodes, compute nodes and proxies run as separate processes.
+/// A test cluster whose storage nodes, page servers, compute nodes and proxies run as separate processes.
 pub struct Cluster {
     storage: Vec<StorageProcess>,
     /// Storage nodes that are configured but not started yet.
     spare: VecDeque<StorageProcess>,
+    page_servers: Vec<Process>,
     compute: Vec<Process>,
     compute_listen: SocketAddr,
     proxies: Vec<Process>,
@@ -25,7 +26,7 @@ pub struct Cluster {
     last_number: u64,
     // Dropped last: the processes have open files in one and open ports in the others.
     dir: TempDir,
-    _ports: [Ports; 2],
+    _ports: Vec<Ports>,
 }
 
 struct StorageProcess {
@@ -47,10 +48,12 @@ impl StorageProcess {
 pub struct ClusterBuilder {
     storage_nodes: u16,
     spare_nodes: u16,
+    page_servers: u16,
     compute_nodes: u16,
     proxies: u16,
     object_store: Option<String>,
     storage_flags: Vec<String>,
+    page_flags: Vec<String>,
     compute_flags: Vec<String>,
     proxy_flags: Vec<String>,
     environment: Vec<(String, String)>,
@@ -76,6 +79,18 @@ impl ClusterBuilder {
     /// Sets the number of additional storage nodes that [`Cluster::start_spare`] can start later.
     pub fn spare_nodes(mut self, count: u16) -> Self {
         self.spare_nodes = count;
+        self
+    }
+
+    /// Sets the number of page servers.
+    pub fn page_servers(mut self, count: u16) -> Self {
+        self.page_servers = count;
+        self
+    }
+
+    /// Adds a command-line flag for every page server.
+    pub fn page_flag(mut self, name: &str, value: &str) -> Self {
+        self.page_flags.extend([name.to_string(), value.to_string()]);
         self
     }
 
@@ -212,10 +227,26 @@ impl ClusterBuilder {
             Process::new(&name, arguments("proxy", ours, &numbered(&self.proxy_flags, i)), &self.environment, http, dir.path())
         });
         let proxies: Vec<Process> = proxies.collect();
+        let (mut page_servers, mut _ports) = (vec![], vec![ports, link_ports]);
+        for i in 1..=self.page_servers {
+            let (name, mut ports) = (format!("pages-{i}"), Ports::claim()?);
+            let (listen, http) = (ports.take(1)?, ports.take(1)?);
+            let ours = [
+                ("--storage", addresses.join(",")),
+                ("--object-store", object_store.clone()),
+                ("--node-name", name.clone()),
+                ("--listen", listen.to_string()),
+                ("--http", http.to_string()),
+                ("--cache-dir", dir.path().join(&name).display().to_string()),
+                ("--cache-disk", "1GiB".into()),
+            ];
+            page_servers.push(Process::new(&name, arguments("pages", ours, &self.page_flags), &self.environment, http, dir.path()));
+            _ports.push(ports);
+        }
 
         let last_number = storage_processes.into();
         let mut cluster =
-            Cluster { storage, spare, compute, compute_listen, proxies, proxy_listen, last_number, dir, _ports: [ports, link_ports] };
+            Cluster { storage, spare, page_servers, compute, compute_listen, proxies, proxy_listen, last_number, dir, _ports };
         self.allowed.iter().for_each(|text| cluster.allow_log(text));
         cluster.processes().for_each(|process| process.set_program(self.program.clone()));
         cluster.restart_all().await?;
@@ -243,10 +274,12 @@ impl Cluster {
         ClusterBuilder {
             storage_nodes: 3,
             spare_nodes: 0,
+            page_servers: 0,
             compute_nodes: 2,
             proxies: 0,
             object_store: None,
             storage_flags: vec![],
+            page_flags: vec![],
             compute_flags: vec![],
             proxy_flags: vec![],
             environment: vec![],
@@ -312,6 +345,11 @@ impl Cluster {
     /// Returns the process of the storage node at this zero-based index.
     pub fn storage(&mut self, node: usize) -> &mut Process {
         &mut self.storage[node].process
+    }
+
+    /// Returns the process of the page server at this zero-based index.
+    pub fn page_server(&mut self, server: usize) -> &mut Process {
+        &mut self.page_servers[server]
     }
 
     /// Returns the process of the compute node at this zero-based index.
@@ -386,7 +424,8 @@ impl Cluster {
     /// Stops every running process with SIGTERM, storage nodes last. Fails unless each exits with 0 and has no unexpected warning or error
     /// in its log.
     pub async fn stop(&mut self) -> Result<()> {
-        for process in self.proxies.iter_mut().chain(&mut self.compute).chain(self.storage.iter_mut().map(|node| &mut node.process)) {
+        let stateless = self.proxies.iter_mut().chain(&mut self.compute).chain(&mut self.page_servers);
+        for process in stateless.chain(self.storage.iter_mut().map(|node| &mut node.process)) {
             if process.is_running() {
                 process.stop().await?;
             }
@@ -395,7 +434,12 @@ impl Cluster {
     }
 
     fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
-        self.storage.iter_mut().map(|node| &mut node.process).chain(&mut self.compute).chain(&mut self.proxies)
+        self.storage
+            .iter_mut()
+            .map(|node| &mut node.process)
+            .chain(&mut self.page_servers)
+            .chain(&mut self.compute)
+            .chain(&mut self.proxies)
     }
 }
 

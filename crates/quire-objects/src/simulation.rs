@@ -51,6 +51,12 @@ impl Bucket {
         Objects::over(Arc::new(self.clone()))
     }
 
+    /// Whether the bucket has an object at this moment. The question takes no time and never fails.
+    pub fn has(&self, key: &str) -> bool {
+        futures::FutureExt::now_or_never(object_store::ObjectStoreExt::head(&self.0.store, &Path::from(key)))
+            .is_some_and(|head| head.is_ok())
+    }
+
     /// Turns the injection of request failures on or off.
     pub fn trouble(&self, is_in_trouble: bool) {
         self.0.is_in_trouble.store(is_in_trouble, Ordering::Relaxed);

@@ -60,6 +60,8 @@ pub(super) struct Group {
     pub(super) without: Option<Safeguard>,
     /// The percentage of lock requests after which a leader forgets the transaction's locks.
     pub(super) forget_locks_percent: u8,
+    /// When the nodes seal their deltas.
+    pub(super) seal: SealOptions,
     /// The current and prospective members of the simulated storage group.
     members: BTreeMap<Name, Member>,
     /// The last node id in use. Ids are not reused.
@@ -71,7 +73,17 @@ impl Group {
     /// Creates a group of nodes with empty disks, none of them started.
     pub(super) fn new(network: Network) -> Group {
         let members = FIRST.map(|name| (name, Member::default())).into();
-        Group { network, bucket: Bucket::new(), without: None, forget_locks_percent: 0, members, last: FIRST[2], disks: disk::place() }
+        let seal = SealOptions { rows_max: 200, age_max: Duration::from_secs(10), ..SealOptions::default() };
+        Group {
+            network,
+            seal,
+            bucket: Bucket::new(),
+            without: None,
+            forget_locks_percent: 0,
+            members,
+            last: FIRST[2],
+            disks: disk::place(),
+        }
     }
 
     /// Returns the addresses of the simulated storage group's current and prospective members.
@@ -119,7 +131,7 @@ impl Group {
             data_dir: self.data_dir(name),
             object_store: String::new(),
             cache_disk_bytes: 0,
-            seal: SealOptions { rows_max: 200, age_max: Duration::from_secs(10), ..SealOptions::default() },
+            seal: self.seal.clone(),
             compact: CompactOptions::default(),
             keep: KeepOptions { retention: RETENTION, orphan_age: ORPHAN_AGE, ..KeepOptions::default() },
             pressure: PressureOptions::default(),

@@ -24,6 +24,7 @@ mod story;
 mod successors;
 #[path = "../../src/tests/two_columns.rs"]
 mod two_columns;
+mod workers;
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -50,6 +51,8 @@ const LOCKS_FROM: u64 = 100_000;
 /// The seed from which every fourth simulation has tables that are cloned and dropped, and every fourth has
 /// holders of locks during failovers.
 const CLONES_FROM: u64 = 200_000;
+/// The seed from which every fourth simulation has page servers that run the merges.
+const WORKERS_FROM: u64 = 300_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -80,6 +83,8 @@ fn run(seed: u64) -> Vec<String> {
         run_story(seed, clones::tell())
     } else if seed >= CLONES_FROM && seed % 4 == 1 {
         run_story(seed, failovers::tell(failovers::ALL, None))
+    } else if seed >= WORKERS_FROM && seed % 4 == 2 {
+        run_story(seed, workers::tell())
     } else {
         run_story(seed, story::tell(None, seed >= LOCKS_FROM))
     }
@@ -124,6 +129,15 @@ fn lost_locks_lose_no_update() {
 fn clones_and_drops_lose_no_object_and_leave_none() {
     for seed in [CLONES_FROM, CLONES_FROM + 4] {
         run(seed);
+    }
+}
+
+#[test]
+fn workers_that_die_stall_and_report_twice_lose_no_object() {
+    let events: Vec<String> =
+        setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)).flat_map(|seed| run_story(seed, workers::tell())).collect();
+    for fault in 0..=2 {
+        assert!(events.iter().any(|event| event.ends_with(&format!("job fault {fault}"))), "no job has met fault {fault}");
     }
 }
 

@@ -39,6 +39,9 @@ const LOOK: Duration = Duration::from_millis(20);
 /// The size from which a message queues behind earlier large messages on a simulated network link. Smaller messages do not queue.
 const BULK_BYTES: usize = 64 << 10;
 
+/// The longest time for which a job stalls on its way, which is well beyond the leader's deadline.
+const STALL_MAX: Duration = Duration::from_secs(50);
+
 /// The calls that stay open, whose messages travel one by one.
 const STREAMS: [&str; 6] = ["Appends", "Snapshots", "Commits", "Attach", "Hold", "WatchLeadership"];
 
@@ -69,6 +72,10 @@ struct State {
     without: Option<Cure>,
     /// The time at which each link's large messages in flight will have arrived.
     busy: BTreeMap<Way, Instant>,
+    /// Whether calls of jobs stall, arrive twice or get an earlier job's answer.
+    has_faulty_jobs: bool,
+    /// The last answer of a page server that has run a job.
+    last_report: Option<(http::response::Parts, Message)>,
     /// The events of the simulation so far, by which two runs are compared.
     trace: Vec<String>,
 }
@@ -99,6 +106,11 @@ impl Network {
     /// Makes each message between nodes take from `by` to ten times as long.
     pub(super) fn delay(&self, by: Duration) {
         self.0.lock().delay = by;
+    }
+
+    /// Makes some jobs stall, run twice, or be answered with the report of an earlier job.
+    pub(super) fn trouble_jobs(&self, has_faulty_jobs: bool) {
+        self.0.lock().has_faulty_jobs = has_faulty_jobs;
     }
 
     /// Cuts the link from one node to another.
@@ -191,6 +203,9 @@ impl Network {
         if STREAMS.contains(&name_of(&request)) {
             return self.carry_stream(way, request).await;
         }
+        if name_of(&request) == "Run" && self.0.lock().has_faulty_jobs {
+            return Box::pin(self.carry_job(way, request)).await;
+        }
         match time_limit(request.headers()).into_iter().chain(most).min() {
             Some(limit) => {
                 clock::timeout(limit, self.carry(way, request)).await.unwrap_or_else(|_| Err(Status::from_error(TimeoutExpired(()).into())))
@@ -218,6 +233,27 @@ impl Network {
         self.travel((to, from), &message).await?;
         self.note(format_args!("{from}<{to} {call} {message}"));
         Ok(Response::from_parts(head, message.into_body()))
+    }
+
+    /// Carries a job to a page server, which may stall, run the job twice, or report an earlier job's result once more.
+    async fn carry_job(&self, way: Way, request: Request<Body>) -> Result<Response<Body>, Status> {
+        let (head, body) = request.into_parts();
+        let (job, fault) = (Message::of(body).await?, random::below(8));
+        self.note(format_args!("job fault {fault}"));
+        let earlier = self.0.lock().last_report.clone();
+        if let (0, Some((head, report))) = (fault, earlier) {
+            return Ok(Response::from_parts(head, report.into_body()));
+        }
+        if fault == 1 {
+            self.carry(way, Request::from_parts(head.clone(), job.clone().into_body())).await?;
+        }
+        let (head, body) = self.carry(way, Request::from_parts(head, job.into_body())).await?.into_parts();
+        let report = Message::of(body).await?;
+        self.0.lock().last_report = Some((head.clone(), report.clone()));
+        if fault == 2 {
+            clock::sleep(Duration::from_millis(random::below(STALL_MAX.as_millis() as u64))).await;
+        }
+        Ok(Response::from_parts(head, report.into_body()))
     }
 
     /// Carries a streaming gRPC call over the simulated network.
@@ -338,6 +374,7 @@ fn time_limit(headers: &HeaderMap) -> Option<Duration> {
 }
 
 /// A fully buffered gRPC request or response on the simulated network.
+#[derive(Clone)]
 struct Message {
     bytes: Bytes,
     trailers: Option<HeaderMap>,
