@@ -10,8 +10,8 @@ use quire_segment::{KEY_BYTES_MAX, KeyHash, RunId};
 use quire_types::{ColumnId, PICKED_ROWS_MAX, SegmentId, SegmentMeta, SqlType, TableId, page_checksum};
 use tonic::{Request, Response, Status};
 
+use super::job_messages::{check_run_limits, checked_runs};
 use super::{MESSAGE_BYTES_MAX, propose_status};
-use crate::compact::runs::NewRuns;
 use crate::compact::{CompactError, Compactor};
 use crate::pages::PageStore;
 use crate::picks::{PickError, Picker};
@@ -117,10 +117,10 @@ impl v1::indexes_server::Indexes for IndexService {
         let (v1::AddRunsRequest { table, segment, runs, used }, done) = (request.into_inner(), Response::new(v1::AddRunsReply {}));
         let (compactor, segment) = self.leading(table, segment)?;
         let new = v1::NewRuns { runs, used };
-        NewRuns::check_limits(&new).map_err(invalid)?;
+        check_run_limits(&new).map_err(invalid)?;
         let Some(segment) = segment else { return Ok(done) };
         let rows = segment.rows;
-        let new = task::blocking(move || NewRuns::checked(new, rows)).await.map_err(invalid)?;
+        let new = task::blocking(move || checked_runs(new, rows)).await.map_err(invalid)?;
         match Box::pin(compactor.add_runs(TableId(table), segment, new)).await {
             Ok(()) | Err(CompactError::Gone(_)) => Ok(done),
             Err(CompactError::Propose(error)) => Err(propose_status(error)),

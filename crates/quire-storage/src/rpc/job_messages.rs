@@ -17,20 +17,18 @@ use crate::jobs::{ConvertJob, MergeJob, Stored, Work};
 /// takes an entry in the manifest.
 const RUNS_MAX: usize = 4096;
 
-impl NewRuns {
-    /// Rejects a message with too many runs, or with one that needs no SQL evaluation.
-    pub(crate) fn check_limits(new: &v1::NewRuns) -> Result<(), String> {
-        match new.runs.len().max(new.used.len()) <= RUNS_MAX && new.runs.iter().all(|run| RunId(run.id).is_computed()) {
-            true => Ok(()),
-            false => Err(format!("a request has at most {RUNS_MAX} runs, and only computed ones")),
-        }
+/// Rejects a message with too many runs, or with one that needs no SQL evaluation.
+pub(super) fn check_run_limits(new: &v1::NewRuns) -> Result<(), String> {
+    match new.runs.len().max(new.used.len()) <= RUNS_MAX && new.runs.iter().all(|run| RunId(run.id).is_computed()) {
+        true => Ok(()),
+        false => Err(format!("a request has at most {RUNS_MAX} runs, and only computed ones")),
     }
+}
 
-    /// Validates each block of the runs in a message, for a segment of `rows` rows.
-    pub(crate) fn checked(new: v1::NewRuns, rows: u64) -> Result<NewRuns, SegmentError> {
-        let runs = new.runs.into_iter().map(|run| EncodedRun::checked(RunId(run.id), run.data, rows)).collect::<Result<_, _>>()?;
-        Ok(NewRuns { runs, used: new.used.into_iter().map(RunId).collect() })
-    }
+/// Validates each block of the runs in a message, for a segment of `rows` rows.
+pub(super) fn checked_runs(new: v1::NewRuns, rows: u64) -> Result<NewRuns, SegmentError> {
+    let runs = new.runs.into_iter().map(|run| EncodedRun::checked(RunId(run.id), run.data, rows)).collect::<Result<_, _>>()?;
+    Ok(NewRuns { runs, used: new.used.into_iter().map(RunId).collect() })
 }
 
 impl From<&NewRuns> for v1::NewRuns {
@@ -80,12 +78,12 @@ fn checked_merge(job: v1::MergeJob) -> Result<MergeJob, String> {
         return Err(format!("a merge has 1 to {FANOUT} inputs, and one if it adds runs"));
     }
     let inputs: Vec<_> = job.inputs.into_iter().map(|input| checked_segment(input).map(Arc::new)).collect::<Result<_, _>>()?;
-    job.new_runs.iter().try_for_each(NewRuns::check_limits)?;
+    job.new_runs.iter().try_for_each(check_run_limits)?;
     Ok(MergeJob {
         def: Arc::new(TableDef::try_from(job.table.ok_or("a merge has no table")?).map_err(text)?),
         deleted: decode_rows(&job.deleted, "job.deleted").map_err(text)?,
         term: Term(job.term),
-        new: job.new_runs.map(|new| NewRuns::checked(new, inputs[0].rows)).transpose().map_err(text)?,
+        new: job.new_runs.map(|new| checked_runs(new, inputs[0].rows)).transpose().map_err(text)?,
         is_recluster: job.is_recluster,
         inputs,
     })
