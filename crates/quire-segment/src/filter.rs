@@ -8,6 +8,7 @@ use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
 use parquet::bloom_filter::Sbbf;
 use quire_types::{ColumnId, PageRead, SegmentMeta, page_checksum};
+use twox_hash::XxHash64;
 
 use crate::place::{CheckedRange, FILTER};
 use crate::run::{EncodedRun, KeyOrder, Keys, RunId, all_leaves, cut};
@@ -20,6 +21,8 @@ pub(crate) const FILTERS_KEY: &str = "quire.filters";
 const KEY_BITS: usize = 20;
 /// The size of one block of a split-block Bloom filter.
 const BLOCK_BYTES: usize = 32;
+/// The factors by which Parquet's specification chooses a bit in each word of a block.
+const SALTS: [u32; 8] = [0x47b6_137b, 0x4497_4d91, 0x8824_ad5b, 0xa2b7_289d, 0x7054_95c7, 0x2df1_424b, 0x9efc_4947, 0x5c6b_fb31];
 /// Integers are dense if they take at least one in this many numbers of their range. At most so many segments of a dense unique key overlap.
 const SPARSENESS_MAX: u64 = 5;
 /// The number of rows whose keys are encoded at a time, so that the keys stay in the processor's cache.
@@ -51,13 +54,19 @@ impl KeyHash {
 }
 
 /// A Bloom filter over the keys that one index has in one segment.
-pub struct KeyFilter(Sbbf);
+///
+/// The crate `parquet` builds filters. Its own probe branches at each of a block's words, so the processor cannot overlap the cache misses
+/// of consecutive keys, and a load spent most of its check there.
+pub struct KeyFilter(Box<[[u32; 8]]>);
 
 impl KeyFilter {
     /// Opens a filter from the checksum-verified bytes of [`StoredFilter::read`].
     pub fn open(bytes: &[u8]) -> Result<KeyFilter, SegmentError> {
         match !bytes.is_empty() && bytes.len().is_multiple_of(BLOCK_BYTES) {
-            true => Ok(KeyFilter(Sbbf::new(bytes))),
+            true => {
+                let (words, _) = bytes.as_chunks();
+                Ok(KeyFilter(words.chunks_exact(8).map(|block| std::array::from_fn(|at| u32::from_le_bytes(block[at]))).collect()))
+            }
             false => Err(SegmentError::Inconsistent(format!("a Bloom filter has {} bytes", bytes.len()))),
         }
     }
@@ -65,7 +74,15 @@ impl KeyFilter {
     /// Whether a row of the segment may have the key. False is certain.
     #[inline]
     pub fn may_have(&self, key: KeyHash) -> bool {
-        self.0.check(key.0.to_le_bytes().as_slice())
+        let hash = XxHash64::oneshot(0, &key.0.to_le_bytes());
+        let block = &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize];
+        let bits = block.iter().zip(SALTS).map(|(word, salt)| word >> ((hash as u32).wrapping_mul(salt) >> 27));
+        bits.fold(1, |all, bit| all & bit) == 1
+    }
+
+    /// Returns the positions of the keys that a row of the segment may have. A key without a hash passes.
+    pub fn passed(&self, keys: &[Option<KeyHash>]) -> Vec<usize> {
+        keys.iter().enumerate().filter(|(_, key)| key.is_none_or(|key| self.may_have(key))).map(|(at, _)| at).collect()
     }
 }
 

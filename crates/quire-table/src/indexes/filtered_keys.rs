@@ -6,6 +6,7 @@ use std::sync::Arc;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use foldhash::HashMap;
+use parking_lot::Mutex;
 use quire_error::SqlError;
 use quire_kit::task;
 use quire_scan::ScanCounters;
@@ -24,23 +25,26 @@ use crate::row_reader::run_error;
 const KEYS_PER_PASSED: usize = 512;
 const PASSED_MIN: usize = 64;
 
+/// The hash of each key. A key that is too long for an index has none.
+type Hashes = Arc<[Option<KeyHash>]>;
+
 /// Some unique keys that are checked against the segments of a table.
 pub(crate) struct FilteredKeys<'a> {
     key: &'a UniqueKey,
     keys: &'a RecordBatch,
     index: &'a Index,
     source: &'a PageColumns,
-    /// The hashes of the keys' leading parts, by the number of parts. A key that is too long for an index has none.
-    hashes: HashMap<usize, Arc<[Option<KeyHash>]>>,
+    /// The hashes of the keys' leading parts, by the number of parts.
+    hashes: Mutex<HashMap<usize, Hashes>>,
 }
 
 impl<'a> FilteredKeys<'a> {
     pub(crate) fn new(key: &'a UniqueKey, keys: &'a RecordBatch, index: &'a Index, source: &'a PageColumns) -> FilteredKeys<'a> {
-        FilteredKeys { key, keys, index, source, hashes: HashMap::default() }
+        FilteredKeys { key, keys, index, source, hashes: Mutex::default() }
     }
 
     /// Returns the positions of the keys that a segment may have, if a Bloom filter leaves few.
-    pub(crate) async fn few_in(&mut self, segment: &Arc<SegmentMeta>) -> Result<Option<Vec<usize>>, SqlError> {
+    pub(crate) async fn few_in(&self, segment: &Arc<SegmentMeta>) -> Result<Option<Vec<usize>>, SqlError> {
         let in_segment = self.index.in_segment(segment);
         let spans = in_segment.spans(self.index, self.source)?;
         let equalities = if self.key.has_own_parts() { self.keys.num_columns() } else { self.index.parts().len() };
@@ -54,8 +58,7 @@ impl<'a> FilteredKeys<'a> {
             }
         };
         let hashes = self.hashes(parts)?;
-        let passed = move || (0..hashes.len()).filter(|at| hashes[*at].is_none_or(|hash| filter.may_have(hash))).collect::<Vec<_>>();
-        let passed = task::blocking(passed).await;
+        let passed = task::blocking(move || filter.passed(&hashes)).await;
         if passed.len() > PASSED_MIN + self.keys.num_rows() / KEYS_PER_PASSED {
             return Ok(None);
         }
@@ -78,8 +81,8 @@ impl<'a> FilteredKeys<'a> {
         Ok(Some(few))
     }
 
-    fn hashes(&mut self, count: usize) -> Result<Arc<[Option<KeyHash>]>, SqlError> {
-        if let Some(hashes) = self.hashes.get(&count) {
+    fn hashes(&self, count: usize) -> Result<Hashes, SqlError> {
+        if let Some(hashes) = self.hashes.lock().get(&count) {
             return Ok(hashes.clone());
         }
         let (parts, mut probe) = (self.index.parts(), Probe::default());
@@ -93,6 +96,6 @@ impl<'a> FilteredKeys<'a> {
             let hash = |at: usize| probe.set_key(parts, self.key, self.keys, at).map(|()| probe.hash_of(count));
             (0..self.keys.num_rows()).map(hash).collect::<Result<_, _>>()?
         };
-        Ok(self.hashes.entry(count).or_insert(hashes).clone())
+        Ok(self.hashes.lock().entry(count).or_insert(hashes).clone())
     }
 }

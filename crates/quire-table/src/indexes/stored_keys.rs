@@ -9,6 +9,7 @@ use arrow::compute::kernels::cmp;
 use arrow::record_batch::RecordBatch;
 use arrow::row::{Row, Rows};
 use foldhash::HashMap;
+use futures::{StreamExt, TryStreamExt};
 use quire_error::SqlError;
 use quire_scan::{ColumnSource, OwnRows, datum_scalar, undeleted_rows};
 use quire_segment::{Bounds, unpack};
@@ -26,6 +27,10 @@ use crate::page_reader::PageColumns;
 const SEARCHED_MAX: usize = 64;
 /// Looking up one key in a segment takes as long as scanning this many of its keys.
 const ROWS_PER_SEARCH: u64 = 64;
+/// The number of segments whose Bloom filters are fetched and probed concurrently.
+const SEGMENTS_AT_ONCE: usize = 4;
+/// The number of keys that are compared with a row group's bounds at a time. Random keys exceed [`SEARCHED_MAX`] in the first round.
+const COMPARED_AT_ONCE: usize = 4096;
 
 /// A table's rows as a transaction sees them, for looking up keys.
 pub struct KeyRows {
@@ -102,22 +107,13 @@ impl UniqueKey {
     ) -> Result<Vec<usize>, SqlError> {
         let (def, committed) = (table.def(), &table.committed);
         let bounds = if self.is_hashed() { (None, None) } else { quire_segment::bounds(keys.column(0), def.columns[self.positions[0]].ty) };
-        let (mut searched, mut row_groups, mut filtered) = (vec![], vec![], FilteredKeys::new(self, keys, index, &table.source));
-        for segment in own.segments.iter().chain(committed.view.segments.iter()) {
-            quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
-            let before = (searched.len(), row_groups.len());
-            for row_group in 0..segment.row_groups.len() {
-                match self.few_within_bounds(def, (keys, &bounds), segment, row_group)? {
-                    Some(few) => searched.extend(few),
-                    None => row_groups.push((segment, row_group)),
-                }
-            }
-            if row_groups.len() > before.1
-                && let Some(few) = Box::pin(filtered.few_in(segment)).await?
-            {
-                searched.splice(before.0.., few);
-                row_groups.truncate(before.1);
-            }
+        let (mut searched, mut row_groups, filtered) = (vec![], vec![], FilteredKeys::new(self, keys, index, &table.source));
+        let segments = own.segments.iter().chain(committed.view.segments.iter());
+        let narrowed: Vec<_> = segments.map(|segment| self.narrowed(def, (keys, &bounds), segment, &filtered)).collect();
+        let mut narrowed = futures::stream::iter(narrowed).buffered(SEGMENTS_AT_ONCE);
+        while let Some(Narrowed { segment, few, scanned }) = narrowed.try_next().await? {
+            searched.extend(few);
+            row_groups.extend(scanned.into_iter().map(|row_group| (segment, row_group)));
         }
         searched.sort_unstable();
         searched.dedup();
@@ -143,6 +139,30 @@ impl UniqueKey {
             tally.add(&self.convert(&columns)?, live.as_ref());
         }
         Ok(searched)
+    }
+
+    /// Narrows the keys that a segment may have, by its bounds and then by its Bloom filter.
+    async fn narrowed<'a>(
+        &self,
+        table: &TableDef,
+        keys: (&RecordBatch, &Bounds),
+        segment: &'a Arc<SegmentMeta>,
+        filtered: &FilteredKeys<'_>,
+    ) -> Result<Narrowed<'a>, SqlError> {
+        quire_kit::cancel::check().map_err(|_| SqlError::cancelled())?;
+        let (mut few, mut scanned) = (vec![], vec![]);
+        for row_group in 0..segment.row_groups.len() {
+            match self.few_within_bounds(table, keys, segment, row_group)? {
+                Some(within) => few.extend(within),
+                None => scanned.push(row_group),
+            }
+        }
+        if !scanned.is_empty()
+            && let Some(few) = Box::pin(filtered.few_in(segment)).await?
+        {
+            return Ok(Narrowed { segment, few, scanned: vec![] });
+        }
+        Ok(Narrowed { segment, few, scanned })
     }
 
     /// Reads the unique key's columns for all rows of a row group.
@@ -186,9 +206,26 @@ impl UniqueKey {
         let bound = |datum: &Option<Datum>| datum_scalar(Some(datum.as_ref()?), &column.ty.arrow())?.to_scalar().ok();
         let (Some(min), Some(max)) = (bound(&page.min), bound(&page.max)) else { return Ok(None) };
         let compared = |result: Result<BooleanArray, _>| result.map(|rows| rows.into_parts().0).map_err(arrow_error);
-        let inside = &compared(cmp::gt_eq(keys.column(0), &min))? & &compared(cmp::lt_eq(keys.column(0), &max))?;
-        Ok((inside.count_set_bits() <= SEARCHED_MAX).then(|| inside.set_indices().collect()))
+        let mut few = vec![];
+        for start in (0..keys.num_rows()).step_by(COMPARED_AT_ONCE) {
+            let some = keys.column(0).slice(start, COMPARED_AT_ONCE.min(keys.num_rows() - start));
+            let inside = &compared(cmp::gt_eq(&some, &min))? & &compared(cmp::lt_eq(&some, &max))?;
+            few.extend(inside.set_indices().map(|at| start + at));
+            if few.len() > SEARCHED_MAX {
+                return Ok(None);
+            }
+        }
+        Ok(Some(few))
     }
+}
+
+/// What remains to be done to find many keys in one segment.
+struct Narrowed<'a> {
+    segment: &'a Arc<SegmentMeta>,
+    /// The positions of the keys to look up.
+    few: Vec<usize>,
+    /// The row groups to scan.
+    scanned: Vec<usize>,
 }
 
 /// Counts the occurrences of many keys among scanned rows.
