@@ -99,7 +99,7 @@ impl Nodes {
     }
 
     /// Updates the members from the most recent of the nodes' answers. Configured addresses are preferred.
-    fn learn(&self, answers: Vec<Answer>) {
+    pub(crate) fn learn(&self, answers: Vec<Answer>) {
         let has_log = |(_, reply): &&Answer| !reply.log.is_empty() && !reply.members.is_empty();
         let Some((_, latest)) = answers.iter().filter(has_log).max_by_key(|(_, reply)| reply.as_of) else { return };
         if answers.iter().filter(has_log).any(|(_, reply)| reply.log != latest.log) {

@@ -396,6 +396,26 @@ async fn an_upload_arrives_whole_on_some_node() {
 }
 
 #[tokio::test]
+async fn an_upload_that_a_page_server_refuses_goes_to_a_storage_node() {
+    let (node, server) = (Fake::start().await, Fake::start().await);
+    let client = client(&[&node]);
+    let reply = v1::ListMembersReply {
+        node_id: 1,
+        log: "log".into(),
+        members: vec![v1::MemberAddress { node_id: 1, address: node.address() }],
+        page_servers: vec![v1::PageServer { name: "pages-1".into(), address: server.address(), ..Default::default() }],
+        ..Default::default()
+    };
+    client.inner.nodes.learn(vec![(client.inner.nodes.configured()[0].clone(), reply)]);
+    let upload = |segment| client.upload(TableId(1), SegmentId(segment), vec![Bytes::from("rows")]);
+    upload(1).await.unwrap();
+    assert!(server.uploaded(1).is_some() && node.uploaded(1).is_none());
+    server.fault(Fault::Full);
+    upload(2).await.unwrap();
+    assert!(node.uploaded(2).is_some());
+}
+
+#[tokio::test]
 async fn deltas_come_in_order_and_sealed_ones_are_none() {
     let node = Fake::start().await;
     let client = client(&[&node]);

@@ -1,5 +1,6 @@
 //! Uploads of segments to the object store, through a page server or a storage node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +41,7 @@ impl StorageClient {
             checksum: checksum(&file),
             log_id: self.log_id().unwrap_or_default(),
         };
+        let [page_servers, _] = self.inner.nodes.serving_pages();
         let nodes = self.inner.nodes.in_order(segment, 0).into_iter().map(|member| member.node).cycle();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut last = String::from("no storage address is configured");
@@ -55,6 +57,8 @@ impl StorageClient {
             };
             last = reason(node.address(), &status);
             match RetryVerdict::of(&status) {
+                // A page server's address may belong to another process by now, so only a storage node's refusal is final.
+                _ if page_servers.iter().any(|server| Arc::ptr_eq(&server.node, &node)) => {}
                 RetryVerdict::Full => return Err(ClientError::Full { reason: last }),
                 RetryVerdict::Refused => return Err(ClientError::Refused { reason: last }),
                 RetryVerdict::NotLeader(_) | RetryVerdict::Elsewhere => {}
