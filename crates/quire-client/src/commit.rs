@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quire_kit::clock;
+use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
 use quire_types::{COMMIT_BYTES_MAX, CatalogChange, Commit, Lsn, Outcome, TxnId};
 use tokio::sync::{Notify, oneshot};
@@ -34,29 +34,68 @@ const REQUESTS_MAX: usize = 1;
 const SIBLINGS_MIN: usize = 4;
 /// The longest that a request waits for more commits (PostgreSQL's `commit_delay`).
 const DELAY_MAX: Duration = Duration::from_millis(2);
+/// The leader counts as congested while requests take this much longer than the fastest one did.
+const CONGESTED: Duration = Duration::from_millis(10);
+/// The longest that a request to a congested leader waits for more commits.
+const CONGESTED_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// Commits that wait to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     queue: Mutex<Queue>,
-    /// Notified when as many commits are queued as the last group-commit request carried.
+    /// Notified when as many commits are queued as the next request waits for.
     gathered: Notify,
+}
+
+impl Commits {
+    /// Returns how long a request for a snapshot with so many callers waits for more. It waits only while commits wait for a congested
+    /// leader, because the clients of the last commits then send their next statements at almost the same time.
+    pub(crate) fn snapshot_delay(&self, callers: usize) -> Option<Duration> {
+        let pace = &self.queue.lock().pace;
+        pace.congested.filter(|at| callers < pace.wanted && clock::since(*at) < pace.delay).map(|_| DELAY_MAX)
+    }
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<QueuedCommit>,
     requests: usize,
-    /// The number of commits in the last group-commit request, and its latency.
-    last: (usize, Duration),
+    pace: Pace,
 }
 
-impl Queue {
-    /// Returns how long the next request waits for more commits. A request's cost on the storage nodes hardly depends on its size, so under
-    /// load it waits for as many commits as the last request carried, for at most that request's latency.
-    fn delay(&self) -> Duration {
-        let (siblings, took) = self.last;
-        if siblings < SIBLINGS_MIN || self.waiting.len() >= siblings { Duration::ZERO } else { took.min(DELAY_MAX) }
+/// Decides how long a group-commit request waits for more commits. A request's cost on the storage nodes hardly depends on its size.
+#[derive(Debug, Default)]
+struct Pace {
+    /// The next request waits until so many commits are queued, for at most `delay`.
+    wanted: usize,
+    delay: Duration,
+    /// The latencies of the fastest request and of the last one.
+    latencies: Option<(Duration, Duration)>,
+    /// When the last request ended, if it found the leader congested.
+    congested: Option<Instant>,
+}
+
+impl Pace {
+    /// Takes note of a request that carried `carried` commits and took `took`, while `queued` others arrived.
+    ///
+    /// Under load the next request waits for as many commits as this one carried. If two requests in a row have met a congested leader, it
+    /// waits for these commits' clients in addition to the queued ones. They need about two round trips to come back.
+    fn note(&mut self, carried: usize, took: Duration, queued: usize) {
+        let (fastest, last) = self.latencies.unwrap_or((took, took));
+        let congestion = took.min(last).saturating_sub(fastest);
+        self.latencies = Some((fastest.min(took), took));
+        self.congested = (congestion >= CONGESTED && carried + queued >= SIBLINGS_MIN).then(clock::now);
+        (self.wanted, self.delay) = if self.congested.is_some() {
+            (carried + queued, (2 * congestion).min(CONGESTED_DELAY_MAX))
+        } else if carried >= SIBLINGS_MIN {
+            (carried, took.min(DELAY_MAX))
+        } else {
+            (0, Duration::ZERO)
+        };
+    }
+
+    fn delay(&self, queued: usize) -> Duration {
+        if queued >= self.wanted.min(SHARED_MAX) { Duration::ZERO } else { self.delay }
     }
 }
 
@@ -130,7 +169,7 @@ impl StorageClient {
 fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: QueuedCommit) {
     let mut queue = inner.commits.queue.lock();
     queue.waiting.push(waiting);
-    if queue.waiting.len() == queue.last.0 {
+    if queue.waiting.len() == queue.pace.wanted.min(SHARED_MAX) {
         inner.commits.gathered.notify_waiters();
     }
     if queue.requests < REQUESTS_MAX {
@@ -178,14 +217,18 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
         let (count, began) = (waiting.len(), clock::now());
         metrics::histogram!("quire_client_commits_per_request").record(count as f64);
         Box::pin(send_together(&inner, &log_id, waiting)).await;
-        inner.commits.queue.lock().last = (count, clock::since(began));
+        let queue = &mut *inner.commits.queue.lock();
+        queue.pace.note(count, clock::since(began), queue.waiting.len());
     }
 }
 
 /// Waits briefly for more commits to join the next request.
 async fn gather(commits: &Commits) {
     let gathered = commits.gathered.notified();
-    let delay = commits.queue.lock().delay();
+    let delay = {
+        let queue = commits.queue.lock();
+        queue.pace.delay(queue.waiting.len())
+    };
     if !delay.is_zero() {
         // The queue is sent whether or not the wait timed out.
         let _either = clock::timeout(delay, gathered).await;
@@ -365,24 +408,28 @@ async fn send(inner: &Inner, node: &Node, request: &v1::CommitRequest) -> Result
 mod tests {
     use super::*;
 
+    /// Returns the milliseconds for which so many queued commits wait, after requests of (commits, milliseconds, commits queued meanwhile).
+    fn delay(requests: &[(usize, u64, usize)], queued: usize) -> u128 {
+        let mut pace = Pace::default();
+        requests.iter().for_each(|&(carried, ms, queued)| pace.note(carried, Duration::from_millis(ms), queued));
+        pace.delay(queued).as_millis()
+    }
+
     #[test]
     fn a_request_waits_for_as_many_as_the_last_one_carried() {
-        let ms = Duration::from_millis;
-        let queue = |last, waiting: usize| {
-            let one = || QueuedCommit {
-                commit: v1::Commit::default(),
-                locks: v1::CommitLocks::default(),
-                txn_id: TxnId(0),
-                has_waited: false,
-                first_sent_after: None,
-                answer: oneshot::channel().0,
-            };
-            Queue { last, waiting: std::iter::repeat_with(one).take(waiting).collect(), requests: 0 }
-        };
-        assert_eq!(Queue::default().delay(), ms(0));
-        assert_eq!(queue((SIBLINGS_MIN - 1, ms(1)), 1).delay(), ms(0), "few clients");
-        assert_eq!(queue((20, ms(1)), 5).delay(), ms(1));
-        assert_eq!(queue((20, ms(100)), 5).delay(), DELAY_MAX, "a slow answer");
-        assert_eq!(queue((20, ms(1)), 20).delay(), ms(0), "they are here");
+        assert_eq!(delay(&[], 0), 0);
+        assert_eq!(delay(&[(SIBLINGS_MIN - 1, 1, 1)], 1), 0, "few clients");
+        assert_eq!(delay(&[(20, 1, 5)], 5), 1);
+        assert_eq!(delay(&[(20, 1, 5)], 20), 0, "they are here");
+    }
+
+    #[test]
+    fn only_a_congested_leader_is_worth_a_longer_wait() {
+        assert_eq!(delay(&[(20, 30, 5); 3], 5), DELAY_MAX.as_millis(), "a distant leader");
+        assert_eq!(delay(&[(20, 1, 5), (20, 500, 5)], 5), DELAY_MAX.as_millis(), "one slow answer");
+        let congested = [(4, 1, 0), (4, 31, 4), (4, 40, 4)];
+        assert_eq!([4, 7, 8].map(|queued| delay(&congested, queued)), [60, 60, 0]);
+        assert_eq!(delay(&[(1, 1, 0), (1, 900, 0), (1, 900, 0)], 1), 0, "a single client");
+        assert_eq!(delay(&[(4, 1, 0), (4, 900, 4), (4, 900, 4)], 4), CONGESTED_DELAY_MAX.as_millis());
     }
 }

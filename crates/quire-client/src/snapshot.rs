@@ -240,7 +240,11 @@ async fn serve(inner: Arc<Inner>) {
     let inner = &inner;
     loop {
         // Let callers that are about to ask join this request.
-        tokio::task::yield_now().await;
+        let callers = inner.snapshots.state.lock().waiting.len();
+        match inner.commits.snapshot_delay(callers).filter(|_| callers > 0 && !inner.locks.has_waiters()) {
+            Some(delay) => clock::sleep(delay).await,
+            None => tokio::task::yield_now().await,
+        }
         let (callers, read_checks) = {
             let mut state = inner.snapshots.state.lock();
             state.waiting.retain(|caller| !caller.is_closed());
