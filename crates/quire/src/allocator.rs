@@ -66,8 +66,10 @@ pub(crate) fn start_purging(bound: ByteSize) {
     }
 }
 
-/// The interval between two measurements of resident memory. A thread touches about 50 MB in this time.
+/// The shortest interval between two measurements of resident memory. A thread touches about 50 MB in this time.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
+/// Measurements are one interval further apart for each so many bytes by which the process is below its bound, up to ten intervals.
+const HEADROOM_BYTES: u64 = 200 << 20;
 /// While memory in use stays above the process's memory bound, freed memory is returned to the kernel again once the process has grown by
 /// that bound divided by this number.
 const GROWTH: u64 = 16;
@@ -83,6 +85,7 @@ fn purge_above(bound: u64) -> io::Result<Infallible> {
         thread::sleep(MEASURE_INTERVAL);
         let now = resident_bytes()?;
         if now <= bound {
+            thread::sleep(MEASURE_INTERVAL * ((bound - now) / HEADROOM_BYTES).min(9) as u32);
             continue;
         }
         measures += 1;
