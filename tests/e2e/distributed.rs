@@ -403,3 +403,28 @@ async fn storage_filters_pages_the_first_time_and_sends_them_the_second() -> Res
     }
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn slow_storage_loads_pages_before_it_is_asked_for_their_rows() -> Result<()> {
+    let mut cluster = named(2).start().await?;
+    let table = "CREATE TABLE t (k int, note text, other text);
+        INSERT INTO t SELECT i, md5(i::text), md5((-i)::text) FROM generate_series(1, 200000) i";
+    cluster.connect(0).await?.batch_execute(table).await?;
+    cluster.sealed().await?;
+    let client = cluster.connect(1).await?;
+    client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT sum(k % 7) FROM t").await?;
+    // The node learns from these pages that storage is slow.
+    cluster.storage(0).pause()?;
+    let resume = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        cluster.storage(0).resume()
+    };
+    tokio::try_join!(lines(&client, "SELECT max(other) FROM t"), resume)?;
+    let before = metric(&mut cluster, 1, "quire_client_page_bytes_total").await?;
+    ensure!(lines(&client, "SELECT count(*) FILTER (WHERE note = md5(k::text)) FROM t WHERE k % 1000 = 77").await? == ["200"]);
+    let moved = metric(&mut cluster, 1, "quire_client_page_bytes_total").await? - before;
+    ensure!(moved * 2 < before, "the notes have come as pages: {moved} bytes, after {before} for the other text");
+    ensure!(program::metric(&cluster.storage(0).metrics().await?, "quire_storage_scans_total", &["warm_up"]) > 0);
+    client.batch_execute("COMMIT").await?;
+    cluster.stop().await
+}

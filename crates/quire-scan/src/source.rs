@@ -169,6 +169,9 @@ pub trait ColumnSource: Send + Sync + 'static {
         FilterResponse::Declined
     }
 
+    /// Sends storage a request for which [`RowFilter::is_warm_up`] holds. That is no use of the pages for [`ColumnSource::page_use`].
+    async fn warm_up(&self, _segment: &SegmentMeta, _filter: &RowFilter) {}
+
     /// Reads the row ids of a row group that stores them in the hidden column, as Int64.
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError>;
 

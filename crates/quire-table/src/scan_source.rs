@@ -77,6 +77,11 @@ impl ColumnSource for PageColumns {
         }
     }
 
+    async fn warm_up(&self, segment: &SegmentMeta, filter: &RowFilter) {
+        // The request for the rows follows whatever the reply is.
+        let _reply = self.client.scan(segment, filter).await;
+    }
+
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError> {
         let page = self.page(segment, row_group, ROW_ID_COLUMN, SqlType::Int8).await?;
         page.map(|(array, _, _)| array).ok_or_else(|| decode_error(format!("segment {:016x}", segment.id.0), "it has no row id column"))

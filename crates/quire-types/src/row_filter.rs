@@ -63,6 +63,13 @@ pub struct TopRows {
     pub rows: usize,
 }
 
+impl RowFilter {
+    /// Whether the request only asks storage to load the columns' pages into its cache: it selects all rows and accepts none.
+    pub fn is_warm_up(&self) -> bool {
+        self.rows_max == 0 && self.selection == Selection::Where(vec![], None)
+    }
+}
+
 impl Selection {
     /// Returns the distinct positions of the columns that the selection's conditions and order read.
     pub fn columns(&self) -> Vec<usize> {

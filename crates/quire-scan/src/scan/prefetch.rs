@@ -185,6 +185,9 @@ impl Scan {
             return Ok(());
         }
         let late = self.late_columns(segment, *row_group);
+        if bytes_max == u32::MAX && columns.iter().any(|index| late.contains(index)) {
+            self.warm_up(morsel, &late);
+        }
         self.request_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
     }
 

@@ -147,15 +147,35 @@ impl Scan {
         Some(([tested, columns].concat(), selection))
     }
 
-    async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<StorageRows> {
-        let filter = RowFilter {
+    fn row_filter(&self, segment: &SegmentMeta, row_group: usize, columns: &[usize], selection: Selection) -> RowFilter {
+        RowFilter {
             table: self.spec.table.id,
             segment: segment.id,
             row_group: row_group as u32,
             columns: columns.iter().map(|index| (self.column(*index).id, self.column(*index).ty)).collect(),
             selection,
             rows_max: self.rows_max(segment, row_group) as u32,
-        };
+        }
+    }
+
+    /// Has storage load the pages of a row group's `late` columns if they are far away. [`Scan::late_rows`] would otherwise wait for the
+    /// object store, one row group after the other.
+    pub(super) fn warm_up(self: &Arc<Self>, morsel: &Morsel, late: &[usize]) {
+        let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return };
+        if !part.is_first() || !late.iter().any(|index| self.source.is_far(segment, *row_group, self.column(*index))) {
+            return;
+        }
+        let filter = RowFilter { rows_max: 0, ..self.row_filter(segment, *row_group, late, Selection::Where(vec![], None)) };
+        let (scan, segment) = (self.clone(), segment.clone());
+        quire_kit::task::spawn("warm up", async move {
+            if !scan.is_over() {
+                scan.source.warm_up(&segment, &filter).await;
+            }
+        });
+    }
+
+    async fn ask(&self, segment: &SegmentMeta, row_group: usize, columns: Vec<usize>, selection: Selection) -> Option<StorageRows> {
+        let filter = self.row_filter(segment, row_group, &columns, selection);
         match self.source.filtered(segment, &filter).await {
             FilterResponse::Rows { positions, columns: values, moved_bytes } => {
                 ScanCounters::add(&self.counters.row_groups_pushed, 1);

@@ -64,6 +64,7 @@ impl Scans {
             Ok(mut found) => found.swap_remove(0),
             Err(undescribed) => return Ok(v1::ScanReply { undescribed, ..without_rows(Outcome::Declined) }),
         };
+        let is_warm_up = filter.is_warm_up();
         let mut reply = match self.open.try_acquire() {
             Ok(_open) if !self.lsn.as_ref().is_some_and(|lsn| self.has_many_commits(lsn())) => self.scan(store, filter, segment).await?,
             _ => without_rows(Outcome::Declined),
@@ -71,6 +72,7 @@ impl Scans {
         reply.checksum = reply.checksum_of_rows();
         let outcome = match reply.outcome() {
             Outcome::Declined => "declined",
+            Outcome::TooMany if is_warm_up => "warm_up",
             Outcome::TooMany => "too_many",
             Outcome::Found => "found",
         };
@@ -102,6 +104,9 @@ impl Scans {
                 async move { store.read(read).await.map(|(page, _)| (at, page)).map_err(|error| Status::unavailable(error.to_string())) }
             }))
         };
+        if filter.is_warm_up() {
+            return pages((0..reads.len()).collect()).await.map(|_| without_rows(Outcome::TooMany));
+        }
         let tested: HashMap<usize, Bytes> = pages(filter.selection.columns()).await?.into_iter().collect();
         let others = (0..reads.len()).filter(|at| !tested.contains_key(at)).collect();
         let (filtered, positions, mut all) = self
