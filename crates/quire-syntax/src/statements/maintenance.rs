@@ -1,4 +1,4 @@
-//! Parses VACUUM, ANALYZE, REINDEX and CLUSTER. All options are checked, but only those that affect locks have an effect in Quire.
+//! Parses VACUUM, ANALYZE, REINDEX and CLUSTER. All options in parentheses are checked, but only those that affect locks have an effect.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Ident, ObjectName};
