@@ -260,7 +260,7 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds
+BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions
 BENCHES_WITH_POSTGRESQL := applications documents pgbench results scaling statements steady storage tpch versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
@@ -269,6 +269,7 @@ BENCH_commits := quick --only commits
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))
 BENCH_storage := storage $(if $(FROM),--before $(abspath $(FROM)))
+BENCH_tpch-versions := tpch_versions --before $(abspath $(FROM))
 BENCH_versions := versions --before $(abspath $(FROM))
 
 bench: bench-name $(if $(filter $(WHAT),$(BENCHES_WITH_POSTGRESQL)),setup-tests,setup) release ## measure beside peers; WHAT=tpch, tpcds, pgbench, versions, … chooses the benchmark
