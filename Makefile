@@ -190,7 +190,7 @@ contention: setup-tests release ## run contended loads over three compute nodes,
 
 # Uses the program that was built last. The parts `faults`, `elections` and `serializable` are left out, because they are timed.
 contention-slice:
-	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy large --seconds 2 --rows 200000 --scale 0.02
+	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy overload large --untimed --seconds 2 --rows 200000 --scale 0.02
 
 elastic: setup-tests release ## add, remove and kill compute nodes behind the proxy
 	@scripts/elastic.sh $(BIN) elastic $(if $(SECONDS),--seconds $(SECONDS))

@@ -296,6 +296,12 @@ class Cluster(Served):
     def storage_metrics(self) -> Metrics:
         return Metrics.of(page(f"http://{self.storage_http(node)}/metrics") for node in STORAGE_NODES)
 
+    def leader(self) -> Process:
+        for node, process in zip(STORAGE_NODES, self.storage, strict=True):
+            if Metrics.of([page(f"http://{self.storage_http(node)}/metrics")]).total("quire_storage_leader"):
+                return process
+        raise Unfit("no voter leads")
+
     def compute_metrics(self) -> Metrics:
         return Metrics.of([page(f"http://{self.compute_http}/metrics")])
 

@@ -73,12 +73,6 @@ class Storage(Cluster):
     def pids(self) -> dict[str, int]:
         return super().pids | {server.name: server.pid for server in self.servers}
 
-    def leader(self) -> Process:
-        for node, process in zip(STORAGE_NODES, self.storage, strict=True):
-            if Metrics.of([page(f"http://{self.storage_http(node)}/metrics")]).total("quire_storage_leader"):
-                return process
-        raise Unfit("no voter leads")
-
     def server_metrics(self) -> Metrics:
         return Metrics([sample for server in self.servers for sample in server.metrics().samples])
 

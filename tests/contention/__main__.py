@@ -15,6 +15,7 @@ from .faults import faults
 from .job_queue import queue
 from .large import large
 from .load import Failed, Load
+from .overload import overload
 from .serializable import serializable
 from .tools import pgbench, sysbench
 from .tpcc import tpcc
@@ -22,7 +23,7 @@ from .under_writers import copy, migrations
 
 COMPUTE_NODES = 3
 PARTS: dict[str, Callable[[Load], str]] = {
-    part.__name__: part for part in (pgbench, sysbench, tpcc, serializable, queue, migrations, copy, faults, elections, large)
+    part.__name__: part for part in (pgbench, sysbench, tpcc, serializable, queue, migrations, copy, faults, elections, overload, large)
 }
 
 
@@ -31,9 +32,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--quire", type=lambda text: pathlib.Path(text).resolve(), required=True, help="the program")
     parser.add_argument("--logs", type=pathlib.Path, default="reports/contention", help="where the nodes' logs go")
     parser.add_argument("--only", nargs="+", choices=list(PARTS), default=list(PARTS), help="the parts to run")
-    parser.add_argument("--seconds", type=int, default=60, help="for each of pgbench, sysbench, tpcc, elections, and serializable's workloads")
+    parser.add_argument("--seconds", type=int, default=60, help="of each part that runs for a time, and of each workload of serializable")
     parser.add_argument("--rows", type=int, default=50_000_000, help="of the large UPDATE and DELETE")
     parser.add_argument("--scale", type=float, default=1.0, help="the share of their full size that the other tables have")
+    parser.add_argument("--untimed", action="store_true", help="overload does not fail for a slow UPDATE or for memory that grows")
     return parser.parse_args()
 
 
@@ -57,7 +59,7 @@ def main() -> None:
         try:
             with running(cluster):
                 cluster.start()
-                load = Load(cluster, cluster.urls, args.seconds, args.rows, args.scale)
+                load = Load(cluster, cluster.urls, args.seconds, args.rows, args.scale, not args.untimed)
                 failed = [name for name in args.only if not passes(name, load)]
         except Unfit as error:
             sys.exit(f"contention: {error}\nlogs: {args.logs}/*.log")

@@ -36,6 +36,8 @@ class Load:
     rows: int
     # The share of their full size that all other tables have.
     scale: float
+    # Whether `overload` fails for its figures of time and memory.
+    is_timed: bool = True
 
     def scaled(self, rows: int, least: int = 1) -> int:
         return max(least, round(rows * self.scale))
@@ -68,10 +70,10 @@ def row(connection: Connection, query: str, *parameters: object) -> tuple[Any, .
 class Clients:
     """Clients that run transactions until they are stopped. Any error but one of `tolerated` fails the part."""
 
-    def __init__(self, load: Load, transaction: Transaction, tolerated: tuple[str, ...]) -> None:
+    def __init__(self, load: Load, transaction: Transaction, tolerated: tuple[str, ...], count: int) -> None:
         self.load, self.transaction, self.tolerated = load, transaction, tolerated
-        self.counts: list[Counter[str]] = [Counter() for _ in range(CLIENTS)]
-        self.ended = [0] * CLIENTS
+        self.counts: list[Counter[str]] = [Counter() for _ in range(count)]
+        self.ended = [0] * count
         self.stopped = threading.Event()
         self.futures: list[Future[None]] = []
 
@@ -112,10 +114,10 @@ class Clients:
 
 
 @contextlib.contextmanager
-def running_clients(load: Load, transaction: Transaction, *tolerated: str) -> Iterator[Clients]:
-    clients = Clients(load, transaction, tolerated)
-    with ThreadPoolExecutor(CLIENTS) as threads:
-        clients.futures = [threads.submit(clients.work, client) for client in range(CLIENTS)]
+def running_clients(load: Load, transaction: Transaction, *tolerated: str, count: int = CLIENTS) -> Iterator[Clients]:
+    clients = Clients(load, transaction, tolerated, count)
+    with ThreadPoolExecutor(count) as threads:
+        clients.futures = [threads.submit(clients.work, client) for client in range(count)]
         try:
             yield clients
         finally:
