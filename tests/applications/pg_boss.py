@@ -12,9 +12,13 @@ PACKAGE = "pg-boss@12.40.0"
 JOBS_PER_CLIENT = 10
 
 
-def install(shelf: Shelf) -> Scenario:
+def command_of(shelf: Shelf, program: str) -> list[object]:
     # Node.js looks for packages beside the program.
-    program = [node.install(shelf), shutil.copy(PROGRAMS / "pg_boss_jobs.mjs", shelf.npm("pg-boss", [PACKAGE]))]
+    return [node.install(shelf), shutil.copy(PROGRAMS / program, shelf.npm("pg-boss", [PACKAGE]))]
+
+
+def install(shelf: Shelf) -> Scenario:
+    program = command_of(shelf, "pg_boss_jobs.mjs")
 
     def scenario(deployment: Deployment) -> None:
         command = [*program, deployment.url()]

@@ -1,5 +1,7 @@
 """procrastinate, a job queue for Python: four processes defer jobs and work them off."""
 
+import pathlib
+
 from clients.packages import Shelf
 
 from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
@@ -8,8 +10,12 @@ PACKAGES = ["procrastinate==3.10.0", "psycopg[binary]==3.3.11"]
 JOBS_PER_CLIENT = 10
 
 
+def interpreter(shelf: Shelf) -> pathlib.Path:
+    return shelf.python("procrastinate", ["--no-compile", *PACKAGES])
+
+
 def install(shelf: Shelf) -> Scenario:
-    python = shelf.python("procrastinate", ["--no-compile", *PACKAGES])
+    python = interpreter(shelf)
 
     def scenario(deployment: Deployment) -> None:
         program = [python, PROGRAMS / "procrastinate_jobs.py", deployment.url()]

@@ -111,10 +111,12 @@ class Stage(Cluster):
             child.wait()
 
     @contextlib.contextmanager
-    def serving(self, *nodes: int, sleep_after: str = "", compute_flags: tuple[str, ...] = ()) -> Iterator[None]:
+    def serving(
+        self, *nodes: int, sleep_after: str = "", compute_flags: tuple[str, ...] = (), proxy_flags: tuple[str, ...] = ()
+    ) -> Iterator[None]:
         """The proxy and these nodes. With `sleep_after`, the proxy itself starts and stops the first node."""
         self.compute_flags, self.proxy_port = list(compute_flags), free_ports(2)
-        self.proxy.command = [str(self.quire), "proxy", "--storage", self.storage_addresses]
+        self.proxy.command = [str(self.quire), "proxy", "--storage", self.storage_addresses, *proxy_flags]
         self.proxy.command += ["--listen", f"127.0.0.1:{self.proxy_port}", "--http", f"127.0.0.1:{self.proxy_port + 1}"]
         if sleep_after:
             self.proxy.command += ["--sleep-after", sleep_after, *self.scaling_flags()]
