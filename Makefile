@@ -197,7 +197,11 @@ elastic: setup-tests release ## add, remove and kill compute nodes behind the pr
 
 # Uses the program that was built last. The other parts are timed.
 elastic-slice:
-	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1
+	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill queues crowd --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1 \
+		--queues procrastinate --sessions 60 --max-connections 20
+
+soak: setup-tests release ## run mixed loads while nodes of each kind are killed; MINUTES=30
+	@scripts/elastic.sh $(BIN) soak
 
 distributed: setup release ## run TPC-H over three compute nodes while workers are killed
 	@scripts/elastic.sh $(BIN) distributed

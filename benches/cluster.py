@@ -209,7 +209,7 @@ class Cluster(Served):
         env: Mapping[str, str] | None = None,
         compute_nodes: int = 1,
     ) -> None:
-        self.quire, self.work, self.object_store = quire, work, object_store
+        self.quire, self.work, self.logs, self.object_store = quire, work, logs, object_store
         self.port = free_ports(2 * (len(STORAGE_NODES) + compute_nodes))
         self.storage = [Process(f"storage {n}", logs / f"storage-{n}.log", [], env) for n in STORAGE_NODES]
         names = [f"compute-{n + 1}" if n else "compute" for n in range(compute_nodes)]

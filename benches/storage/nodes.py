@@ -38,12 +38,12 @@ def sent_bytes(before: Metrics, now: Metrics) -> int:
 
 
 class PageServer(Process):
-    def __init__(self, storage: "Storage", name: str, cache: pathlib.Path, flags: Sequence[str]) -> None:
+    def __init__(self, storage: Cluster, name: str, cache: pathlib.Path, flags: Sequence[str]) -> None:
         port = free_ports(2)
         self.address, self.http = f"127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
         command = [storage.quire, "pages", "--storage", storage.storage_addresses, "--object-store", storage.object_store]
         command += ["--listen", self.address, "--http", f"127.0.0.1:{port + 1}", "--node-name", name, "--cache-dir", cache]
-        super().__init__(name, storage.args.logs / f"{name}.log", [*command, *flags], environment())
+        super().__init__(name, storage.logs / f"{name}.log", [*command, *flags], environment())
 
     def serve(self) -> None:
         self.start()

@@ -18,7 +18,7 @@ from cluster import Cluster, Unfit, running
 from postgres import Postgres
 
 from . import gitea, pg_boss, postgraphile, prefect, procrastinate, synapse
-from .deployment import DATABASE, Application, Deployment, Scenario, psql
+from .deployment import DATABASE, Application, Deployment, Scenario, logged_errors, psql
 from .relay import Relay
 
 APPLICATIONS = {
@@ -29,8 +29,6 @@ APPLICATIONS = {
     "synapse": synapse.APPLICATION,
     "prefect": prefect.APPLICATION,
 }
-# Gitea writes its levels as [E] and [F].
-LOGGED_ERROR = re.compile(r"\b(ERROR|CRITICAL|FATAL|Traceback)\b|\[[EF]\]")
 PROBLEMS_SHOWN_MAX = 10
 
 
@@ -64,11 +62,6 @@ def database(args: argparse.Namespace, work: pathlib.Path, logs: pathlib.Path) -
         with running(cluster):
             cluster.start()
             yield cluster.urls
-
-
-def logged_errors(logs: pathlib.Path, harmless: str | None = None) -> list[str]:
-    lines = ((log.name, line) for log in sorted(logs.glob("*.log")) for line in log.read_text(errors="replace").splitlines())
-    return [f"{name}: {line}" for name, line in lines if LOGGED_ERROR.search(line) and not (harmless and harmless in line)]
 
 
 def database_errors(application: Application, relay: Relay, log: pathlib.Path) -> list[str]:

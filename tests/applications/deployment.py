@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import re
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -25,6 +26,8 @@ STEP_SECONDS_MAX = 600
 POLL_SECONDS = 0.5
 # Packages are installed without bytecode; Python then caches it for the modules that an application imports.
 ENVIRONMENT = {"PYTHONDONTWRITEBYTECODE": "", "DO_NOT_TRACK": "1", "no_proxy": HOST, "NO_PROXY": HOST}
+# Gitea writes its levels as [E] and [F].
+LOGGED_ERROR = re.compile(r"\b(ERROR|CRITICAL|FATAL|Traceback)\b|\[[EF]\]")
 
 
 def expect(what: str, found: object, expected: object) -> None:
@@ -39,6 +42,11 @@ def psql(url: str, statements: str) -> list[str]:
     if done.returncode != 0:
         raise Failed(f"{statements}: {done.stderr.strip()}")
     return done.stdout.splitlines()
+
+
+def logged_errors(logs: pathlib.Path, harmless: str | None = None) -> list[str]:
+    lines = ((log.name, line) for log in sorted(logs.glob("*.log")) for line in log.read_text(errors="replace").splitlines())
+    return [f"{name}: {line}" for name, line in lines if LOGGED_ERROR.search(line) and not (harmless and harmless in line)]
 
 
 def wait_until(what: str, condition: Callable[[], bool]) -> None:

@@ -74,9 +74,9 @@ class Stage(Cluster):
         """Through the proxy."""
         return psycopg.connect(self.proxy_url, autocommit=True, connect_timeout=PATIENCE_SECONDS)
 
-    def prepare(self, with_tpch: bool) -> None:
+    def prepare(self, *storage_flags: str, with_tpch: bool) -> None:
         """Starts storage, and loads it through a compute node."""
-        self.start()
+        self.start(*storage_flags)
         if with_tpch:
             harness.tool(self.quire, "tpch", "load", "--url", self.url, "--scale", f"{self.args.scale:g}")
         self.remove(*NODES)
