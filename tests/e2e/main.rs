@@ -24,6 +24,7 @@ mod damaged_log;
 mod databases;
 mod definitions_beside_writers;
 mod demo;
+mod deployment;
 mod described;
 mod distributed;
 mod earlier_copies;

@@ -404,7 +404,7 @@ pub(crate) struct Restore {
     /// Data directory to make, for one storage node; the others start with empty ones
     #[arg(long, env = "QUIRE_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Only try it, in a temporary directory unless one is given: nothing stays, and nothing is written to the object store
+    /// Only try it, in a temporary directory unless an empty one is given: nothing stays, and nothing is written to the object store
     #[arg(long, env = "QUIRE_DRY_RUN")]
     pub(crate) dry_run: bool,
     /// Up to this LSN; by default everything

@@ -27,7 +27,7 @@ impl From<clap::Error> for Failure {
 /// Parses the settings of this process from the command line, the environment and the configuration file.
 pub(crate) fn read() -> Result<Cli, Failure> {
     let args: Vec<OsString> = std::env::args_os().collect();
-    let Some(path) = config_path(&args) else { return Ok(Cli::from_arg_matches(&Cli::command().get_matches_from(args))?) };
+    let Some(path) = config_path(&args) else { return Ok(Cli::from_arg_matches(&Cli::command().try_get_matches_from(args)?)?) };
     // The file's values become defaults, so the command line and the environment override them.
     let command = with_defaults(Path::new(&path), &args).map_err(Failure::File)?;
     let mut matches: ArgMatches = command.try_get_matches_from(args)?;
@@ -159,6 +159,16 @@ mod tests {
         assert!(parsed(&["admin", "verify"], &format!("from = \"file:///own\"\n{file}")).contains("file:///own"));
         assert!(parsed(&["admin", "verify"], "object-stor = 1").contains("unknown setting"));
         assert!(parsed(&["compute", "--storage", "a:1"], file).contains("unknown setting"));
+    }
+
+    #[test]
+    fn the_packaged_file_of_the_proxy_is_valid_with_every_line_that_it_offers() {
+        let packaged = include_str!("../../../deploy/systemd/proxy.toml");
+        let lines: Vec<&str> = packaged.lines().filter(|line| !line.starts_with("# ")).map(|line| line.trim_start_matches('#')).collect();
+        let crate::cli::Command::Proxy(args) = parse(&["proxy"], &lines.join("\n")).expect("it parses").command else {
+            panic!("another command")
+        };
+        assert!(args.wake_command.is_some_and(|command| command.ends_with("start quire-compute.service")));
     }
 
     #[test]

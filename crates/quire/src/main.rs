@@ -17,6 +17,7 @@ use cli::Command;
 
 mod cli;
 mod config;
+mod environment;
 
 mod admin;
 mod allocator;
@@ -49,13 +50,20 @@ fn main() -> ExitCode {
     }
     let cli = match config::read() {
         Ok(cli) => cli,
-        Err(config::Failure::Clap(error)) => error.exit(),
+        Err(config::Failure::Clap(error)) => {
+            // A mistyped variable may be the reason that a flag is missing.
+            if error.use_stderr() {
+                environment::warn_of_unknown_variables();
+            }
+            error.exit()
+        }
         Err(config::Failure::File(error)) => return failed(&error),
     };
     if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Pages(_) | Command::Compute(_) | Command::Proxy(_)) {
         open_files::raise_limit();
         allocator::restart_with_options();
     }
+    environment::warn_of_unknown_variables();
     let result = match cli.command {
         Command::Demo(args) => life::run_command(demo::run(args)),
         Command::Dev(args) => dev::run(args),

@@ -1,11 +1,12 @@
 //! The commands that need only the object store: `quire restore`, `quire admin verify` and `quire admin forget`.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use bytesize::ByteSize;
-use quire_storage::{Heartbeat, RestoreOptions, RestoreTarget, VerifyOptions, VerifyReport};
+use quire_storage::{Heartbeat, RestoreError, RestoreOptions, RestoreSummary, RestoreTarget, VerifyOptions, VerifyReport};
 use quire_types::{LogTime, Lsn};
 
 use crate::cli::{Forget, Restore, Verify};
@@ -21,8 +22,7 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         (None, None) => RestoreTarget::Newest,
     };
     ensure!(!(args.dry_run && args.old_is_gone), "--dry-run changes nothing, so it does not go with --old-is-gone");
-    let temporary = || std::env::temp_dir().join(format!("quire-restore-{:016x}", quire_kit::random::u64()));
-    let data_dir = args.data_dir.or_else(|| args.dry_run.then(temporary));
+    let data_dir = args.data_dir.or_else(|| args.dry_run.then(temporary_dir));
     let data_dir = data_dir.context("say with --data-dir where to restore to, or only try it with --dry-run")?;
     let began = quire_kit::clock::now();
     let options = RestoreOptions {
@@ -33,7 +33,7 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         old_is_gone: args.old_is_gone,
     };
     let restored = match args.dry_run {
-        true => Box::pin(quire_storage::rehearse(options)).await?,
+        true => rehearse(options).await?,
         false => Box::pin(quire_storage::restore(options)).await?,
     };
     quire_kit::say!(
@@ -53,6 +53,22 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         quire_kit::say!("start one storage node on {}, the others on empty directories", data_dir.display());
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Performs a dry run. A data directory that is not empty is probably that of a running node, from the node's own `QUIRE_DATA_DIR` or
+/// configuration file, so the run goes to a temporary directory.
+async fn rehearse(options: RestoreOptions) -> Result<RestoreSummary, RestoreError> {
+    match Box::pin(quire_storage::rehearse(options.clone())).await {
+        Err(RestoreError::NotEmpty(dir)) => {
+            quire_kit::note!("quire: {dir} is not empty and is left alone: this dry run uses a temporary directory");
+            Box::pin(quire_storage::rehearse(RestoreOptions { data_dir: temporary_dir(), ..options })).await
+        }
+        result => result,
+    }
+}
+
+fn temporary_dir() -> PathBuf {
+    std::env::temp_dir().join(format!("quire-restore-{:016x}", quire_kit::random::u64()))
 }
 
 /// Prints the time and LSN of the database's last heartbeat. They show how stale the archive is; an old last commit alone may mean an idle
