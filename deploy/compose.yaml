@@ -1,6 +1,7 @@
-# Three storage nodes, two compute nodes and an object store on one machine: to try things out.
+# Three storage nodes, two compute nodes, a proxy and an object store on one machine: to try things out.
 #
 #   docker compose -f deploy/compose.yaml up --build --wait
+#   psql -h 127.0.0.1 -p 5435 -U quire quire      the proxy, which keeps the session when a compute node stops
 #   psql -h 127.0.0.1 -p 5433 -U quire quire      compute 1; compute 2 is on 5434
 #   docker compose -f deploy/compose.yaml run --rm admin
 #
@@ -94,6 +95,19 @@ services:
     <<: *compute
     ports: ["127.0.0.1:5434:5433", "127.0.0.1:8082:8080"]
     volumes: [compute-2:/var/lib/quire, certs:/certs:ro]
+
+  # Not on 5432, which a PostgreSQL on this machine may have. The console is at http://127.0.0.1:8083/console/.
+  proxy:
+    <<: *compute
+    command: [proxy]
+    environment:
+      QUIRE_LISTEN: 0.0.0.0:5433
+      QUIRE_STORAGE: storage-1:7101,storage-2:7101,storage-3:7101
+      QUIRE_NODE_CA: /certs/ca.crt
+      QUIRE_NODE_CERT: /certs/compute.crt
+      QUIRE_NODE_KEY: /certs/compute.key
+    ports: ["127.0.0.1:5435:5433", "127.0.0.1:8083:8080"]
+    volumes: [certs:/certs:ro]
 
   admin:
     <<: *quire

@@ -81,6 +81,8 @@ if command -v dpkg-deb >/dev/null; then
     put "$tree/systemd/storage.toml" etc/quire/storage.toml
     put "$tree/systemd/pages.toml" etc/quire/pages.toml
     put "$tree/systemd/compute.toml" etc/quire/compute.toml
+    put "$tree/systemd/proxy.toml" etc/quire/proxy.toml
+    put "$tree/systemd/quire-proxy.rules" usr/share/quire/quire-proxy.rules # a right that the operator grants
     put "$tree/systemd/object-store.env" etc/quire/object-store.env 600 # for secrets
     put "$tree/README.md" usr/share/doc/quire/README.md
     put "$tree/LICENSE" usr/share/doc/quire/copyright
