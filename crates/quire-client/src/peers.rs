@@ -1,6 +1,6 @@
 //! The compute nodes and proxies of a cluster: this node reports to the leader of the log, gets the list in return, and asks the others.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,13 @@ use quire_proto::v1::peers_client::PeersClient;
 use tokio::sync::{Notify, watch};
 use tonic::transport::{Channel, Endpoint};
 
+use self::history::HistoryCopy;
 use crate::client::StorageClient;
 use crate::error::{ClientError, reason};
 use crate::leader::FailedKind;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
+
+mod history;
 
 /// The timeout for a load report to the leader or a request to another compute node or proxy: long enough for an election, short enough for
 /// a person who queries a system view.
@@ -27,6 +30,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The pause after the leader rejects a compute node's load report. A leader of an earlier version keeps no list of compute nodes, and logs
 /// each call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// The interval at which a node updates its copy of the load history. The leader takes a sample as often.
+const COPY_INTERVAL: Duration = Duration::from_secs(5);
+/// The most load samples in one request to a new leader, which stays far below gRPC's limit of 4 MiB.
+const HANDED_SAMPLES_MAX: usize = 2000;
 /// The interval of keep-alive pings on a peer connection while a call is open.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The HTTP/2 flow-control window of one call between peers.
@@ -61,14 +68,26 @@ pub struct Peer {
 }
 
 impl From<v1::Peer> for Peer {
-    fn from(v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load }: v1::Peer) -> Peer {
+    fn from(v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, reader: _ }: v1::Peer) -> Peer {
         Peer { id, name, group, address, token, version, processors, started_us, is_draining, load: load.unwrap_or_default().into() }
     }
 }
 
 impl From<Peer> for v1::Peer {
     fn from(Peer { id, name, group, address, token, version, processors, started_us, is_draining, load }: Peer) -> v1::Peer {
-        v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load: Some(load.into()) }
+        v1::Peer {
+            id,
+            name,
+            group,
+            address,
+            token,
+            version,
+            processors,
+            started_us,
+            is_draining,
+            load: Some(load.into()),
+            reader: String::new(),
+        }
     }
 }
 
@@ -89,7 +108,10 @@ macro_rules! peer_load {
     };
 }
 
-peer_load! { sessions, pinned, running, queued, memory_bytes, memory_limit_bytes, idle_ms, statements, errors, statement_us, pages_hit, pages_read }
+peer_load! {
+    sessions, sessions_max, pinned, running, queued, memory_bytes, memory_limit_bytes, idle_ms, statements, errors, statement_us, pages_hit,
+    pages_read, blocked
+}
 
 /// The load of a compute group at one moment.
 #[derive(Clone, Debug)]
@@ -102,6 +124,30 @@ pub struct LoadSample {
     pub nodes: u32,
     /// The load summed over the group's nodes. Counters cover the time since the previous sample.
     pub load: PeerLoad,
+    /// The 50th, 95th and 99th percentile of the statements' durations in microseconds, if there were statements.
+    pub statement_percentiles_us: Option<[u64; 3]>,
+    /// The number of commits since the previous sample.
+    pub commits: u64,
+    /// The 50th, 95th and 99th percentile of the commits' durations in microseconds, if there were commits.
+    pub commit_percentiles_us: Option<[u64; 3]>,
+    /// An estimate of the microseconds that sessions have waited for locks since the previous sample.
+    pub lock_wait_us: u64,
+}
+
+impl From<v1::LoadSample> for LoadSample {
+    fn from(sample: v1::LoadSample) -> LoadSample {
+        let percentiles = |times: v1::Percentiles| [times.p50_us, times.p95_us, times.p99_us];
+        LoadSample {
+            at_us: sample.at_us,
+            group: sample.group,
+            nodes: sample.nodes,
+            load: sample.load.unwrap_or_default().into(),
+            statement_percentiles_us: sample.statement_times.map(percentiles),
+            commits: sample.commit_times.map_or(0, |times| times.count),
+            commit_percentiles_us: sample.commit_times.map(percentiles),
+            lock_wait_us: sample.lock_wait_us,
+        }
+    }
 }
 
 /// This node's view of the cluster's compute nodes and proxies, with its channels to them.
@@ -119,6 +165,7 @@ pub struct Peers {
     /// The gRPC channels by node id and by whether they carry tasks of distributed queries. Tasks have their own channel, because their
     /// rows would delay a cancel.
     channels: Mutex<HashMap<(u64, bool), Channel>>,
+    history: Mutex<HistoryCopy>,
 }
 
 impl Peers {
@@ -128,7 +175,17 @@ impl Peers {
         let mut drawn = [0; 32];
         random::fill(&mut drawn);
         let secret = Mutex::new(Bytes::from([own.started_us.to_be_bytes().as_slice(), &drawn].concat()));
-        Peers { client, trust, own: Mutex::new(own), secret, has_news: Notify::new(), known, has_reported, channels: Mutex::default() }
+        Peers {
+            client,
+            trust,
+            own: Mutex::new(own),
+            secret,
+            has_news: Notify::new(),
+            known,
+            has_reported,
+            channels: Mutex::default(),
+            history: Mutex::default(),
+        }
     }
 
     /// Returns this node's own entry, with its load as of the last report.
@@ -160,14 +217,22 @@ impl Peers {
     }
 
     /// Reports this node's load to the leader until the future is dropped. `inherit` receives the statistics totals of nodes that have
-    /// stopped.
-    pub async fn keep_reporting(&self, load: impl Fn() -> PeerLoad, inherit: impl Fn(&[u8])) {
+    /// stopped. `take_times` counts the statements and the commits since its last call by their rounded durations in microseconds.
+    pub async fn keep_reporting(
+        &self,
+        load: impl Fn() -> PeerLoad,
+        take_times: impl Fn() -> [BTreeMap<u64, u64>; 2],
+        inherit: impl Fn(&[u8]),
+    ) {
         let (mut known, mut is_refused) = (None, false);
         loop {
             let load = load();
             self.own.lock().load = load;
             let secret = self.secret.lock().clone();
-            let request = v1::ReportRequest { node: Some(self.own().into()), known: known.take(), secret, ..Default::default() };
+            let node = Some(v1::Peer { reader: self.client.inner.reader_name.clone(), ..v1::Peer::from(self.own()) });
+            let [statement_times, commit_times] =
+                take_times().map(|counts| counts.into_iter().map(|(us, count)| v1::DurationCount { us, count }).collect::<Vec<_>>());
+            let request = v1::ReportRequest { node, known: known.take(), secret, statement_times, commit_times, ..Default::default() };
             let reply = tokio::select! {
                 biased;
                 reply = self.report(request) => reply,
@@ -204,7 +269,7 @@ impl Peers {
     /// Removes this node from the node list, and hands its statistics totals to another node.
     pub async fn leave(&self, load: PeerLoad, totals: Bytes) -> Result<(), ClientError> {
         let node = Some(Peer { load, ..self.own() }.into());
-        self.report(v1::ReportRequest { node, known: None, has_left: true, totals, secret: Bytes::new() }).await.map(drop)
+        self.report(v1::ReportRequest { node, has_left: true, totals, ..Default::default() }).await.map(drop)
     }
 
     /// Fetches the current node list from the leader. Falls back to the last known list if the leader does not answer.
@@ -216,6 +281,11 @@ impl Peers {
                 self.known.borrow().clone()
             }
         }
+    }
+
+    /// Fetches for each node the name under which it holds old snapshots, and its own name.
+    pub async fn names_of_readers(&self) -> Result<Vec<(String, String)>, ClientError> {
+        Ok(self.report(v1::ReportRequest::default()).await?.nodes.into_iter().map(|node| (node.reader, node.name)).collect())
     }
 
     /// Builds the node list from a reply. If a new leader has not heard from all nodes yet, previously known nodes are kept, except
@@ -243,11 +313,43 @@ impl Peers {
 
     /// Fetches the load samples of each compute group for the last hour, oldest first.
     pub async fn history(&self) -> Result<Vec<LoadSample>, ClientError> {
-        let attempt = |node: Arc<Node>| async move { Ok(node.directory()?.history(v1::HistoryRequest {}).await?.into_inner().samples) };
-        let samples = self.client.inner.leader.call(DEADLINE, attempt).await;
-        let sample =
-            |v1::LoadSample { at_us, group, nodes, load }| LoadSample { at_us, group, nodes, load: load.unwrap_or_default().into() };
-        Ok(samples.map_err(|failed| ClientError::Unavailable { reason: failed.reason })?.into_iter().map(sample).collect())
+        Box::pin(self.update_history()).await?;
+        let samples = self.history.lock().samples();
+        Ok(samples.into_iter().map(LoadSample::from).collect())
+    }
+
+    /// Keeps this node's copy of the load history current until the future is dropped, so that the history outlives a leader.
+    pub async fn keep_history(&self) {
+        loop {
+            clock::sleep(COPY_INTERVAL).await;
+            // A leader that lists no nodes has no history either.
+            let is_listed = !self.known.borrow().is_empty();
+            if is_listed && let Err(error) = Box::pin(self.update_history()).await {
+                tracing::debug!(%error, "the leader has not sent the load history");
+            }
+        }
+    }
+
+    /// Fetches the load samples that this node lacks, and sends the leader those that it lacks.
+    async fn update_history(&self) -> Result<(), ClientError> {
+        let request = self.history.lock().request();
+        let asked = request.revision;
+        let reply = Box::pin(self.exchange_samples(request)).await?;
+        let revision = reply.revision;
+        let lacking = self.history.lock().merge(asked, reply);
+        for samples in lacking.chunks(HANDED_SAMPLES_MAX) {
+            Box::pin(self.exchange_samples(v1::HistoryRequest { samples: samples.to_vec(), ..Default::default() })).await?;
+        }
+        self.history.lock().revision = revision;
+        Ok(())
+    }
+
+    async fn exchange_samples(&self, request: v1::HistoryRequest) -> Result<v1::HistoryReply, ClientError> {
+        let attempt = |node: Arc<Node>| {
+            let request = request.clone();
+            async move { Ok(node.directory()?.history(request).await?.into_inner()) }
+        };
+        self.client.inner.leader.call(DEADLINE, attempt).await.map_err(|failed| ClientError::Unavailable { reason: failed.reason })
     }
 
     /// Sends an encoded question to another node and returns its answer, or an error message.

@@ -157,6 +157,18 @@ impl StorageClient {
         join_all(self.inner.nodes.members().iter().map(|member| ask(&member.node))).await.into_iter().flatten().collect()
     }
 
+    /// Returns whether storage gives a snapshot within `deadline`, which takes a quorum, and the status of the members that answer.
+    pub async fn probe(&self, deadline: Duration) -> (bool, Vec<NodeStatus>) {
+        let members = self.inner.nodes.members();
+        let mut asks = vec![];
+        for member in members.iter() {
+            asks.push(Box::pin(clock::timeout(deadline, ask(&member.node))));
+        }
+        let snapshot = Box::pin(clock::timeout(deadline, self.snapshot()));
+        let (snapshot, answers) = futures::future::join(snapshot, join_all(asks)).await;
+        (matches!(snapshot, Ok(Ok(_))), answers.into_iter().flatten().flatten().collect())
+    }
+
     /// Fetches the page servers that any storage node lists, by name.
     pub async fn page_servers(&self) -> Vec<PageServerStatus> {
         self.inner.nodes.look().await;

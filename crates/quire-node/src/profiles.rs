@@ -16,7 +16,7 @@ const PROFILES_MAX: usize = 100;
 /// The most operators in a profile: more than a person reads. The depth is limited too, since JSON parsers accept about 128 levels and an
 /// operator takes two.
 const OPERATORS_MAX: usize = 500;
-const DEPTH_MAX: usize = 60;
+pub const DEPTH_MAX: usize = 60;
 
 #[derive(Default)]
 pub struct Profiles(Mutex<VecDeque<Profile>>);
@@ -37,6 +37,8 @@ pub struct Profile {
     pub milliseconds: f64,
     pub queued_milliseconds: f64,
     pub rows: u64,
+    /// The SQLSTATE with which the query has failed, if it has.
+    pub sqlstate: Option<String>,
     /// The query's peak memory, which is known only for large queries.
     pub peak_bytes: Option<u64>,
     pub spilled_bytes: u64,
@@ -58,22 +60,26 @@ impl Profile {
     }
 }
 
-/// An operator in a query's profile, with its metrics. Deserializing omits the metrics, which [`Profile::without_figures`] relies on.
+/// An operator in a query's profile, with its metrics. Deserializing omits the metrics and the details, which
+/// [`Profile::without_figures`] relies on.
 #[derive(Default, Serialize, Deserialize)]
-struct Operator {
-    name: String,
-    table: Option<String>,
+pub struct Operator {
+    pub name: String,
+    pub table: Option<String>,
     #[serde(skip_deserializing)]
-    rows: Option<usize>,
+    pub rows: Option<usize>,
     /// The operator's compute time in milliseconds over all partitions, without that of its inputs.
     #[serde(skip_deserializing)]
-    ms: f64,
+    pub ms: f64,
     #[serde(skip_deserializing)]
-    spilled_bytes: usize,
+    pub spilled_bytes: usize,
     /// The metrics of each node's task, if the operator is a stage of a distributed query.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
-    nodes: Vec<TaskFigures>,
-    inputs: Vec<Operator>,
+    pub nodes: Vec<TaskFigures>,
+    /// The operator's conditions and keys, each as a line of EXPLAIN.
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
+    pub inputs: Vec<Operator>,
 }
 
 impl Operator {
@@ -94,8 +100,13 @@ impl Operator {
             rows: metrics.output_rows().or_else(|| Some(count("rows_scanned")?.saturating_sub(count("rows_filtered")?))),
             ms: metrics.elapsed_compute().unwrap_or(0) as f64 / 1e6,
             spilled_bytes: metrics.spilled_bytes().unwrap_or(0),
+            details: vec![],
             inputs,
         }
+    }
+
+    fn depth(&self) -> usize {
+        self.inputs.iter().map(|input| 1 + input.depth()).max().unwrap_or(0)
     }
 
     fn all_spilled_bytes(&self) -> u64 {
@@ -104,9 +115,12 @@ impl Operator {
 }
 
 impl Profiles {
-    /// Stores a query's profile, with a new id and the metrics of its executed plan.
-    pub fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>) {
-        let root = Operator::of(plan, 0, &mut { OPERATORS_MAX });
+    /// Stores a query's profile, with a new id and the metrics of its executed plan. `explained` describes the plan in EXPLAIN's terms.
+    /// That would take long for a plan beyond the limits, so such a plan is shown as the first of the engine's operators.
+    pub fn add(&self, profile: Profile, plan: &Arc<dyn ExecutionPlan>, explained: fn(&Arc<dyn ExecutionPlan>) -> Operator) {
+        let mut left = OPERATORS_MAX;
+        let operators = Operator::of(plan, 0, &mut left);
+        let root = if left > 0 && operators.depth() < DEPTH_MAX { explained(plan) } else { operators };
         let plan = serde_json::to_string(&root).expect("an operator is plain data");
         // JavaScript counts exactly up to 2 to the 53rd.
         let id = quire_kit::random::below(1 << 53) as i64;

@@ -25,15 +25,65 @@ impl Shape {
     pub fn of(sql: &str) -> Shape {
         let room = || String::with_capacity(sql.len().min(TEXT_BYTES_MAX));
         let mut shape = Writer { text: room(), unhashed: room(), hash: Xxh3::new(), constants: 0, blank: false };
-        let mut rest = sql;
+        let (mut rest, mut key_list) = (sql, KeyList::default());
         while let Some(first) = rest.chars().next() {
             let before = shape.text.as_bytes().last().copied().filter(|_| !shape.blank);
             let (piece, length) = piece(rest, first, before);
-            shape.add(piece, &rest[..length]);
-            rest = &rest[length..];
+            let (token, after) = rest.split_at(length);
+            shape.add(if key_list.is_position(&piece, token, after) { Piece::Plain } else { piece }, token);
+            rest = after;
         }
         shape.hash.update(shape.unhashed.as_bytes());
         Shape { id: shape.hash.digest() as i64, text: shape.text.into() }
+    }
+}
+
+/// Returns an expression's text with `?` in place of each constant.
+pub fn without_constants(text: &str) -> String {
+    let (mut shown, mut rest) = (String::new(), text);
+    while let Some(first) = rest.chars().next() {
+        let (piece, length) = piece(rest, first, shown.as_bytes().last().copied());
+        shown.push_str(if matches!(piece, Piece::Constant) { "?" } else { &rest[..length] });
+        rest = &rest[length..];
+    }
+    shown
+}
+
+/// Follows a statement's tokens to find the column positions in GROUP BY and ORDER BY, which are no constants.
+#[derive(Default)]
+struct KeyList {
+    /// Whether the previous token was GROUP or ORDER.
+    expects_by: bool,
+    /// The number of open brackets within the list, while a list is being read.
+    depth: Option<usize>,
+    /// Whether the next token begins an item of the list.
+    expects_item: bool,
+}
+
+impl KeyList {
+    /// Takes the next token, and returns whether it is a column position. `after` is the text behind it.
+    fn is_position(&mut self, piece: &Piece, token: &str, after: &str) -> bool {
+        if matches!(piece, Piece::Blank) {
+            return false;
+        }
+        let is = |word: &str| token.eq_ignore_ascii_case(word);
+        let expects_by = std::mem::replace(&mut self.expects_by, is("group") || is("order"));
+        let expects_item = std::mem::take(&mut self.expects_item);
+        if expects_by && is("by") {
+            (self.depth, self.expects_item) = (Some(0), true);
+            return false;
+        }
+        let Some(depth) = self.depth else { return false };
+        match token {
+            "(" | "[" => self.depth = Some(depth + 1),
+            ")" | "]" => self.depth = depth.checked_sub(1),
+            "," => self.expects_item = depth == 0,
+            // These begin the other lists that can follow.
+            _ if depth == 0 && (is("select") || is("returning") || is("set") || token == ";") => self.depth = None,
+            _ => {}
+        }
+        let ends_item = |next: char| next.is_alphabetic() || matches!(next, ',' | ')' | ';');
+        expects_item && token.bytes().all(|byte| byte.is_ascii_digit()) && after.trim_start().chars().next().is_none_or(ends_item)
     }
 }
 
@@ -155,7 +205,7 @@ fn quoted(text: &str, at: usize, backslashes: bool) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use super::{LastShapes, SHAPES_MAX, Shape, SourceText};
+    use super::{LastShapes, SHAPES_MAX, Shape, SourceText, without_constants};
 
     #[test]
     fn the_latest_shape_is_that_of_the_latest_text() {
@@ -181,12 +231,20 @@ mod tests {
             ("SELECT 'never ended", "SELECT $1"),
             ("SELECT /* never ended", "SELECT"),
             ("SELECT é, 'é', $é$x$é$", "SELECT é, $1, $2"),
+            ("SELECT a, 5 FROM t GROUP BY 1, f(a, 2), 3 + a", "SELECT a, $1 FROM t GROUP BY 1, f(a, $2), $3 + a"),
+            ("select (select a order by 1), 2 order by 2 desc, 1 limit 3", "select (select a order by 1), $1 order by 2 desc, 1 limit $2"),
+            ("SELECT a GROUP BY 1 UNION SELECT a, 2", "SELECT a GROUP BY 1 UNION SELECT a, $1"),
             ("", ""),
         ] {
             assert_eq!(&*Shape::of(sql).text, shape, "{sql}");
         }
         assert_eq!(Shape::of("SELECT 1"), Shape::of("SELECT\t'two'"));
         assert_ne!(Shape::of("SELECT a"), Shape::of("SELECT b"));
+    }
+
+    #[test]
+    fn an_expression_loses_only_its_constants() {
+        assert_eq!(without_constants("((a1 > 1.5) AND (b = 'it''s'::text))"), "((a1 > ?) AND (b = ?::text))");
     }
 
     #[test]

@@ -1,15 +1,19 @@
 //! What the statements of a compute node have cost, by their shape, database and role: `pg_stat_statements`. A node that stops leaves its
 //! totals to another.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
+use self::durations::Durations;
 use crate::statement_shape::Shape;
 use crate::work::Work;
+
+mod durations;
 
 /// The most statement statistics entries that a node stores, as with PostgreSQL's `pg_stat_statements.max`.
 const TOTALS_MAX: usize = 5_000;
@@ -23,6 +27,10 @@ type DatabaseAndRole = (DatabaseId, RoleId);
 #[derive(Default)]
 pub struct StatementTotals {
     by_shape: Mutex<HashMap<(DatabaseAndRole, i64), Total>>,
+    /// The durations of the statements since the node's last load report.
+    recent_statements: Mutex<Durations>,
+    /// The durations of the commits since the node's last load report.
+    recent_commits: Mutex<Durations>,
 }
 
 /// The statistics of all statements with one normalized text that ran in one database as one role.
@@ -48,6 +56,8 @@ pub struct Total {
     pub mean: f64,
     /// The sum of the squared differences of execution times from their mean, for Welford's algorithm.
     squares: f64,
+    /// The execution times, without those that a node of an earlier version has counted.
+    times: Durations,
     pub pages_memory: u64,
     pub pages_read: u64,
 }
@@ -56,6 +66,11 @@ impl Total {
     /// Returns the standard deviation of the execution times.
     pub fn deviation(&self) -> f64 {
         (self.squares / self.calls.max(1) as f64).sqrt()
+    }
+
+    /// Returns the milliseconds that `percent` of the executions did not exceed, within a sixteenth. Returns `None` if none is known.
+    pub fn percentile(&self, percent: u64) -> Option<f64> {
+        Some((self.times.percentile(percent)? as f64 / 1e3).max(self.min).min(self.max))
     }
 
     pub fn add_failure(&mut self, code: &str) {
@@ -78,6 +93,7 @@ impl Total {
         self.queued += other.queued;
         self.rows += other.rows;
         self.sum += other.sum;
+        self.times.merge(&other.times);
         self.pages_memory += other.pages_memory;
         self.pages_read += other.pages_read;
     }
@@ -87,6 +103,7 @@ impl Total {
         self.calls += 1;
         self.rows += rows;
         self.sum += milliseconds;
+        self.times.add((milliseconds * 1e3) as u64);
         self.min = if self.calls == 1 { milliseconds } else { self.min.min(milliseconds) };
         self.max = self.max.max(milliseconds);
         let before = milliseconds - self.mean;
@@ -137,6 +154,23 @@ impl StatementTotals {
         let mut total = Total { database, role, shape_id: shape.id, text: shape.text.to_string(), ..Total::default() };
         add(&mut total);
         totals.insert((who, shape.id), total);
+    }
+
+    /// Counts a statement's duration for the next load report.
+    pub fn note_statement(&self, microseconds: u64) {
+        self.recent_statements.lock().add(microseconds);
+    }
+
+    /// Counts the time that storage took for a commit, for the next load report.
+    pub fn note_commit(&self, took: Duration) {
+        self.recent_commits.lock().add(took.as_micros() as u64);
+    }
+
+    /// Counts the statements and the commits since the last call by their rounded durations in microseconds.
+    pub fn take_recent_times(&self) -> [BTreeMap<u64, u64>; 2] {
+        let statements = std::mem::take(&mut self.recent_statements.lock().0);
+        let commits = std::mem::take(&mut self.recent_commits.lock().0);
+        [statements, commits]
     }
 
     /// Returns a copy of all statement statistics entries.
@@ -190,5 +224,6 @@ mod tests {
         let total = totals.all().remove(0);
         assert_eq!((total.calls, total.rows, total.min, total.max, total.mean), (3, 9, 2.0, 9.0, 5.0));
         assert!((total.deviation() - (26.0f64 / 3.0).sqrt()).abs() < 1e-9);
+        assert_eq!((total.percentile(50), total.percentile(99)), (Some(3.968), Some(8.704)));
     }
 }

@@ -1,10 +1,12 @@
 //! SQL for the web console. Logins follow the rules of the PostgreSQL port, and each query string runs in a session of its own.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use quire_client::NodeStatus;
 use quire_error::sqlstate;
 use quire_sql::{DEFAULT_GROUP, Login, SessionOptions, SqlError};
 use serde::Serialize;
@@ -125,6 +127,11 @@ impl Server {
             self.run(&visitor, browser, "", None).await.map(|_| visitor)
         }
         .boxed()
+    }
+
+    /// Returns whether storage gives a snapshot within `deadline`, and the status of each storage node that answers by then.
+    pub fn probe_storage(&self, deadline: Duration) -> BoxFuture<'_, (bool, Vec<NodeStatus>)> {
+        self.0.engine.probe_storage(deadline)
     }
 
     /// Runs a query string in a new session. With `rows_max`, it is the user's query: it runs on a compute node, and that many rows of each

@@ -1,7 +1,7 @@
 //! The web console on the HTTP port: its static files, and the API that they call.
 //!
-//! Every figure comes from a SQL view, read with the privileges of the role that has logged in. A browser proves its login by a token in a
-//! header, not by a cookie, so another site cannot make a call in its name.
+//! Every figure but the health of storage comes from a SQL view, read with the privileges of the role that has logged in. A browser proves
+//! its login by a token in a header, not by a cookie, so another site cannot make a call in its name.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 use crate::http::Client;
 
 mod files;
+mod health;
 
 /// The idle time after which a console login expires.
 const IDLE_MAX: Duration = Duration::from_secs(8 * 3600);
@@ -173,6 +174,16 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             number(id)?
         ),
+        "constraints" => format!(
+            "SELECT conname AS name, pg_get_constraintdef(oid) AS definition FROM pg_constraint WHERE conrelid = {} \
+             ORDER BY contype <> 'p', conname",
+            number(id)?
+        ),
+        "indexes" => format!(
+            "SELECT c.relname AS name, pg_get_indexdef(i.indexrelid) AS definition FROM pg_index i \
+             JOIN pg_class c ON c.oid = i.indexrelid WHERE i.indrelid = {} ORDER BY NOT i.indisprimary, c.relname",
+            number(id)?
+        ),
         _ => return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, "there is no such view")),
     })
 }
@@ -224,8 +235,13 @@ impl Console {
                 outcome["ms"] = json!(clock::since(began).as_secs_f64() * 1e3);
                 return Ok(outcome);
             }
+            "health" => {
+                let (is_available, answers) = self.server.probe_storage(health::DEADLINE).await;
+                return Ok(health::describe(is_available, &answers));
+            }
             "view" => view(&call.name, &call.id)?,
             "cancel" => format!("SELECT pg_cancel_backend({})", number(&call.pid)?),
+            "terminate" => format!("SELECT pg_terminate_backend({})", number(&call.pid)?),
             _ => return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, "there is no such call").into()),
         };
         let mut outcome = self.server.run(&visitor, browser, &sql, None).await?;

@@ -9,6 +9,7 @@ use quire_node::work::Work;
 
 use crate::SqlError;
 use crate::session::connection::Session;
+use crate::session::explain::profile::explained;
 
 impl Session {
     /// Returns the cost of the last statement, and adds that cost to the node's statistics. `outcome` is the statement's row count or
@@ -22,6 +23,7 @@ impl Session {
         }
         node.counters.statements.fetch_add(1, Ordering::Relaxed);
         node.counters.microseconds.fetch_add((seconds * 1e6) as u64, Ordering::Relaxed);
+        node.statements.note_statement((seconds * 1e6) as u64);
         if outcome.is_err() {
             node.counters.errors.fetch_add(1, Ordering::Relaxed);
         }
@@ -52,13 +54,14 @@ impl Session {
                 milliseconds,
                 queued_milliseconds,
                 rows: outcome.unwrap_or(0),
+                sqlstate: outcome.err().map(|error| error.code.to_string()),
                 peak_bytes: Some(costs.peak_bytes as u64).filter(|bytes| *bytes > 0),
                 bytes_memory: work.bytes_memory,
                 bytes_disk: work.bytes_disk,
                 bytes_remote: work.bytes_remote,
                 ..Profile::default()
             };
-            node.profiles.add(profile, plan);
+            node.profiles.add(profile, plan, explained);
         }
         work
     }

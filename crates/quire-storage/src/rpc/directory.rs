@@ -1,5 +1,5 @@
 //! The list of compute nodes and proxies, and the last hour of their load. Both are in the leader's memory only: nodes report twice a
-//! second, so a new leader soon has the list again.
+//! second, so a new leader soon has the list again, and they hand it their copies of the load.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -14,8 +14,11 @@ use quire_proto::v1;
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
+use self::history::{DurationCounts, HISTORY, History, oldest_us};
 use super::propose_status;
 use crate::replica::Replica;
+
+mod history;
 
 /// How long the leader holds back its reply to a compute node's report, waiting for a change in the list of compute nodes and proxies. It
 /// is below the 700 ms after which clients look for another leader.
@@ -34,14 +37,13 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// take at most about 20 MiB, and usually a thousandth of that.
 const TOTALS_BYTES_MAX: usize = 64 << 20;
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
-const HISTORY: Duration = Duration::from_secs(3600);
-/// The maximum number of load samples retained: an hour for 64 compute groups. Beyond it the oldest are dropped.
-const SAMPLES_MAX: usize = 64 * 720;
 
 pub(crate) struct DirectoryService {
     replica: Arc<Replica>,
     directory: Mutex<Directory>,
     changed: Notify,
+    /// When this service started, in nanoseconds since 1970. It tells this process's revisions of the load history from those of others.
+    started_ns: u64,
 }
 
 #[derive(Default)]
@@ -55,15 +57,24 @@ struct Directory {
     /// The secret with which compute nodes and proxies authenticate each other: the oldest that any node has reported, which all adopt. A
     /// new leader learns it from their next reports.
     secret: Bytes,
-    /// For each compute group, when it last had a node, and its nodes' load counters since the last sample.
-    groups: BTreeMap<String, (Instant, v1::PeerLoad)>,
+    /// For each compute group, when it last had a node, and what its nodes have done since the last sample.
+    groups: BTreeMap<String, (Instant, Counted)>,
     sampled: Option<Instant>,
-    samples: VecDeque<v1::LoadSample>,
+    history: History,
+}
+
+/// What the nodes of a compute group have reported since the last load sample.
+#[derive(Default)]
+struct Counted {
+    load: v1::PeerLoad,
+    statement_times: DurationCounts,
+    commit_times: DurationCounts,
+    lock_wait_us: u64,
 }
 
 impl DirectoryService {
     pub(crate) fn new(replica: Arc<Replica>) -> DirectoryService {
-        DirectoryService { replica, directory: Mutex::default(), changed: Notify::new() }
+        DirectoryService { replica, directory: Mutex::default(), changed: Notify::new(), started_ns: clock::wall().as_nanos() as u64 }
     }
 }
 
@@ -72,15 +83,20 @@ impl v1::directory_server::Directory for DirectoryService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
-        let v1::ReportRequest { node, known, has_left, totals, secret } = request.into_inner();
+        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times } = request.into_inner();
         let node = node.map(|node| checked(node, from)).transpose()?;
         let id = node.as_ref().map(|node| node.id);
+        let group = node.as_ref().map(|node| node.group.clone()).unwrap_or_default();
         let changed = self.changed.notified();
         let digest = {
             let (mut directory, now) = (self.directory.lock(), clock::now());
             let before = directory.digest();
             directory.hear(now);
             node.map(|node| directory.note(node, has_left, now)).transpose()?;
+            if let Some((_, counted)) = directory.groups.get_mut(&group) {
+                counted.statement_times.add(&statement_times);
+                counted.commit_times.add(&commit_times);
+            }
             directory.keep_totals(totals);
             directory.keep_secret(&secret);
             directory.sample(now, clock::wall());
@@ -102,15 +118,29 @@ impl v1::directory_server::Directory for DirectoryService {
         }))
     }
 
-    async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryReply>, Status> {
+    async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
-        Ok(Response::new(v1::HistoryReply { samples: self.directory.lock().samples.iter().cloned().collect() }))
+        let v1::HistoryRequest { revision: known, after_us, samples: inherited } = request.into_inner();
+        if inherited.iter().any(|sample| sample.group.len() > TEXT_BYTES_MAX) {
+            return Err(Status::invalid_argument(format!("the name of a group has at most {TEXT_BYTES_MAX} bytes")));
+        }
+        let (now_us, term) = (clock::wall().as_micros() as i64, self.replica.term().0);
+        let mut directory = self.directory.lock();
+        let revision = self.started_ns.wrapping_add(term).wrapping_add(directory.history.additions);
+        let samples = if inherited.is_empty() {
+            directory.history.after(if known == revision { after_us } else { 0 })
+        } else {
+            directory.history.inherit(inherited, now_us);
+            vec![]
+        };
+        Ok(Response::new(v1::HistoryReply { samples, revision, oldest_us: oldest_us(now_us) }))
     }
 }
 
 /// Validates a node's report, and completes an address without a host from the caller's IP address.
 fn checked(mut node: v1::Peer, from: Option<SocketAddr>) -> Result<v1::Peer, Status> {
-    if [&node.name, &node.group, &node.address, &node.token, &node.version].iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
+    let texts = [&node.name, &node.group, &node.address, &node.token, &node.version, &node.reader];
+    if texts.iter().map(|text| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
         return Err(Status::invalid_argument(format!("the name, group and address of a node have at most {TEXT_BYTES_MAX} bytes")));
     }
     node.address = with_host(node.address, from)?;
@@ -155,8 +185,13 @@ impl Directory {
             return Err(Status::invalid_argument(format!("a cluster has at most {NODES_MAX} compute nodes and proxies")));
         }
         if !node.group.is_empty() && (self.groups.len() < NODES_MAX || self.groups.contains_key(&node.group)) {
-            let (seen, sum) = self.groups.entry(node.group.clone()).or_insert((now, v1::PeerLoad::default()));
+            let (seen, counted) = self.groups.entry(node.group.clone()).or_insert((now, Counted::default()));
             *seen = now;
+            if let (Some(load), Some((_, reported))) = (&node.load, &before) {
+                let waited_us = load.blocked.saturating_mul((now - *reported).as_micros() as u64);
+                counted.lock_wait_us = counted.lock_wait_us.saturating_add(waited_us);
+            }
+            let sum = &mut counted.load;
             if let (Some(load), Some(earlier)) = (&node.load, before.and_then(|(node, _)| node.load)) {
                 let add = |sum: &mut u64, now: u64, earlier: u64| *sum = sum.saturating_add(now.saturating_sub(earlier));
                 add(&mut sum.statements, load.statements, earlier.statements);
@@ -206,8 +241,10 @@ impl Directory {
         self.sampled = Some(if now - last < 2 * SAMPLE_EVERY { last + SAMPLE_EVERY } else { now });
         self.groups.retain(|_, (seen, _)| now - *seen <= HISTORY);
         let at_us = wall.as_micros() as i64;
+        let mut samples = vec![];
         for (group, (_, counted)) in &mut self.groups {
-            let (mut sum, mut nodes) = (std::mem::take(counted), 0);
+            let counted = std::mem::take(counted);
+            let (mut sum, mut nodes) = (counted.load, 0);
             for load in self.nodes.values().filter(|(node, _)| node.group == *group).filter_map(|(node, _)| node.load) {
                 nodes += 1;
                 sum.sessions = sum.sessions.saturating_add(load.sessions);
@@ -215,12 +252,17 @@ impl Directory {
                 sum.queued = sum.queued.saturating_add(load.queued);
                 sum.memory_bytes = sum.memory_bytes.saturating_add(load.memory_bytes);
             }
-            self.samples.push_back(v1::LoadSample { at_us, group: group.clone(), nodes, load: Some(sum) });
+            samples.push(v1::LoadSample {
+                at_us,
+                group: group.clone(),
+                nodes,
+                load: Some(sum),
+                statement_times: counted.statement_times.percentiles(),
+                commit_times: counted.commit_times.percentiles(),
+                lock_wait_us: counted.lock_wait_us,
+            });
         }
-        let oldest = at_us - HISTORY.as_micros() as i64;
-        while self.samples.len() > SAMPLES_MAX || self.samples.front().is_some_and(|sample| sample.at_us < oldest) {
-            self.samples.pop_front();
-        }
+        self.history.add(samples, at_us);
     }
 }
 
@@ -229,11 +271,11 @@ mod tests {
     use super::*;
 
     fn report(directory: &mut Directory, id: u64, statements: u64, now: Instant) {
-        let load = Some(v1::PeerLoad { statements, sessions: 2, ..Default::default() });
+        let load = Some(v1::PeerLoad { statements, sessions: 2, blocked: 1, ..Default::default() });
         let node = v1::Peer { id, group: "etl".into(), address: format!("host:{id}"), load, ..Default::default() };
         directory.hear(now);
         directory.note(node, false, now).expect("there is room");
-        directory.sample(now, HISTORY);
+        directory.sample(now, HISTORY + Duration::from_millis(statements));
     }
 
     #[test]
@@ -263,7 +305,9 @@ mod tests {
     fn a_sample_counts_what_happened_since_the_last_one() {
         let (mut directory, start) = (Directory::default(), clock::now());
         (0..=10).for_each(|second| report(&mut directory, 1, 1000 + 10 * second, start + Duration::from_secs(second)));
-        let samples = directory.samples.iter().filter_map(|sample| Some((sample.nodes, sample.load?.sessions, sample.load?.statements)));
+        let samples = directory.history.after(0);
+        assert!(samples.iter().all(|sample| sample.lock_wait_us == 5_000_000));
+        let samples = samples.iter().filter_map(|sample| Some((sample.nodes, sample.load?.sessions, sample.load?.statements)));
         assert_eq!(samples.collect::<Vec<_>>(), [(1, 2, 50), (1, 2, 50)]);
     }
 }

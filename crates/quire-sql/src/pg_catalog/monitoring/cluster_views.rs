@@ -99,6 +99,9 @@ fn total(cell: &ScopeCell, catalog: &Catalog, total: &Total) -> Option<Row> {
         ("rows", figure(total.rows)),
         ("pages_hit", figure(total.pages_memory)),
         ("pages_read", figure(total.pages_read)),
+        ("p50_ms", ScalarValue::Float64(total.percentile(50))),
+        ("p95_ms", ScalarValue::Float64(total.percentile(95))),
+        ("p99_ms", ScalarValue::Float64(total.percentile(99))),
     ]));
     Some(row)
 }
@@ -121,6 +124,7 @@ fn profile(cell: &ScopeCell, catalog: &Catalog, profile: Profile) -> Option<Row>
         ("bytes_disk", figure(profile.bytes_disk)),
         ("bytes_remote", figure(profile.bytes_remote)),
         ("plan", text(profile.plan)),
+        ("sqlstate", ScalarValue::Utf8(profile.sqlstate)),
     ]));
     Some(row)
 }
@@ -170,6 +174,17 @@ fn page_server(server: PageServerStatus, shows_address: bool) -> Row {
 
 fn sample(sample: &LoadSample, mut row: Row) -> Row {
     row.extend(Row::from([("at", moment(Some(sample.at_us))), ("node_group", text(&sample.group)), ("nodes", int(sample.nodes))]));
+    let percentile = |all: Option<[u64; 3]>, place: usize| ScalarValue::Float64(all.map(|all| all[place] as f64 / 1e3));
+    row.extend(Row::from([
+        ("statement_p50_ms", percentile(sample.statement_percentiles_us, 0)),
+        ("statement_p95_ms", percentile(sample.statement_percentiles_us, 1)),
+        ("statement_p99_ms", percentile(sample.statement_percentiles_us, 2)),
+        ("commits", figure(sample.commits)),
+        ("commit_p50_ms", percentile(sample.commit_percentiles_us, 0)),
+        ("commit_p95_ms", percentile(sample.commit_percentiles_us, 1)),
+        ("commit_p99_ms", percentile(sample.commit_percentiles_us, 2)),
+        ("lock_wait_ms", milliseconds(sample.lock_wait_us as f64 / 1e3)),
+    ]));
     row
 }
 

@@ -1,5 +1,6 @@
 //! The view `quire_holds`: the holders for which storage retains earlier states of the database, and the bytes that this costs.
 
+use datafusion::common::ScalarValue;
 use quire_client::{Hold, StorageClient};
 
 use crate::SqlError;
@@ -17,15 +18,24 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
     if !may_read_all_stats {
         return Ok(vec![]);
     }
-    Ok(client.holds().await.map_err(client_error)?.iter().map(row).collect())
+    let holds = client.holds().await.map_err(client_error)?;
+    let readers = match cell.open_sessions().peers.clone() {
+        Some(peers) => Box::pin(peers.names_of_readers()).await.map_err(client_error)?,
+        None => vec![],
+    };
+    Ok(holds.iter().map(|hold| row(hold, &readers)).collect())
 }
 
-fn row(hold: &Hold) -> Row {
+/// Builds a hold's row. `readers` has each node's name as a reader and its own name; the nodes of one process are one reader.
+fn row(hold: &Hold, readers: &[(String, String)]) -> Row {
+    let nodes: Vec<&str> =
+        readers.iter().filter(|(reader, _)| hold.kind == "reader" && *reader == hold.holder).map(|(_, name)| name.as_str()).collect();
     Row::from([
         ("kind", text(&hold.kind)),
         ("holder", text(&hold.holder)),
         ("lsn", int(hold.lsn.0 as i64)),
         ("since", moment(Some(hold.since.0 as i64).filter(|since| *since > 0))),
         ("bytes", int(hold.bytes as i64)),
+        ("node", ScalarValue::Utf8((!nodes.is_empty()).then(|| nodes.join(", ")))),
     ])
 }

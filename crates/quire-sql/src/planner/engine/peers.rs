@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_client::{PeerLoad, Peers};
+use quire_client::{NodeStatus, PeerLoad, Peers};
 use quire_kit::Shutdown;
 use quire_node::cluster::ClusterRequest;
-use quire_node::open_sessions::{self, OpenSessions, State};
+use quire_node::open_sessions::{self, OpenSessions, State, Wait};
 use quire_node::statement_totals::Total;
 use quire_types::{Publication, TableId};
 
@@ -58,7 +59,13 @@ impl Engine {
             Ok(totals) => self.open_sessions.statements.merge(totals),
             Err(error) => tracing::warn!(%error, "the totals of a node that has stopped cannot be read"),
         };
-        self.peers.keep_reporting(|| self.load(), inherit).boxed()
+        let reporting = self.peers.keep_reporting(|| self.load(), || self.open_sessions.statements.take_recent_times(), inherit).boxed();
+        futures::future::join(reporting, self.peers.keep_history().boxed()).map(|_| ()).boxed()
+    }
+
+    /// Returns whether storage gives a snapshot within `deadline`, and the status of each storage node that answers by then.
+    pub fn probe_storage(&self, deadline: Duration) -> BoxFuture<'_, (bool, Vec<NodeStatus>)> {
+        self.client.probe(deadline).boxed()
     }
 
     /// Removes this compute node from the storage leader's list of nodes, and hands its statement statistics to another node.
@@ -103,8 +110,10 @@ impl Engine {
         let last_work = counters.last_work.load(Ordering::Relaxed).max(self.open_sessions.since);
         let ((running, queued), cache) = (self.admission.counts(), self.source.cache());
         let (pages, clients) = (cache.stats(), sessions.iter().filter(|session| !session.is_monitor));
+        let waits = sessions.iter().filter_map(|session| session.wait());
         PeerLoad {
             sessions: clients.clone().count() as u64,
+            sessions_max: self.sessions_max as u64,
             pinned: clients.filter(|session| session.pinned_by().is_some()).count() as u64,
             running: running as u64,
             queued: queued as u64,
@@ -116,6 +125,7 @@ impl Engine {
             statement_us: counters.microseconds.load(Ordering::Relaxed),
             pages_hit: pages.memory_hits + pages.disk_hits,
             pages_read: pages.remote_reads,
+            blocked: waits.filter(|wait| matches!(wait, Wait::Row | Wait::Table | Wait::AdvisoryLock)).count() as u64,
         }
     }
 }

@@ -8,7 +8,7 @@ use quire_distributed::TaskFigures;
 
 use crate::planner::plan_node::{Detail, PlanNode};
 use crate::session::explain::markup::{Format, Node, Value, count, decimal};
-use crate::session::explain::nodes::nodes;
+use crate::session::explain::nodes::{SPILLED_BYTES, nodes};
 use crate::session::explain::operators;
 
 pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
@@ -151,7 +151,7 @@ impl ExplainOptions {
             }
             let is_of_tiers = |name: &str| name.starts_with("pages_") || name.starts_with("bytes_");
             for (title, of_tiers) in [("Scanned", false), ("Tiers", true)] {
-                let figures = node.counted.iter().filter(|(name, _)| is_of_tiers(name) == of_tiers);
+                let figures = node.counted.iter().filter(|(name, _)| *name != SPILLED_BYTES && is_of_tiers(name) == of_tiers);
                 add(title, figures.map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(", "));
             }
         }
@@ -192,7 +192,7 @@ impl ExplainOptions {
             tree.push(("Rows Removed by Filter", count(scan.removed)));
             let pages = [("Shared Hit Blocks", count(scan.pages_hit)), ("Shared Read Blocks", count(scan.pages_read))];
             tree.extend(pages.into_iter().filter(|_| self.buffers));
-            tree.extend(node.counted.iter().map(|(name, number)| (*name, count(number))));
+            tree.extend(node.counted.iter().filter(|(name, _)| *name != SPILLED_BYTES).map(|(name, number)| (*name, count(number))));
         }
         if !node.below.is_empty() {
             tree.push(("Plans", Value::Nodes(node.below.iter().map(|below| self.tree(below)).collect())));

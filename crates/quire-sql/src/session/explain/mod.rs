@@ -5,4 +5,5 @@ pub(crate) mod format;
 pub(super) mod markup;
 pub(super) mod nodes;
 pub(super) mod operators;
+pub(crate) mod profile;
 pub(crate) mod statement;

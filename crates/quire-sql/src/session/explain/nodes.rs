@@ -24,6 +24,9 @@ use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
 use crate::session::explain::expressions::{all_of, sort_key, without_ids, written};
 
+/// The name under which a node counts the bytes that its operators have spilled. Only profiles show them.
+pub(super) const SPILLED_BYTES: &str = "spilled_bytes";
+
 /// The operators whose EXPLAIN node has no details, each with the name of that node.
 const PLAIN: [(&str, &str); 13] = [
     ("LockRowsExec", "LockRows"),
@@ -54,6 +57,7 @@ fn node(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let mut node = own_node(plan).unwrap_or_else(|| folded(plan, is_limited || limits));
     let metrics = plan.metrics().unwrap_or_default();
     node.time += Duration::from_nanos(metrics.elapsed_compute().unwrap_or(0) as u64);
+    node.counted.extend(metrics.spilled_bytes().filter(|bytes| *bytes > 0).map(|bytes| (SPILLED_BYTES, bytes as u64)));
     let schema = plan.schema();
     node.output = schema.fields().iter().map(|field| without_ids(field.name())).collect();
     node.width = schema.fields().iter().map(|field| field.data_type().primitive_width().unwrap_or(VARYING_BYTES)).sum();
@@ -130,7 +134,8 @@ fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     let counted =
         ScanCounters::default().all().map(|(name, _)| (name, metrics.sum_by_name(name).map_or(0, |sum| sum.as_usize() as u64))).to_vec();
     let count = |name: &str| counted.iter().find(|(counter, _)| *counter == name).map_or(0, |(_, count)| *count as usize);
-    PlanNode { actual_rows: Some(count("rows_scanned") - count("rows_filtered")), counted, ..node }
+    // The scan of a query that has failed may still be counting.
+    PlanNode { actual_rows: Some(count("rows_scanned").saturating_sub(count("rows_filtered"))), counted, ..node }
 }
 
 /// Returns the EXPLAIN node of an aggregation. Its partial and final phases are shown as one node.
