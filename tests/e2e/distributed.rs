@@ -324,6 +324,9 @@ async fn after_the_first_row_a_draining_node_ends_its_task_and_a_dead_one_is_an_
     cluster.compute(2).kill9()?;
     let error = rows.filter_map(async |row| row.err()).boxed_local().next().await;
     ensure!(error.as_ref().and_then(|error| error.code()).is_some_and(|code| code.code() == "40001"), "{error:?}");
+    let detail = error.as_ref().and_then(|error| error.as_db_error()?.detail()).unwrap_or_default();
+    let is_debug_text = detail.contains("::") || detail.contains(['{', '"']);
+    ensure!(detail.starts_with("The call to the node failed: ") && !is_debug_text, "{detail}");
     cluster.stop().await
 }
 

@@ -1,9 +1,12 @@
 //! Errors on their way from a task to the coordinator. The library keeps only an error's text, so the error is encoded in it as JSON.
 
+use std::error::Error;
+
 use datafusion::common::DataFusionError;
 use quire_error::{SqlError, sqlstate};
 use quire_values::intern_sqlstate;
 use serde::{Deserialize, Serialize};
+use tonic::Status;
 
 const MARK: &str = "quire:";
 
@@ -31,7 +34,7 @@ impl Failure {
             DataFusionError::ResourcesExhausted(reason) => {
                 SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(reason.clone()).into()
             }
-            DataFusionError::External(status) if status.is::<tonic::Status>() => Failure::Lost { node, reason: status.to_string() },
+            DataFusionError::External(status) if status.is::<Status>() => Failure::Lost { node, reason: first_cause(status.as_ref()) },
             root => Failure::Refused { node, reason: root.to_string() },
         })
     }
@@ -49,10 +52,22 @@ impl Failure {
             }
             Failure::Lost { node, reason } => {
                 SqlError::new(sqlstate::SERIALIZATION_FAILURE, format!("compute node \"{}\" was lost during the query", name(node)))
-                    .with_detail(reason)
+                    .with_detail(format!("The call to the node failed: {reason}."))
                     .with_hint("The result is incomplete. Run the query again.")
             }
         }
+    }
+}
+
+/// Returns the message of the innermost cause of an error. A gRPC status would print its causes in Rust's debug notation.
+fn first_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    match error.downcast_ref::<Status>() {
+        Some(status) if status.message().is_empty() => status.code().to_string(),
+        Some(status) => status.message().to_string(),
+        None => error.to_string(),
     }
 }
 
@@ -72,5 +87,19 @@ impl From<SqlError> for Failure {
 impl From<Failure> for DataFusionError {
     fn from(failure: Failure) -> DataFusionError {
         DataFusionError::Execution(format!("{MARK}{}", serde_json::to_string(&failure).expect("a failure is plain data")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_detail_of_a_lost_node_is_a_sentence() {
+        let broken = Status::from_error(Box::new(std::io::Error::other("broken pipe")));
+        for (status, reason) in [(broken, "broken pipe"), (Status::unavailable("the node is draining"), "the node is draining")] {
+            let error = Failure::of_call(1, &DataFusionError::External(Box::new(status))).into_sql(|_| String::new());
+            assert_eq!(error.detail, Some(format!("The call to the node failed: {reason}.")));
+        }
     }
 }
