@@ -75,6 +75,29 @@ async fn a_time_that_the_archive_does_not_reach_is_refused() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_names_a_time_that_restores_the_lsn_that_it_names() -> Result<()> {
+    let mut cluster = single().start().await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute("CREATE TABLE t (i int)").await?;
+    cluster.archived().await?;
+    // The restore waits for a heartbeat, so the archive's last commit follows one.
+    restore(&cluster, "idle", &now(&client).await?).await?.ok()?;
+    insert(&client, 10).await?;
+    cluster.archived().await?;
+    let soon = "SELECT replace(((clock_timestamp() + interval '3 s') AT TIME ZONE 'UTC')::text, ' ', 'T') || 'Z'";
+    let after_loss: String = client.query_one(soon, &[]).await?.get(0);
+    cluster.kill9_all()?;
+    // A time in the future is refused for that reason.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let refused = restore(&cluster, "lost", &after_loss).await?;
+    let end = refused.err.split_once("it ends at ").and_then(|(_, rest)| rest.split_once(',')?.0.split_once(" with LSN "));
+    let (time, lsn) = end.with_context(|| format!("{refused:?}"))?;
+    let restored = restore(&cluster, "end", time).await?.ok()?;
+    ensure!(restored.out.contains(&format!("with 10 rows as of LSN {lsn} ")), "{refused:?}, then {restored:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_was_ahead_spoils_no_later_point() -> Result<()> {
     let mut cluster = single().start().await?;
     let client = cluster.connect(0).await?;

@@ -394,7 +394,8 @@ async fn check_reached(archive: &Archive, to: LogTime, lsn: Lsn, at: LogTime) ->
                 clock::sleep(heartbeats::POLL).await;
                 continue;
             }
-            Some(heartbeat) => heartbeat.trusted_time(),
+            // Commits may have been archived since the last heartbeat.
+            Some(heartbeat) => heartbeat.trusted_time().max(at),
             None => at,
         };
         return Err(RestoreError::Unreachable(format!(
