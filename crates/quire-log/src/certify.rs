@@ -61,8 +61,8 @@ impl State {
             catalog.apply(change);
         }
         let broken = match self.level >= Level::EIGHTH {
-            true => databases.into_iter().find_map(|database| broken_reference(&catalog.of_database(database))),
-            false => broken_reference(&catalog),
+            true => databases.into_iter().find_map(|database| broken_reference(&catalog.of_database(database), &commit.catalog)),
+            false => broken_reference(&catalog, &commit.catalog),
         };
         broken.map_or(Ok(Some(catalog)), |why| Err(Outcome::CatalogConflict(why)))
     }
@@ -173,14 +173,33 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
 
 /// Returns an error message if a definition references an object that the catalog lacks. Concurrent DDL statements that are each valid can
 /// cause this.
-fn broken_reference(catalog: &Catalog) -> Option<String> {
-    if let Some((table, key)) = catalog.broken_foreign_key() {
+fn broken_reference(catalog: &Catalog, changes: &[CatalogChange]) -> Option<String> {
+    let tables = affected_tables(catalog, changes);
+    if let Some((table, key)) = catalog.broken_foreign_key(&tables) {
         return Some(format!("the table or key that constraint \"{key}\" on table \"{}\" references is gone", table.name));
     }
-    if let Some((relation, column)) = catalog.column_without_type() {
+    if let Some((relation, column)) = catalog.column_without_type(&tables) {
         return Some(format!("the type of column \"{column}\" of relation \"{relation}\" is gone"));
     }
-    catalog.broken_function().or_else(|| catalog.missing_text_object())
+    catalog.broken_function().or_else(|| catalog.missing_text_object(&tables))
+}
+
+/// Returns the tables in which the changes may have broken a reference, in the order of their ids. Earlier commits have broken none.
+fn affected_tables<'a>(catalog: &'a Catalog, changes: &[CatalogChange]) -> Vec<&'a Arc<TableDef>> {
+    let mut ids = BTreeSet::new();
+    for change in changes {
+        match change {
+            CatalogChange::Type(_) | CatalogChange::TextObject(_) => return catalog.tables.values().collect(),
+            CatalogChange::CreateTable(TableDef { id, .. })
+            | CatalogChange::ReplaceTable(TableDef { id, .. })
+            | CatalogChange::DropTable { id, .. } => {
+                ids.insert(*id);
+                ids.extend(catalog.tables_using([*id]).into_iter().map(|table| table.id));
+            }
+            _ => {}
+        }
+    }
+    ids.iter().filter_map(|id| catalog.tables.get(id)).collect()
 }
 
 /// Pairs each key with the LSN at which it was checked, which defaults to `snapshot`.

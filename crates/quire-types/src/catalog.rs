@@ -1,6 +1,6 @@
 //! The catalog: definitions of schemas, tables, columns, constraints and views.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -9,8 +9,8 @@ use imbl::OrdMap;
 
 use crate::{
     Access, AccessChange, ColumnId, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, Datum, FunctionChange, GroupedMap, IndexForm,
-    Inheritance, RightsTarget, RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange, TriggerDef,
-    TypeChange, TypeId, UserFunctions, UserTypes, database::INITIAL, sql_type::FIELD_COLUMN_ID,
+    Inheritance, Lookup, RightsTarget, RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange, TriggerDef,
+    TypeChange, TypeId, UserFunctions, UserTypes, database::INITIAL, sequences_of, sql_type::FIELD_COLUMN_ID,
 };
 
 /// The schema that exists from the start; its id is Postgres' oid of `public`.
@@ -43,24 +43,6 @@ pub struct Catalog {
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, memberships, owners and privileges.
     pub access: Access,
-    names: TableNames,
-}
-
-/// A lazily built index from table name to table ids. Catalog changes need not update the index: each hit is verified, and a miss falls
-/// back to a scan of the schema's tables.
-#[derive(Debug, Default)]
-struct TableNames(OnceLock<HashMap<String, Vec<TableId>>>);
-
-impl Clone for TableNames {
-    fn clone(&self) -> TableNames {
-        TableNames::default()
-    }
-}
-
-impl PartialEq for TableNames {
-    fn eq(&self, _: &TableNames) -> bool {
-        true
-    }
 }
 
 /// The definition of a schema (namespace).
@@ -391,30 +373,23 @@ impl Catalog {
 
     /// The table with this name in this schema.
     pub fn table_by_name(&self, schema: SchemaId, name: &str) -> Option<&Arc<TableDef>> {
-        let is_it = |table: &&Arc<TableDef>| table.schema == schema && table.name == name;
-        let names = self.names.0.get_or_init(|| {
-            let mut names: HashMap<String, Vec<TableId>> = HashMap::with_capacity(self.tables.len());
-            self.tables.values().for_each(|table| names.entry(table.name.clone()).or_default().push(table.id));
-            names
-        });
-        let known = names.get(name).into_iter().flatten().filter_map(|id| self.tables.get(id)).find(is_it);
-        known.or_else(|| self.tables.values_of(schema).find(is_it))
+        self.tables.candidates([Lookup::Name(schema, name.into())]).into_iter().find(|t| t.schema == schema && t.name == name)
     }
 
     /// The view with this name in this schema.
     pub fn view_by_name(&self, schema: SchemaId, name: &str) -> Option<&Arc<ViewDef>> {
-        self.views.values_of(schema).find(|v| v.name == name)
+        self.views.candidates([Lookup::Name(schema, name.into())]).into_iter().find(|v| v.schema == schema && v.name == name)
     }
 
     /// The sequence with this name in this schema.
     pub fn sequence_by_name(&self, schema: SchemaId, name: &str) -> Option<&Arc<SequenceDef>> {
-        self.sequences.values_of(schema).find(|s| s.name == name)
+        self.sequences.candidates([Lookup::Name(schema, name.into())]).into_iter().find(|s| s.schema == schema && s.name == name)
     }
 
     /// Looks up an index by name in a schema, including the indexes of constraints. Returns the index's table and its ordinal among that
     /// table's constraints.
     pub fn index_by_name(&self, schema: SchemaId, name: &str) -> Option<(&Arc<TableDef>, u32)> {
-        self.tables.values_of(schema).find_map(|table| {
+        self.tables.candidates([Lookup::Name(schema, name.into())]).into_iter().filter(|table| table.schema == schema).find_map(|table| {
             let (ordinal, ..) = table.indexes().find(|(_, index, _)| *index == name)?;
             Some((table, ordinal))
         })
@@ -422,7 +397,7 @@ impl Catalog {
 
     /// Whether a table, view or sequence of the schema has this name.
     pub fn has_relation(&self, schema: SchemaId, name: &str) -> bool {
-        self.tables.values_of(schema).any(|table| table.name == name)
+        self.table_by_name(schema, name).is_some()
             || self.view_by_name(schema, name).is_some()
             || self.sequence_by_name(schema, name).is_some()
     }
@@ -442,10 +417,15 @@ impl Catalog {
         self.tables.contains_key(&id) || self.views.contains_key(&id) || self.sequences.contains_key(&id)
     }
 
-    /// Finds a foreign key whose referenced table or key no longer exists, and returns the referencing table and the constraint's name.
-    /// Concurrent DDL statements that are each valid can cause this.
-    pub fn broken_foreign_key(&self) -> Option<(&TableDef, &str)> {
-        self.tables.values().find_map(|table| {
+    /// Returns the tables whose foreign keys, policies, defaults or identity columns may use any of the relations, ordered by id.
+    pub fn tables_using(&self, relations: impl IntoIterator<Item = TableId>) -> Vec<&Arc<TableDef>> {
+        self.tables.candidates(relations.into_iter().map(Lookup::Uses))
+    }
+
+    /// Finds a foreign key of `tables` whose referenced table or key no longer exists, and returns the referencing table and the
+    /// constraint's name. Concurrent DDL statements that are each valid can cause this.
+    pub fn broken_foreign_key<'a>(&self, tables: &[&'a Arc<TableDef>]) -> Option<(&'a TableDef, &'a str)> {
+        tables.iter().copied().find_map(|table| {
             let broken = table.constraints.iter().find(|constraint| match &constraint.kind {
                 ConstraintKind::ForeignKey { references, referenced, .. } => {
                     self.tables.get(references).is_none_or(|parent| parent.key_over(referenced).is_none())
@@ -757,6 +737,25 @@ impl TableDef {
         self.constraints.iter().enumerate().filter_map(|(i, c)| Some((i as u32, c.name.as_str(), c.kind.index_columns()?)))
     }
 
+    /// Returns the relations that the table's foreign keys, policies, defaults and identity columns use, some perhaps more than once.
+    pub(crate) fn used_relations(&self) -> Vec<TableId> {
+        let mut used = vec![];
+        for constraint in &self.constraints {
+            if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind {
+                used.push(*references);
+            }
+        }
+        for column in &self.columns {
+            if let Some(Generated::Identity { sequence, .. }) = &column.generated {
+                used.push(*sequence);
+            }
+            used.extend(column.default.as_deref().map(sequences_of).unwrap_or_default());
+        }
+        let conditions = self.row_security.policies.iter().flat_map(|policy| policy.exprs());
+        used.extend(conditions.flat_map(|condition| &condition.reads).map(|read| read.id));
+        used
+    }
+
     /// The Arrow schema of the table's rows: fields in SQL order, each with its SQL type and column id as metadata.
     pub fn arrow_schema(&self) -> SchemaRef {
         self.made_schema(&self.arrow.exact, |column| column.nullable || column.had_nulls)
@@ -820,10 +819,41 @@ mod tests {
         catalog.tables.extend([(TableId(1), table(1, "a")), (TableId(2), table(2, "b"))]);
         let found = |catalog: &Catalog, name: &str| catalog.table_by_name(SchemaId(1), name).map(|table| table.id.0);
         assert_eq!(["a", "b", "c"].map(|name| found(&catalog, name)), [Some(1), Some(2), None]);
-        // Rename, drop and create tables after the name index was built.
         catalog.tables.extend([(TableId(1), table(1, "c")), (TableId(3), table(3, "a"))]);
         catalog.tables.remove(&TableId(2));
         assert_eq!(["a", "b", "c"].map(|name| found(&catalog, name)), [Some(3), None, Some(1)]);
         assert_eq!(catalog.table_by_name(SchemaId(2), "a"), None);
+    }
+
+    #[test]
+    fn tables_are_found_by_the_relations_that_they_use_now() {
+        let with_default = |id: u32, default: &str| {
+            let column = ColumnDef { default: Some(default.into()), ..ColumnDef::new(ColumnId(1), "n", SqlType::Int8) };
+            (TableId(id), Arc::new(TableDef { columns: vec![column], ..table(id, "t").as_ref().clone() }))
+        };
+        let users = |catalog: &Catalog, id| catalog.tables_using([TableId(id)]).iter().map(|table| table.id.0).collect::<Vec<_>>();
+        let mut catalog = Catalog::default();
+        catalog.tables.extend([with_default(1, "nextval(7)"), with_default(2, "nextval(7) + nextval(8)")]);
+        assert_eq!([users(&catalog, 7), users(&catalog, 8)], [vec![1, 2], vec![2]]);
+        catalog.tables.extend([with_default(1, "nextval(8)")]);
+        catalog.tables.remove(&TableId(2));
+        assert_eq!([users(&catalog, 7), users(&catalog, 8)], [vec![], vec![1]]);
+    }
+
+    #[test]
+    fn a_database_has_only_its_own_tables_whether_they_are_many_or_few() {
+        let [(first, large), (second, small), _] = INITIAL;
+        let mut all = Catalog::initial();
+        for (id, schema) in [(1, large), (2, large), (3, large), (4, large), (5, large), (6, small)] {
+            all.apply(&CatalogChange::CreateTable(TableDef { schema, ..table(id, &format!("t{id}")).as_ref().clone() }));
+            all.apply(&CatalogChange::SetComment { target: CommentTarget::Relation(TableId(id)), text: Some("a comment".into()) });
+        }
+        for (database, ids) in [(first.0, vec![1, 2, 3, 4, 5]), (second.0, vec![6])] {
+            let own = all.of_database(database);
+            assert_eq!(own.tables.keys().map(|id| id.0).collect::<Vec<_>>(), ids);
+            assert_eq!(own.comments.len(), ids.len());
+            assert_eq!(own.table_by_name(large, "t1").is_some(), database == first.0);
+            assert_eq!(own.table_by_name(small, "t6").is_some(), database == second.0);
+        }
     }
 }

@@ -88,14 +88,43 @@ impl Catalog {
         own.database = id;
         own.schemas = self.schemas.only([id].into_iter());
         let schemas = || self.schemas.of(id).map(|(schema, _)| *schema);
+        own.types = Arc::new(UserTypes(self.types.0.only(schemas())));
+        own.functions = Arc::new(UserFunctions(self.functions.0.only(schemas())));
+        if let Some(others) = self.fewer_objects_outside(id) {
+            for object in others {
+                if let RightsTarget::Relation(relation) = object {
+                    own.tables.remove(&relation);
+                    own.views.remove(&relation);
+                    own.sequences.remove(&relation);
+                    own.triggers.remove_group(relation);
+                }
+                own.comments.remove_group(Some(object));
+            }
+            return own;
+        }
         own.tables = self.tables.only(schemas());
         own.views = self.views.only(schemas());
         own.sequences = self.sequences.only(schemas());
-        own.types = Arc::new(UserTypes(self.types.0.only(schemas())));
-        own.functions = Arc::new(UserFunctions(self.functions.0.only(schemas())));
         own.triggers = self.triggers.only(own.tables.keys().chain(own.views.keys()).copied());
         own.comments = self.comments.only(own.objects().map(Some).chain([None]));
         own
+    }
+
+    /// Returns the objects of all other databases, unless they are more than those of this database. Takes time for the smaller number.
+    fn fewer_objects_outside(&self, id: DatabaseId) -> Option<Vec<RightsTarget>> {
+        let mut own = self.schemas.values_of(id).flat_map(|schema| self.objects_in(schema.id));
+        let others = self.schemas.values().filter(|schema| schema.database != id).flat_map(|schema| self.objects_in(schema.id));
+        others.map(|object| own.next().map(|_| object)).collect()
+    }
+
+    /// A schema and its relations, types and functions.
+    fn objects_in(&self, schema: SchemaId) -> impl Iterator<Item = RightsTarget> {
+        let tables = self.tables.values_of(schema).map(|table| RightsTarget::Relation(table.id));
+        let views = self.views.values_of(schema).map(|view| RightsTarget::Relation(view.id));
+        let sequences = self.sequences.values_of(schema).map(|sequence| RightsTarget::Relation(sequence.id));
+        let types = self.types.0.values_of(schema).map(|ty| RightsTarget::Type(ty.id));
+        let functions = self.functions.0.values_of(schema).map(|function| RightsTarget::Function(function.id));
+        std::iter::once(RightsTarget::Schema(schema)).chain(tables).chain(views).chain(sequences).chain(types).chain(functions)
     }
 
     /// All schemas, relations, types and functions.

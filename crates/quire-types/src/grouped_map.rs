@@ -1,6 +1,7 @@
 //! The maps of the catalog. All databases share one catalog, so a change or a lookup in one database must not visit the entries of the others.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -18,14 +19,30 @@ pub trait GroupedKey<V>: Ord + Clone {
 
     /// The group of the entry with this key and value.
     fn group(&self, value: &V) -> Self::Group;
+
+    /// The secondary keys by which the entry with this value is found.
+    fn lookups(_: &V) -> Vec<Lookup> {
+        vec![]
+    }
 }
 
-/// An ordered map with an index by group. A clone shares all entries.
+/// A secondary key of a table, view or sequence.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lookup {
+    /// A name that the relation, or one of its indexes, takes in a schema.
+    Name(SchemaId, Arc<str>),
+    /// A relation that a table's definition uses, or the table that owns a sequence.
+    Uses(TableId),
+}
+
+/// An ordered map with indexes by group and by secondary key. A clone shares all entries.
 #[derive(Clone, Debug)]
 pub struct GroupedMap<K: GroupedKey<V>, V> {
     by_key: OrdMap<K, V>,
     /// The entries ordered by group and key. No entry has the key `None`, which serves as the lower bound of a group's range.
     by_group: OrdMap<(K::Group, Option<K>), V>,
+    /// The keys by secondary key, with `None` as in `by_group`. A part of a map shares this index with the whole, so it may list too much.
+    by_lookup: OrdMap<(Lookup, Option<K>), ()>,
 }
 
 impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
@@ -35,6 +52,15 @@ impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
         if let Some(old) = &old {
             self.by_group.remove(&(key.group(old), Some(key.clone())));
         }
+        let (before, after) = (old.as_ref().map(K::lookups).unwrap_or_default(), K::lookups(&value));
+        if before != after {
+            for lookup in before {
+                self.by_lookup.remove(&(lookup, Some(key.clone())));
+            }
+            for lookup in after {
+                self.by_lookup.insert((lookup, Some(key.clone())), ());
+            }
+        }
         self.by_group.insert((key.group(&value), Some(key)), value);
         old
     }
@@ -43,7 +69,18 @@ impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let old = self.by_key.remove(key)?;
         self.by_group.remove(&(key.group(&old), Some(key.clone())));
+        for lookup in K::lookups(&old) {
+            self.by_lookup.remove(&(lookup, Some(key.clone())));
+        }
         Some(old)
+    }
+
+    /// Removes the entries of a group.
+    pub(crate) fn remove_group(&mut self, group: K::Group) {
+        let keys: Vec<K> = self.of(group).map(|(key, _)| key.clone()).collect();
+        for key in &keys {
+            self.remove(key);
+        }
     }
 
     /// Inserts the value, or removes the entry if there is none.
@@ -72,16 +109,35 @@ impl<K: GroupedKey<V>, V: Clone> GroupedMap<K, V> {
         self.of(group).map(|(_, value)| value)
     }
 
+    /// Returns the values that have any of the secondary keys, in the order of their keys. The caller checks each value, because there may
+    /// be others among them.
+    pub fn candidates(&self, lookups: impl IntoIterator<Item = Lookup>) -> Vec<&V> {
+        let mut keys: BTreeSet<&K> = BTreeSet::new();
+        for lookup in lookups {
+            let entries = self.by_lookup.range((lookup.clone(), None)..).take_while(|((other, _), _)| *other == lookup);
+            keys.extend(entries.filter_map(|((_, key), _)| key.as_ref()));
+        }
+        keys.into_iter().filter_map(|key| self.by_key.get(key)).collect()
+    }
+
     /// Returns a copy of the map with only the given groups. Each group must be given only once.
     pub fn only(&self, groups: impl Iterator<Item = K::Group>) -> Self {
         let kept: Vec<(&K, &V)> = if self.is_empty() { vec![] } else { groups.flat_map(|group| self.of(group)).collect() };
-        if kept.len() == self.len() { self.clone() } else { kept.into_iter().collect() }
+        if kept.len() == self.len() {
+            return self.clone();
+        }
+        let mut part = Self { by_key: OrdMap::new(), by_group: OrdMap::new(), by_lookup: self.by_lookup.clone() };
+        for (key, value) in kept {
+            part.by_key.insert(key.clone(), value.clone());
+            part.by_group.insert((key.group(value), Some(key.clone())), value.clone());
+        }
+        part
     }
 }
 
 impl<K: GroupedKey<V>, V> Default for GroupedMap<K, V> {
     fn default() -> Self {
-        GroupedMap { by_key: OrdMap::new(), by_group: OrdMap::new() }
+        GroupedMap { by_key: OrdMap::new(), by_group: OrdMap::new(), by_lookup: OrdMap::new() }
     }
 }
 
@@ -131,12 +187,47 @@ macro_rules! grouped_by_field {
 
 grouped_by_field! {
     SchemaId => SchemaDef, database: DatabaseId;
-    TableId => TableDef, schema: SchemaId;
-    TableId => ViewDef, schema: SchemaId;
-    TableId => SequenceDef, schema: SchemaId;
     TypeId => TypeDef, schema: SchemaId;
     FunctionId => FunctionDef, schema: SchemaId;
     (TableId, String) => TriggerDef, table: TableId;
+}
+
+impl GroupedKey<Arc<TableDef>> for TableId {
+    type Group = SchemaId;
+
+    fn group(&self, table: &Arc<TableDef>) -> SchemaId {
+        table.schema
+    }
+
+    fn lookups(table: &Arc<TableDef>) -> Vec<Lookup> {
+        let names = table.indexes().map(|(_, name, _)| name).chain([table.name.as_str()]);
+        names.map(|name| Lookup::Name(table.schema, name.into())).chain(table.used_relations().into_iter().map(Lookup::Uses)).collect()
+    }
+}
+
+impl GroupedKey<Arc<ViewDef>> for TableId {
+    type Group = SchemaId;
+
+    fn group(&self, view: &Arc<ViewDef>) -> SchemaId {
+        view.schema
+    }
+
+    fn lookups(view: &Arc<ViewDef>) -> Vec<Lookup> {
+        vec![Lookup::Name(view.schema, view.name.as_str().into())]
+    }
+}
+
+impl GroupedKey<Arc<SequenceDef>> for TableId {
+    type Group = SchemaId;
+
+    fn group(&self, sequence: &Arc<SequenceDef>) -> SchemaId {
+        sequence.schema
+    }
+
+    fn lookups(sequence: &Arc<SequenceDef>) -> Vec<Lookup> {
+        let owner = sequence.owner.map(|(table, _)| Lookup::Uses(table));
+        owner.into_iter().chain([Lookup::Name(sequence.schema, sequence.name.as_str().into())]).collect()
+    }
 }
 
 /// Groups privilege targets: a column is in its relation's group, and any other object is its own group.

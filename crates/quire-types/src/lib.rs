@@ -48,7 +48,7 @@ mod range;
 pub use range::{RangeOver, is_range, range_bytes, range_column};
 
 mod grouped_map;
-pub use grouped_map::{GroupedKey, GroupedMap};
+pub use grouped_map::{GroupedKey, GroupedMap, Lookup};
 
 mod catalog;
 pub use catalog::{
@@ -100,7 +100,7 @@ mod rights;
 pub use rights::{Grant, ObjectKind, RequiredPrivilege, Rights, RightsTarget};
 
 mod sequence;
-pub use sequence::{SequenceDef, SequencePosition};
+pub use sequence::{SequenceDef, SequencePosition, sequences_of};
 
 mod manifest;
 pub use manifest::{ColumnStats, PageMeta, RowGroupMeta, RowIds, SegmentMeta};

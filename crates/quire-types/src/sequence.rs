@@ -72,6 +72,11 @@ impl SequenceDef {
     }
 }
 
+/// The sequences that a DEFAULT takes values from.
+pub fn sequences_of(default: &str) -> Vec<TableId> {
+    default.split("nextval(").skip(1).filter_map(|rest| rest.split_once(')')?.0.parse().ok().map(TableId)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

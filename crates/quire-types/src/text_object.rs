@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::text_search::{DictionaryDef, Mappings};
-use crate::{Catalog, Collation, DatabaseId, RoleId, SchemaId};
+use crate::{Catalog, Collation, DatabaseId, RoleId, SchemaId, TableDef};
 
 /// A user-defined collation, text search configuration or text search dictionary. Such objects have no privileges.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,10 +106,11 @@ impl Catalog {
             .find(|object| object.schema == schema && object.kind() == kind && object.name == name)
     }
 
-    /// Returns an error message if a definition references a collation or dictionary that no longer exists. Concurrent DDL can cause this.
-    pub fn missing_text_object(&self) -> Option<String> {
+    /// Returns an error message if one of `tables`, a domain or a text search configuration references a collation or dictionary that no
+    /// longer exists. Concurrent DDL can cause this.
+    pub fn missing_text_object(&self, tables: &[&Arc<TableDef>]) -> Option<String> {
         let is_gone = |collation: &Collation| collation.builtin_name().is_none() && self.text_object(collation.oid).is_none();
-        let tables = self.tables.values().filter(|table| table.collations().any(is_gone)).map(|table| &table.name);
+        let tables = tables.iter().copied().filter(|table| table.collations().any(is_gone)).map(|table| &table.name);
         let domains = self.types.0.values().filter(|ty| ty.domain().and_then(|domain| domain.collation.as_ref()).is_some_and(is_gone));
         if let Some(name) = tables.chain(domains.map(|domain| &domain.name)).next() {
             return Some(format!("a collation that \"{name}\" needs is gone"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::range::{MULTIRANGE, RANGE};
 use crate::sql_type::{COMPOSITE, ENUM};
-use crate::{Catalog, Element, GroupedMap, RangeOver, SchemaId, SqlType, TableId, TypeId};
+use crate::{Catalog, Element, GroupedMap, RangeOver, SchemaId, SqlType, TableDef, TableId, TypeId};
 
 /// The definition of a user-defined type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -279,9 +279,9 @@ impl Catalog {
         Some(self.views.get(&relation)?.columns.iter().map(|(name, ty)| attribute(name, *ty, None)).collect())
     }
 
-    /// Finds a column whose type no longer exists, and returns the relation's and the column's names. Concurrent DDL statements that are
-    /// each valid can cause this.
-    pub fn column_without_type(&self) -> Option<(&str, &str)> {
+    /// Finds a column of `tables`, a view or a composite type whose type no longer exists, and returns the relation's and the column's
+    /// names. Concurrent DDL statements that are each valid can cause this.
+    pub fn column_without_type<'a>(&'a self, tables: &[&'a Arc<TableDef>]) -> Option<(&'a str, &'a str)> {
         let is_gone = |ty: SqlType| ty.of_user().is_some_and(|id| self.types.get(id).is_none());
         let without_domain = |domain: Option<TypeId>| domain.is_some_and(|id| self.types.get(id).is_none());
         let of_type = self.types.0.values().find_map(|ty| {
@@ -289,7 +289,7 @@ impl Catalog {
             let attribute = ty.attributes().iter().filter(|attribute| !attribute.is_dropped).find(is_without)?;
             Some((ty.name.as_str(), attribute.name.as_str()))
         });
-        let of_table = self.tables.values().find_map(|table| {
+        let of_table = tables.iter().copied().find_map(|table| {
             let column = table.columns.iter().find(|column| is_gone(column.ty) || without_domain(column.domain))?;
             Some((table.name.as_str(), column.name.as_str()))
         });

@@ -7,7 +7,8 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::statements::sequence_options::{SequenceAction, SequenceOptions, SequenceStatement};
 use quire_types::{
-    CatalogChange, ColumnId, Generated, Rights, RightsTarget, SchemaId, SequenceDef, SequencePosition, SqlType, TableDef, TableId,
+    CatalogChange, ColumnId, Generated, Lookup, Rights, RightsTarget, SchemaId, SequenceDef, SequencePosition, SqlType, TableDef, TableId,
+    sequences_of,
 };
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 
@@ -17,7 +18,7 @@ use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_v
 use crate::ddl::relation_checks::{check_creates_in, check_relation_name_free};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
-use crate::names::sequence_defaults::{not_a_sequence, sequences_of};
+use crate::names::sequence_defaults::not_a_sequence;
 use crate::names::sequence_definitions;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -219,7 +220,8 @@ pub(crate) fn drop_foreign_users(
     transaction: &mut Transaction,
 ) -> Result<Vec<String>, SqlError> {
     let gone: BTreeSet<TableId> = owners.iter().map(|(table, _)| *table).collect();
-    let owned = transaction.catalog().sequences.values().filter(|s| s.owner.is_some_and(|(table, _)| gone.contains(&table)));
+    let candidates = transaction.catalog().sequences.candidates(gone.iter().copied().map(Lookup::Uses));
+    let owned = candidates.into_iter().filter(|s| s.owner.is_some_and(|(table, _)| gone.contains(&table)));
     let ids: BTreeSet<TableId> = owned.map(|s| s.id).collect();
     let users: Vec<_> = users_of(&ids, transaction).into_iter().filter(|(table, ..)| !gone.contains(&table.id)).collect();
     if !cascade && !users.is_empty() {
@@ -239,7 +241,8 @@ pub(crate) fn drop_owned_sequences(owners: &[(TableId, Option<ColumnId>)], trans
     let owned = |s: &&Arc<SequenceDef>| {
         s.owner.is_some_and(|(table, column)| owners.iter().any(|(t, c)| *t == table && c.is_none_or(|c| c == column)))
     };
-    let ids: Vec<TableId> = transaction.catalog().sequences.values().filter(owned).map(|s| s.id).collect();
+    let candidates = transaction.catalog().sequences.candidates(owners.iter().map(|(table, _)| Lookup::Uses(*table)));
+    let ids: Vec<TableId> = candidates.into_iter().filter(owned).map(|s| s.id).collect();
     for id in ids {
         transaction.change("DROP TABLE", CatalogChange::DropSequence(id))?;
     }
@@ -252,7 +255,7 @@ pub(crate) fn users_of(ids: &BTreeSet<TableId>, transaction: &Transaction) -> Ve
     let catalog = transaction.catalog();
     let name = |id: &TableId| catalog.sequences.get(id).map(|s| s.name.clone()).unwrap_or_default();
     let mut users = vec![];
-    for table in catalog.tables.values() {
+    for table in catalog.tables_using(ids.iter().copied()) {
         for column in &table.columns {
             if let Some(Generated::Identity { sequence, .. }) = &column.generated
                 && ids.contains(sequence)
@@ -275,7 +278,8 @@ pub(crate) fn drop_defaults(
     transaction: &mut Transaction,
 ) -> Result<Vec<String>, SqlError> {
     let mut dropped = vec![];
-    let tables: Vec<Arc<TableDef>> = transaction.catalog().tables.values().filter(|t| !also_dropped.contains(&t.id)).cloned().collect();
+    let users = transaction.catalog().tables_using(ids.iter().copied());
+    let tables: Vec<Arc<TableDef>> = users.into_iter().filter(|t| !also_dropped.contains(&t.id)).cloned().collect();
     for table in tables {
         let mut def = table.as_ref().clone();
         for column in &mut def.columns {

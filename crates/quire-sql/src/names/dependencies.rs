@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, TableId, ViewDef};
+use quire_types::{Catalog, FunctionBody, FunctionDef, SchemaId, TableId, ViewDef, sequences_of};
 
 use crate::names::materialized_views::{owner, query_of, relation_of};
-use crate::names::sequence_defaults::sequences_of;
 
 /// Returns the views that read a relation directly.
 pub(crate) fn direct_views(catalog: &Catalog, of: TableId) -> Vec<Arc<ViewDef>> {

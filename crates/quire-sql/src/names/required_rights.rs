@@ -6,7 +6,7 @@ use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks::referenced_and_set;
 use quire_syntax::statements::PgStatement;
 use quire_syntax::statements::copy::CopySubject;
-use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
+use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, sequences_of};
 use sqlparser::ast::{
     AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
     Statement, TableConstraint,
@@ -15,7 +15,6 @@ use sqlparser::ast::{
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::names::resolver::{Relation, Resolver};
-use crate::names::sequence_defaults::sequences_of;
 
 fn ownership(relation: TableId) -> Privilege {
     Privilege::whole(RightsTarget::Relation(relation), Rights::OWNERSHIP)

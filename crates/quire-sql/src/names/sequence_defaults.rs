@@ -36,8 +36,3 @@ pub(crate) fn sequence_default(sequence: TableId) -> String {
 pub(crate) fn default_sequence(default: &str) -> Option<TableId> {
     default.strip_prefix("nextval(")?.strip_suffix(')')?.parse().ok().map(TableId)
 }
-
-/// The sequences that a DEFAULT takes values from.
-pub(crate) fn sequences_of(default: &str) -> Vec<TableId> {
-    default.split("nextval(").skip(1).filter_map(|rest| rest.split_once(')')?.0.parse().ok().map(TableId)).collect()
-}

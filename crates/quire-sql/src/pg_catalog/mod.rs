@@ -24,7 +24,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use arrow::record_batch::RecordBatch;
-use datafusion::catalog::{CatalogProvider, MemTable, SchemaProvider, TableProvider};
+use datafusion::catalog::{MemTable, SchemaProvider, TableProvider};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::prelude::SessionContext;
 use futures::FutureExt;
@@ -44,11 +44,12 @@ use self::objects::{
 };
 use crate::SqlError;
 
+use crate::lower::query::sought_relations::Sought;
 use crate::names::required_rights::secrets_refusal;
 
 use crate::pg_catalog::rows::Row;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
-use crate::planner::catalog_provider::Database;
+use crate::planner::catalog_provider::{Database, SystemRelations};
 use crate::planner::refused_relation::RefusedRelation;
 use crate::postgres::fixed_rows;
 use crate::postgres::relations::{self, Relation};
@@ -57,7 +58,7 @@ use crate::transaction::scope::ScopeCell;
 /// Registers a session's `pg_catalog`, its `information_schema` and the functions that read the session's state.
 pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context: &SessionContext, client: &StorageClient) -> Result<()> {
     for schema in ["pg_catalog", "information_schema"] {
-        database.register_schema(schema, Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }))?;
+        database.system.write().insert(schema.to_string(), Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }));
     }
     session_functions::register(context, cell);
     catalog_functions::register(context, cell);
@@ -88,8 +89,8 @@ impl fmt::Debug for SystemSchema {
     }
 }
 
-impl SystemSchema {
-    fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
+impl SystemRelations for SystemSchema {
+    fn open<'a>(&'a self, name: &'a str, sought: Option<&'a Sought>) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
         async move {
             let Some(relation) = relations::find(self.schema, name) else { return Ok(None) };
             let schema = relation.arrow();
@@ -124,6 +125,8 @@ impl SystemSchema {
                 scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
             }
             let seen = VisibleCatalog::of(&self.cell, &scope, &path);
+            let few = sought.and_then(|sought| seen.only(sought));
+            let seen = VisibleCatalog { listed: few.as_ref().unwrap_or(seen.catalog), ..seen };
             let make = || {
                 let rows = self.rows(&seen, name);
                 // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
@@ -137,6 +140,9 @@ impl SystemSchema {
                 "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
                 _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
                 _ if is_own_view => make()?,
+                // The cache has the rows of all relations or of none.
+                "pg_class" if few.is_some() => classes::with_sizes(&make()?, &seen)?,
+                _ if few.is_some() => make()?,
                 "pg_class" => classes::with_sizes(&seen.known.rows(relation, display, make)?, &seen)?,
                 _ => seen.known.rows(relation, display, make)?,
             };
@@ -161,7 +167,7 @@ impl SchemaProvider for SystemSchema {
         's: 'f,
         'n: 'f,
     {
-        self.find(name)
+        self.open(name, None)
     }
 }
 
@@ -189,7 +195,7 @@ impl SystemSchema {
             "pg_namespace" => classes::namespaces(seen.catalog),
             "pg_depend" => dependencies::rows(seen),
             "pg_rewrite" => dependencies::rules(seen.catalog),
-            "pg_index" => indexes::indexes(seen.catalog),
+            "pg_index" => indexes::indexes(seen.listed),
             "pg_constraint" => constraints::constraints(seen).into_iter().chain(domains::checks(seen.catalog)).collect(),
             "pg_description" => comments::descriptions(seen.catalog),
             "pg_shdescription" => comments::shared(seen.catalog),

@@ -3,7 +3,7 @@
 //!
 //! Each DDL statement creates another version, and so does a transaction with definitions of its own.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arrow::record_batch::RecordBatch;
@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use quire_types::{Catalog, ConstraintKind, SchemaId, TableDef, TableId, TypeId, TypeKind};
 use quire_values::Style;
 
-use crate::names::materialized_views::plain_views;
-use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid};
+use crate::names::materialized_views::owner;
+use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid, is_derived};
 use crate::postgres::relations::{self, Relation};
 
 /// The number of catalog versions that are cached: the committed one, its predecessor, and those of two transactions that run DDL.
@@ -38,14 +38,11 @@ struct Rows {
     bytes: usize,
 }
 
-/// An index of a catalog version's relations and constraints, by oid and by name.
+/// An index of a catalog version's indexes, composite types and constraints by their oids, which are derived by hashing.
 #[derive(Default)]
 struct OidIndex {
     relations: HashMap<i64, RelationRef>,
-    names: HashMap<SchemaId, HashMap<String, i64>>,
     constraints: HashMap<i64, (TableId, usize)>,
-    /// Tables that foreign keys point at.
-    referenced: HashSet<TableId>,
 }
 
 /// The user-defined object behind a row of `pg_class`.
@@ -100,12 +97,12 @@ impl CatalogCache {
 
     /// Looks up a user-defined relation by its oid in `pg_class`.
     pub(super) fn relation(&self, catalog: &Catalog, oid: i64) -> Option<RelationRef> {
-        self.places(catalog).relations.get(&oid).copied()
-    }
-
-    /// Looks up the oid of a user-defined relation by schema and name.
-    pub(super) fn relation_named(&self, catalog: &Catalog, schema: SchemaId, name: &str) -> Option<i64> {
-        self.places(catalog).names.get(&schema)?.get(name).copied()
+        let id = TableId(u32::try_from(oid).ok()?);
+        let table = catalog.tables.contains_key(&id).then_some(RelationRef::Table(id));
+        let view = catalog.views.get(&id).filter(|view| owner(view).is_none()).map(|_| RelationRef::View(id));
+        let sequence = catalog.sequences.contains_key(&id).then_some(RelationRef::Sequence(id));
+        let derived = || if is_derived(oid) { self.places(catalog).relations.get(&oid).copied() } else { None };
+        table.or(view).or(sequence).or_else(derived)
     }
 
     /// Looks up a constraint by oid, and returns its table and its ordinal in that table.
@@ -113,46 +110,45 @@ impl CatalogCache {
         let (table, ordinal) = self.places(catalog).constraints.get(&oid)?;
         Some((catalog.tables.get(table)?, *ordinal))
     }
-
-    /// Whether the table is on either side of a foreign key.
-    pub(super) fn has_foreign_key(&self, catalog: &Catalog, table: &TableDef) -> bool {
-        table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::ForeignKey { .. }))
-            || self.places(catalog).referenced.contains(&table.id)
-    }
 }
 
 impl OidIndex {
     fn of(catalog: &Catalog) -> OidIndex {
         let mut places = OidIndex::default();
         for table in catalog.tables.values() {
-            places.add(table.id.0.into(), table.schema, &table.name, RelationRef::Table(table.id));
-            for (ordinal, name, _) in table.indexes() {
+            for (ordinal, ..) in table.indexes() {
                 let ordinal = ordinal as usize;
-                places.add(index_oid(table, ordinal), table.schema, name, RelationRef::Index(table.id, ordinal));
+                places.relations.entry(index_oid(table, ordinal)).or_insert(RelationRef::Index(table.id, ordinal));
             }
-            for (ordinal, constraint) in table.constraints.iter().enumerate() {
+            for ordinal in 0..table.constraints.len() {
                 places.constraints.entry(constraint_oid(table, ordinal)).or_insert((table.id, ordinal));
-                if let ConstraintKind::ForeignKey { references, .. } = &constraint.kind {
-                    places.referenced.insert(*references);
-                }
             }
-        }
-        for view in plain_views(catalog) {
-            places.add(view.id.0.into(), view.schema, &view.name, RelationRef::View(view.id));
-        }
-        for sequence in catalog.sequences.values() {
-            places.add(sequence.id.0.into(), sequence.schema, &sequence.name, RelationRef::Sequence(sequence.id));
         }
         for ty in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Composite(_))) {
-            places.add(composite_class_oid(ty.id), ty.schema, &ty.name, RelationRef::Composite(ty.id));
+            places.relations.entry(composite_class_oid(ty.id)).or_insert(RelationRef::Composite(ty.id));
         }
         places
     }
+}
 
-    fn add(&mut self, oid: i64, schema: SchemaId, name: &str, place: RelationRef) {
-        self.relations.entry(oid).or_insert(place);
-        self.names.entry(schema).or_default().entry(name.to_string()).or_insert(oid);
-    }
+/// Looks up the oid of a user-defined relation by schema and name.
+pub(super) fn relation_named(catalog: &Catalog, schema: SchemaId, name: &str) -> Option<i64> {
+    let table = catalog.table_by_name(schema, name).map(|table| i64::from(table.id.0));
+    let index = || catalog.index_by_name(schema, name).map(|(table, ordinal)| index_oid(table, ordinal as usize));
+    let view = || catalog.view_by_name(schema, name).filter(|view| owner(view).is_none()).map(|view| i64::from(view.id.0));
+    let sequence = || catalog.sequence_by_name(schema, name).map(|sequence| i64::from(sequence.id.0));
+    let composite = || {
+        let ty = catalog.types.0.values_of(schema).find(|ty| ty.name == name && matches!(ty.kind, TypeKind::Composite(_)))?;
+        Some(composite_class_oid(ty.id))
+    };
+    table.or_else(index).or_else(view).or_else(sequence).or_else(composite)
+}
+
+/// Whether the table is on either side of a foreign key.
+pub(super) fn has_foreign_key(catalog: &Catalog, table: &TableDef) -> bool {
+    let points_here = |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if *references == table.id);
+    table.constraints.iter().any(|c| matches!(c.kind, ConstraintKind::ForeignKey { .. }))
+        || catalog.tables_using([table.id]).iter().any(|other| other.constraints.iter().any(|c| points_here(&c.kind)))
 }
 
 impl RelationRef {
@@ -212,10 +208,10 @@ mod tests {
         for (catalog, name) in [(&first, "a"), (&second, "b"), (&first, "a")] {
             let known = CatalogCache::of(catalog);
             assert!(Arc::ptr_eq(&known, &CatalogCache::of(catalog)));
-            assert_eq!(known.relation_named(catalog, SchemaId(2200), name), Some(20_000));
+            assert_eq!(relation_named(catalog, SchemaId(2200), name), Some(20_000));
             assert_eq!(known.relation(catalog, 20_000).and_then(|place| place.named(catalog)), Some((SchemaId(2200), name)));
         }
-        assert_eq!(CatalogCache::of(&first).relation_named(&first, SchemaId(2200), "b"), None);
+        assert_eq!(relation_named(&first, SchemaId(2200), "b"), None);
     }
 
     #[test]

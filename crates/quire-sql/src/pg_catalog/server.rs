@@ -13,6 +13,7 @@ use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_D
 
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
 use crate::pg_catalog::objects::indexes;
+use crate::pg_catalog::row_cache::has_foreign_key;
 use crate::pg_catalog::rows::{Row, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, definitions};
@@ -215,7 +216,7 @@ pub(super) fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             ("tableowner", access::owner_name(seen.catalog, RightsTarget::Relation(t.id))),
             ("hasindexes", truth(t.indexes().next().is_some())),
             ("hasrules", truth(false)),
-            ("hastriggers", truth(seen.known.has_foreign_key(seen.catalog, t))),
+            ("hastriggers", truth(has_foreign_key(seen.catalog, t))),
             ("rowsecurity", truth(t.row_security.enabled)),
         ])
     };

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_error::quoted;
-use quire_syntax::identifiers::split;
-use quire_types::{Catalog, SchemaId};
+use quire_syntax::identifiers::{object_name, split};
+use quire_types::{Catalog, Lookup, SchemaId};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::pg_catalog::row_cache::{CatalogCache, system_relation};
+use crate::lower::query::sought_relations::Sought;
+use crate::pg_catalog::row_cache::{CatalogCache, RelationRef, relation_named, system_relation};
 use crate::postgres::oids::{schema_name, system_class_oid};
 use crate::postgres::relations;
 use crate::transaction::scope::{Scope, ScopeCell};
@@ -19,6 +20,8 @@ use crate::transaction::scope::{Scope, ScopeCell};
 pub(crate) struct VisibleCatalog<'a> {
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: &'a Catalog,
+    /// The tables, views and sequences for which rows are built, in the catalogs that a query can ask about one relation.
+    pub(super) listed: &'a Catalog,
     pub(crate) view: &'a View,
     pub(crate) path: &'a [String],
     pub(super) known: Arc<CatalogCache>,
@@ -26,7 +29,32 @@ pub(crate) struct VisibleCatalog<'a> {
 
 impl<'a> VisibleCatalog<'a> {
     pub(crate) fn of(cell: &'a ScopeCell, scope: &'a Scope, path: &'a [String]) -> VisibleCatalog<'a> {
-        VisibleCatalog { cell, catalog: &scope.catalog, view: &scope.view, path, known: CatalogCache::of(&scope.catalog) }
+        let known = CatalogCache::of(&scope.catalog);
+        VisibleCatalog { cell, catalog: &scope.catalog, listed: &scope.catalog, view: &scope.view, path, known }
+    }
+
+    /// Returns a catalog with nothing but the sought relations; an index brings its table. Returns `None` for a text that is no name.
+    pub(super) fn only(&self, sought: &Sought) -> Option<Catalog> {
+        let (all, mut few) = (self.catalog, Catalog::default());
+        let oid = match sought {
+            Sought::Oid(oid) => Some(*oid),
+            Sought::Regclass(text) => self.class_oid(&object_name(text).ok()?).ok()?,
+            Sought::Name(name) => {
+                let names = || all.schemas.keys().copied().chain([TEMP_SCHEMA]).map(|schema| Lookup::Name(schema, name.clone()));
+                few.tables.extend(all.tables.candidates(names()).into_iter().map(|table| (table.id, table.clone())));
+                few.views.extend(all.views.candidates(names()).into_iter().map(|view| (view.id, view.clone())));
+                few.sequences.extend(all.sequences.candidates(names()).into_iter().map(|sequence| (sequence.id, sequence.clone())));
+                return Some(few);
+            }
+        };
+        match oid.and_then(|oid| self.known.relation(all, oid)) {
+            Some(RelationRef::Table(id) | RelationRef::Index(id, _)) => few.tables.set(id, all.tables.get(&id).cloned()),
+            Some(RelationRef::View(id)) => few.views.set(id, all.views.get(&id).cloned()),
+            Some(RelationRef::Sequence(id)) => few.sequences.set(id, all.sequences.get(&id).cloned()),
+            // The rows of composite types and of system relations are never left out.
+            Some(RelationRef::Composite(_)) | None => {}
+        }
+        Some(few)
     }
 
     fn schema_named(&self, name: &str) -> Option<SchemaId> {
@@ -43,14 +71,14 @@ impl<'a> VisibleCatalog<'a> {
             None => self.visible(&name),
             Some("pg_catalog") => system_class_oid(&name),
             Some(schema @ "information_schema") => relations::find(schema, &name).map(|relation| relation.oid),
-            Some(schema) => self.schema_named(schema).and_then(|schema| self.known.relation_named(self.catalog, schema, &name)),
+            Some(schema) => self.schema_named(schema).and_then(|schema| relation_named(self.catalog, schema, &name)),
         })
     }
 
     /// Resolves an unqualified relation name through the search path.
     fn visible(&self, name: &str) -> Option<i64> {
         let schemas = [TEMP_SCHEMA].into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
-        let mut found = schemas.filter_map(|schema| self.known.relation_named(self.catalog, schema, name));
+        let mut found = schemas.filter_map(|schema| relation_named(self.catalog, schema, name));
         system_class_oid(name).or_else(|| found.next())
     }
 

@@ -3,12 +3,27 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider};
+use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::Result;
-
+use datafusion::execution::SessionState;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 
 use crate::base::builtin::DATABASE;
+use crate::lower::query::sought_relations::Sought;
+
+/// The relations of `pg_catalog` or `information_schema`.
+pub(crate) trait SystemRelations: SchemaProvider {
+    /// Opens a relation. With `sought`, the rows about other relations may be left out.
+    fn open<'a>(&'a self, name: &'a str, sought: Option<&'a Sought>) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>>;
+}
+
+/// Returns a session's `pg_catalog` or `information_schema`.
+pub(super) fn system_schema(state: &SessionState, name: &str) -> Option<Arc<dyn SystemRelations>> {
+    let catalog = state.catalog_list().catalog(DATABASE)?;
+    let schemas = catalog.downcast_ref::<Database>()?.system.read();
+    schemas.get(name).cloned()
+}
 
 /// DataFusion's catalog list, whose only entry is the session's database.
 #[derive(Debug)]
@@ -31,7 +46,7 @@ impl CatalogProviderList for Databases {
 /// A DataFusion catalog that contains only the schemas `pg_catalog` and `information_schema`.
 #[derive(Debug)]
 pub(crate) struct Database {
-    pub(crate) system: RwLock<BTreeMap<String, Arc<dyn SchemaProvider>>>,
+    pub(crate) system: RwLock<BTreeMap<String, Arc<dyn SystemRelations>>>,
 }
 
 impl CatalogProvider for Database {
@@ -40,10 +55,6 @@ impl CatalogProvider for Database {
     }
 
     fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
-        self.system.read().get(name).cloned()
-    }
-
-    fn register_schema(&self, name: &str, schema: Arc<dyn SchemaProvider>) -> Result<Option<Arc<dyn SchemaProvider>>> {
-        Ok(self.system.write().insert(name.to_string(), schema))
+        self.system.read().get(name).cloned().map(|schema| schema as Arc<dyn SchemaProvider>)
     }
 }

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
-use datafusion::common::TableReference;
 use datafusion::execution::SessionState;
 use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
 use quire_table::execution::errors::datafusion_error;
@@ -15,7 +14,9 @@ use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
 
 use crate::SqlError;
 use crate::lower::query::OpenRelation;
+use crate::lower::query::sought_relations::Sought;
 use crate::lower::query::survey::Survey;
+use crate::planner::catalog_provider::system_schema;
 use crate::planner::sequence_relation;
 use crate::transaction::locks::row_handles::RowLocker;
 use crate::transaction::scope::ScopeCell;
@@ -34,7 +35,7 @@ enum RowIds {
 
 /// Opens each stored relation of a query. Relations with the same source share their table providers.
 pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &Survey) -> Result<HashMap<Id, OpenRelation>, SqlError> {
-    let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds), Providers>::new());
+    let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds, Option<&Sought>), Providers>::new());
     for (id, source) in &survey.stored {
         let lock = if let Source::Table(table) = source { table.lock } else { None };
         let reads = |column: HiddenColumn| survey.read.contains(&column.id(*id));
@@ -43,23 +44,30 @@ pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &S
             false if lock.is_some() || reads(HiddenColumn::Ctid) || reads(HiddenColumn::Xmin) => RowIds::Read,
             false => RowIds::Unneeded,
         };
-        let providers = match opened.get(&(source, row_ids)) {
+        let sought = survey.sought.get(id).and_then(Option::as_ref);
+        let providers = match opened.get(&(source, row_ids, sought)) {
             Some(providers) => providers.clone(),
-            None => providers_of(state, cell, source, row_ids).await?,
+            None => providers_of(state, cell, source, row_ids, sought).await?,
         };
-        opened.insert((source, row_ids), providers.clone());
+        opened.insert((source, row_ids, sought), providers.clone());
         relations.insert(*id, OpenRelation { providers, locker: lock.map(|lock| RowLocker::new(lock, cell)) });
     }
     Ok(relations)
 }
 
-async fn providers_of(state: &SessionState, cell: &ScopeCell, source: &Source, row_ids: RowIds) -> Result<Providers, SqlError> {
+async fn providers_of(
+    state: &SessionState,
+    cell: &ScopeCell,
+    source: &Source,
+    row_ids: RowIds,
+    sought: Option<&Sought>,
+) -> Result<Providers, SqlError> {
     let provider = match source {
         Source::Table(table) => return with_descendants(cell, table, row_ids).await,
         Source::Sequence(sequence) => Some(sequence_relation::as_relation(cell, sequence).map_err(datafusion_error)?),
         Source::System(schema, name) => {
-            let schema = state.schema_for_ref(TableReference::partial(*schema, *name)).map_err(datafusion_error)?;
-            schema.table(name).await.map_err(datafusion_error)?
+            let schema = system_schema(state, schema).ok_or_else(|| SqlError::internal("a system schema is gone"))?;
+            schema.open(name, sought).await.map_err(datafusion_error)?
         }
         Source::Ephemeral(number) => cell.ephemeral.get(*number),
         _ => None,

@@ -65,6 +65,11 @@ pub(crate) fn row_type_oid(relation: u32) -> i64 {
 /// The bit that is set in all oids that are derived by hashing, such as an index's, and in no allocated id.
 const ABOVE_IDS: u32 = 1 << 31;
 
+/// Whether an oid is derived by hashing, and so is no id of a table, view or sequence.
+pub(crate) fn is_derived(oid: i64) -> bool {
+    oid >= i64::from(ABOVE_IDS)
+}
+
 /// Derives an oid for an object without an id of its own, by hashing its relation, ordinal and kind. The oid is stable while the definition
 /// that contains the object is. The kinds 4 and 10 are taken by relations' row types and their arrays, which `quire_types` derives.
 fn derived(relation: u32, ordinal: usize, kind: u32) -> i64 {

@@ -211,7 +211,7 @@ pub(crate) fn described(catalog: &Catalog, path: &[String], (table, policy): &Po
 /// Returns the policies of other tables that read one of the relations.
 pub(crate) fn policies_reading(catalog: &Catalog, relations: &BTreeSet<TableId>) -> Vec<PolicyOf> {
     let mut found = vec![];
-    for table in catalog.tables.values().filter(|table| !relations.contains(&table.id)) {
+    for table in catalog.tables_using(relations.iter().copied()).into_iter().filter(|table| !relations.contains(&table.id)) {
         let reads = |policy: &&PolicyDef| policy.exprs().flat_map(|expr| &expr.reads).any(|read| relations.contains(&read.id));
         found.extend(table.row_security.policies.iter().filter(reads).map(|policy| (table.id, policy.name.clone())));
     }

@@ -74,7 +74,7 @@ pub(super) fn drop_references(
     let referenced = referenced_with(transaction.catalog(), table);
     let points_here =
         |kind: &ConstraintKind| matches!(kind, ConstraintKind::ForeignKey { references, .. } if referenced.contains(references));
-    let others: Vec<Arc<TableDef>> = transaction.catalog().tables.values().cloned().collect();
+    let others: Vec<Arc<TableDef>> = transaction.catalog().tables_using(referenced.iter().copied()).into_iter().cloned().collect();
     let mut dropped = vec![];
     for other in others.iter().filter(|t| !also_dropped.contains(&t.id)) {
         let constraints: Vec<_> = other.constraints.iter().filter(|c| points_here(&c.kind)).collect();

@@ -9,7 +9,7 @@ use quire_binder::{Binder, Environment, Options, Type};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, relation_exists};
 use quire_syntax::marks::collation_and_using;
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef, sequences_of};
 use sqlparser::ast::{self, DataType, Expr, Ident};
 
 use crate::SqlError;
@@ -20,7 +20,6 @@ use crate::ddl::types::type_checks::check_column_type;
 use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
-use crate::names::sequence_defaults::sequences_of;
 use crate::transaction::scope::ScopeCell;
 
 /// A table definition that is being altered, with the checks and conversions that its rows will need.

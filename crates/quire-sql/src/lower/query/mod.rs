@@ -12,6 +12,7 @@ mod nodes;
 mod select;
 mod set_functions;
 mod set_operations;
+pub(crate) mod sought_relations;
 mod subqueries;
 pub(crate) mod survey;
 mod tables;

@@ -1,9 +1,11 @@
 //! Finds the relations and columns that a query reads, before its tables are opened.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Body, ExprKind, HiddenColumn, Id, Query, Source, SubqueryKind, Table};
+
+use crate::lower::query::sought_relations::{self, Sought};
 
 #[derive(Default)]
 pub(crate) struct Survey {
@@ -11,6 +13,8 @@ pub(crate) struct Survey {
     pub(crate) read: HashSet<Id>,
     /// The tables (without their expressions), sequences, catalogs and ephemeral rows that the query reads, by relation id.
     pub(crate) stored: Vec<(Id, Source)>,
+    /// The one relation that the query asks a system catalog about, by the catalog's relation id.
+    pub(crate) sought: HashMap<Id, Option<Sought>>,
 }
 
 impl Survey {
@@ -32,6 +36,9 @@ impl Survey {
             if survey.read.contains(&row) {
                 survey.read.extend(columns);
             }
+        }
+        if survey.stored.iter().any(|(_, source)| matches!(source, Source::System(..))) {
+            survey.sought = sought_relations::of(query);
         }
         survey
     }

@@ -24,6 +24,7 @@ use crate::pg_catalog::access;
 use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::functions::sizes::table_bytes;
 use crate::pg_catalog::objects::{domains, indexes, partitions, types};
+use crate::pg_catalog::row_cache::has_foreign_key;
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::planner::sequence_relation;
@@ -63,7 +64,7 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let materialized: Vec<(TableId, bool)> =
         catalog.views.values().filter_map(|view| Some((owner(view)?, view.options.unpopulated))).collect();
     let mut rows = vec![];
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         let mut row = owned(table_class(seen, table), table.id, catalog);
         if let Some((_, unpopulated)) = materialized.iter().find(|(id, _)| *id == table.id) {
             row.insert("relispopulated", truth(!unpopulated));
@@ -90,10 +91,10 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.push(row);
         }
     }
-    rows.extend(plain_views(catalog).map(|view| owned(view_class(view), view.id, catalog)));
+    rows.extend(plain_views(seen.listed).map(|view| owned(view_class(view), view.id, catalog)));
     rows.extend(composites(catalog));
     let columns = sequence_relation::COLUMNS.len();
-    rows.extend(catalog.sequences.values().map(|s| owned(class(s.id.0.into(), &s.name, s.schema, "S", columns), s.id, catalog)));
+    rows.extend(seen.listed.sequences.values().map(|s| owned(class(s.id.0.into(), &s.name, s.schema, "S", columns), s.id, catalog)));
     rows
 }
 
@@ -124,10 +125,7 @@ fn table_class(seen: &VisibleCatalog<'_>, table: &TableDef) -> Row {
     }
     row.insert("relchecks", count(table.constraints.iter().filter(|c| is_check(&c.kind)).count()));
     // A foreign key is two triggers on either side.
-    row.insert(
-        "relhastriggers",
-        truth(seen.known.has_foreign_key(seen.catalog, table) || seen.catalog.triggers_on(table.id).next().is_some()),
-    );
+    row.insert("relhastriggers", truth(has_foreign_key(seen.catalog, table) || seen.catalog.triggers_on(table.id).next().is_some()));
     row
 }
 
@@ -228,7 +226,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
 pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         rows.extend(system_columns(table.id.0.into()));
         for (i, column) in table.columns.iter().enumerate() {
             let mut row = column_attribute(catalog, table.id.0.into(), i + 1, column);
@@ -258,12 +256,12 @@ pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.extend((1..).zip(columns).map(|(number, (name, ty))| typed_attribute(index, number, &name, ty, false)));
         }
     }
-    for sequence in catalog.sequences.values() {
+    for sequence in seen.listed.sequences.values() {
         let columns = sequence_relation::COLUMNS.iter().enumerate();
         rows.extend(columns.map(|(i, (name, ty))| typed_attribute(sequence.id.0.into(), i + 1, name, *ty, true)));
     }
     rows.extend(parts_of_composites(catalog));
-    for view in plain_views(catalog) {
+    for view in plain_views(seen.listed) {
         for (number, column) in (1..).zip(definitions::view_columns(seen, view)) {
             let mut row = column_attribute(catalog, view.id.0.into(), number as usize, &column);
             access::rights_on(catalog, RightsTarget::Column(view.id, ColumnId(number)))
@@ -316,7 +314,7 @@ fn system_columns(table: i64) -> impl Iterator<Item = Row> {
 /// Returns the rows of `pg_attrdef`.
 pub(crate) fn defaults(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let mut rows = vec![];
-    for table in seen.catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         for (i, column) in table.columns.iter().enumerate() {
             let has_own = column.default.is_some() && !domains::gives_default(seen.catalog, column);
             if !has_own && !matches!(column.generated, Some(Generated::Stored(_))) {

@@ -23,7 +23,7 @@ fn key(table: &TableDef, columns: &[ColumnId]) -> Vec<i16> {
 pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         let above: Vec<_> = catalog.parents(table).map(|parent| (parent, constraints_below(parent, table))).collect();
         for (ordinal, constraint) in table.constraints.iter().enumerate() {
             let mut row = Row::from([

@@ -1,0 +1,186 @@
+//! Finds the one relation that a query asks a system catalog about, so that the catalog need not build the rows of all others.
+//!
+//! The query keeps its conditions. They reject each row that is left out, and each row of NULLs that an outer join puts in its place.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use quire_binder::Type;
+use quire_binder::tree::walk::Node;
+use quire_binder::tree::{Body, Constant, Expr, ExprKind, FromItem, Function, Id, JoinKind, Query, Relation, Source};
+
+use crate::postgres::relations;
+
+/// The columns of `pg_catalog` that have the oid of the relation that a row describes. Their catalogs build rows for the listed relations.
+const KEYS: [(&str, &str); 6] = [
+    ("pg_class", "oid"),
+    ("pg_attribute", "attrelid"),
+    ("pg_attrdef", "adrelid"),
+    ("pg_constraint", "conrelid"),
+    ("pg_index", "indrelid"),
+    ("pg_index", "indexrelid"),
+];
+/// A longer text may be cut when it becomes a `name`.
+const NAME_BYTES_MAX: usize = 63;
+
+/// The way in which a query names the relation that it asks about.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Sought {
+    Oid(i64),
+    /// A value of `pg_class.relname`, which each schema may have.
+    Name(Arc<str>),
+    /// A text that the query converts to `regclass`.
+    Regclass(Arc<str>),
+}
+
+/// Returns what each relation in a FROM clause of the query is asked about, by the relation's id. `None` means that all rows are needed.
+pub(super) fn of(query: &Query) -> HashMap<Id, Option<Sought>> {
+    let mut found = HashMap::new();
+    query.walk(&mut |node| {
+        if let Node::Query(Query { body: Body::Select(select), .. }) = node {
+            InnerJoin::of(&select.from, select.filter.as_ref()).narrow(HashMap::new(), &mut found);
+        }
+        true
+    });
+    found
+}
+
+/// The relations that each row of a FROM clause, or of the nullable side of an outer join, has, with the equalities that hold for the row.
+#[derive(Default)]
+struct InnerJoin<'a> {
+    relations: Vec<&'a Relation>,
+    constants: Vec<(Id, Sought)>,
+    /// Pairs of columns, of which the second names the relation that the first names.
+    follows: Vec<(Id, Id)>,
+    /// The nullable sides of outer joins, each with the condition that its rows must meet.
+    nullable: Vec<(&'a FromItem, Option<&'a Expr>)>,
+}
+
+impl<'a> InnerJoin<'a> {
+    fn of(items: &'a [FromItem], condition: Option<&'a Expr>) -> InnerJoin<'a> {
+        let mut join = InnerJoin::default();
+        for item in items {
+            join.add_item(item);
+        }
+        if let Some(condition) = condition {
+            join.add_condition(condition);
+        }
+        join
+    }
+
+    #[recursive::recursive]
+    fn add_item(&mut self, item: &'a FromItem) {
+        match item {
+            FromItem::Relation(relation) => {
+                self.follows.extend(column(relation, "pg_class", "relname").zip(column(relation, "pg_class", "oid")));
+                self.relations.push(relation);
+            }
+            FromItem::Join(join) => match join.kind {
+                JoinKind::Inner => {
+                    self.add_item(&join.left);
+                    self.add_item(&join.right);
+                    if let Some(condition) = &join.condition {
+                        self.add_condition(condition);
+                    }
+                }
+                JoinKind::Left => {
+                    self.add_item(&join.left);
+                    self.nullable.push((&join.right, join.condition.as_ref()));
+                }
+                JoinKind::Right => {
+                    self.add_item(&join.right);
+                    self.nullable.push((&join.left, join.condition.as_ref()));
+                }
+                JoinKind::Full => self.nullable.extend([(&join.left, None), (&join.right, None)]),
+            },
+        }
+    }
+
+    #[recursive::recursive]
+    fn add_condition(&mut self, condition: &Expr) {
+        match &condition.kind {
+            ExprKind::And(parts) => parts.iter().for_each(|part| self.add_condition(part)),
+            ExprKind::Operator(operator, operands) if operator.name == "=" && operands.len() == 2 => {
+                self.add_equality(&operands[0], &operands[1]);
+                self.add_equality(&operands[1], &operands[0]);
+            }
+            _ => {}
+        }
+    }
+
+    fn add_equality(&mut self, left: &Expr, right: &Expr) {
+        let is_exact = is_oid(left.ty) && is_oid(right.ty) || is_text(left.ty) && is_text(right.ty);
+        let Some(id) = without_casts(left).as_column().filter(|_| is_exact) else { return };
+        let right = without_casts(right);
+        self.follows.extend(right.as_column().map(|other| (other, id)));
+        self.constants.extend(constant(right).map(|sought| (id, sought)));
+    }
+
+    /// Records what each relation is asked about. `known` has the values that the enclosing joins demand of columns.
+    #[recursive::recursive]
+    fn narrow(&self, mut known: HashMap<Id, Sought>, found: &mut HashMap<Id, Option<Sought>>) {
+        known.extend(self.constants.iter().cloned());
+        while let Some((from, to)) = self.follows.iter().find(|(from, to)| known.contains_key(from) && !known.contains_key(to)) {
+            let sought = known[from].clone();
+            known.insert(*to, sought);
+        }
+        for relation in &self.relations {
+            let sought = KEYS.iter().find_map(|(catalog, key)| known.get(&column(relation, catalog, key)?)).cloned();
+            // Copies of a subquery have the same ids, and share their rows.
+            let is_agreed = found.get(&relation.id).is_none_or(|other| *other == sought);
+            found.insert(relation.id, sought.filter(|_| is_agreed));
+        }
+        for (item, condition) in &self.nullable {
+            InnerJoin::of(std::slice::from_ref(*item), *condition).narrow(known.clone(), found);
+        }
+    }
+}
+
+/// Returns the id of a column of a system catalog, if the relation is that catalog. The query may have renamed the column.
+fn column(relation: &Relation, catalog: &str, name: &str) -> Option<Id> {
+    let Source::System(schema, own) = &relation.source else { return None };
+    if *schema != "pg_catalog" || *own != catalog {
+        return None;
+    }
+    let place = relations::find(schema, own)?.columns.iter().position(|column| column.name == name)?;
+    Some(relation.columns.get(place)?.id)
+}
+
+/// Returns the relation that an expression names in every row, if it names one.
+fn constant(expr: &Expr) -> Option<Sought> {
+    match &expr.kind {
+        ExprKind::Constant(Constant::Integer(oid @ 0..)) => Some(Sought::Oid(*oid)),
+        ExprKind::Cast(value, _) if is_oid(expr.ty) && matches!(value.ty, Type::INT4 | Type::INT8) => constant(value),
+        ExprKind::Cast(value, _) if expr.ty == Type::REGCLASS => text(value).map(Sought::Regclass),
+        ExprKind::Call(call) if matches!(call.function, Function::Builtin(_)) && call.function.name() == "to_regclass" => {
+            text(call.args.first()?).map(Sought::Regclass)
+        }
+        _ => text(expr).filter(|name| name.len() <= NAME_BYTES_MAX).map(Sought::Name),
+    }
+}
+
+fn text(expr: &Expr) -> Option<Arc<str>> {
+    let expr = without_casts(expr);
+    match expr.as_constant() {
+        Some(Constant::Text(text)) if is_text(expr.ty) => Some(text.clone()),
+        _ => None,
+    }
+}
+
+/// Returns the expression below the casts that keep its value.
+fn without_casts(mut expr: &Expr) -> &Expr {
+    while let ExprKind::Cast(value, _) = &expr.kind
+        && (is_oid(expr.ty) && is_oid(value.ty) || expr.ty == Type::TEXT && is_text(value.ty))
+    {
+        expr = value.as_ref();
+    }
+    expr
+}
+
+fn is_oid(ty: Type) -> bool {
+    matches!(ty, Type::OID | Type::REGCLASS)
+}
+
+fn is_text(ty: Type) -> bool {
+    matches!(ty, Type::NAME | Type::TEXT | Type::VARCHAR)
+}
