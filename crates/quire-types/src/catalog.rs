@@ -9,8 +9,8 @@ use imbl::OrdMap;
 
 use crate::{
     Access, AccessChange, ColumnId, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, Datum, FunctionChange, GroupedMap, IndexForm,
-    Inheritance, Lookup, RightsTarget, RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange, TriggerDef,
-    TypeChange, TypeId, UserFunctions, UserTypes, database::INITIAL, sequences_of, sql_type::FIELD_COLUMN_ID,
+    Inheritance, KeyPart, Lookup, RightsTarget, RowSecurity, SchemaId, SequenceDef, SequencePosition, SqlType, TableId, TriggerChange,
+    TriggerDef, TypeChange, TypeId, UserFunctions, UserTypes, database::INITIAL, sequences_of, sql_type::FIELD_COLUMN_ID,
 };
 
 /// The schema that exists from the start; its id is Postgres' oid of `public`.
@@ -754,6 +754,30 @@ impl TableDef {
         let conditions = self.row_security.policies.iter().flat_map(|policy| policy.exprs());
         used.extend(conditions.flat_map(|condition| &condition.reads).map(|read| read.id));
         used
+    }
+
+    /// Returns the SQL texts of the table's defaults, generated columns, CHECKs, indexes, partition key and policies.
+    pub(crate) fn expressions(&self) -> Vec<&str> {
+        let mut texts: Vec<&str> = vec![];
+        for column in &self.columns {
+            texts.extend(column.default.as_deref());
+            if let Some(Generated::Stored(sql)) = &column.generated {
+                texts.push(sql);
+            }
+        }
+        for constraint in &self.constraints {
+            if let ConstraintKind::Check(sql) = &constraint.kind {
+                texts.push(sql);
+            }
+            texts.extend(constraint.kind.index_form().into_iter().flat_map(|form| form.texts()));
+        }
+        for key in self.inheritance.key.iter().flat_map(|key| &key.parts) {
+            if let KeyPart::Expression { sql, .. } = &key.part {
+                texts.push(sql);
+            }
+        }
+        texts.extend(self.row_security.policies.iter().flat_map(|policy| policy.exprs()).map(|condition| condition.sql.as_str()));
+        texts
     }
 
     /// The Arrow schema of the table's rows: fields in SQL order, each with its SQL type and column id as metadata.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use crate::sql_type::COMPOSITE;
 use crate::{
     CommentTarget, DatabaseId, FunctionDef, FunctionId, RightsTarget, SchemaDef, SchemaId, SequenceDef, TableDef, TableId, TriggerDef,
     TypeDef, TypeId, ViewDef,
@@ -33,6 +34,8 @@ pub enum Lookup {
     Name(SchemaId, Arc<str>),
     /// A relation that a table's definition uses, or the table that owns a sequence.
     Uses(TableId),
+    /// An expression of a table names a composite type, which may be the row type of a relation.
+    NamesComposite,
 }
 
 /// An ordered map with indexes by group and by secondary key. A clone shares all entries.
@@ -201,7 +204,10 @@ impl GroupedKey<Arc<TableDef>> for TableId {
 
     fn lookups(table: &Arc<TableDef>) -> Vec<Lookup> {
         let names = table.indexes().map(|(_, name, _)| name).chain([table.name.as_str()]);
-        names.map(|name| Lookup::Name(table.schema, name.into())).chain(table.used_relations().into_iter().map(Lookup::Uses)).collect()
+        let mut lookups: Vec<Lookup> = names.map(|name| Lookup::Name(table.schema, name.into())).collect();
+        lookups.extend(table.used_relations().into_iter().map(Lookup::Uses));
+        lookups.extend(table.expressions().iter().any(|sql| sql.contains(COMPOSITE)).then_some(Lookup::NamesComposite));
+        lookups
     }
 }
 

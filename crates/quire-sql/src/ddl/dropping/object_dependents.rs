@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, KeyPart,
-    TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
+    Lookup, TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
 };
 use sqlparser::ast::Ident;
 
@@ -67,11 +67,16 @@ impl Dependents {
         };
         let needs_it = |function: &&Arc<FunctionDef>| !going.contains(&function.id) && used.is_needed_by_function(function);
         let (types, staying): (Vec<_>, Vec<_>) = catalog.types.0.values().cloned().partition(|ty| used.is_needed_by_type(ty));
+        // Each DROP of a relation asks for the uses of row types.
+        let tables: Vec<&Arc<TableDef>> = match used {
+            UsedObject::RowTypes => catalog.tables.candidates([Lookup::NamesComposite]),
+            _ => catalog.tables.values().collect(),
+        };
         Dependents {
-            tables: catalog.tables.values().filter(uses_it).cloned().collect(),
+            tables: tables.iter().copied().filter(uses_it).cloned().collect(),
             views: catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect(),
             triggers: catalog.triggers.values().filter(fires_with_it).cloned().collect(),
-            policies: catalog.tables.values().flat_map(policies_of).collect(),
+            policies: tables.iter().copied().flat_map(policies_of).collect(),
             types,
             parts_of_types: staying.into_iter().filter_map(parts_of).collect(),
             functions: catalog.functions.0.values().filter(needs_it).cloned().collect(),
