@@ -20,4 +20,5 @@ fi
 # Node.js looks for packages beside the files that import them.
 cp tests/console/*.mjs "$folder"
 export QUIRE CHROMIUM
-exec node --test-reporter=spec "$folder/console.test.mjs"
+node --test-reporter=spec "$folder/console.test.mjs"
+exec node --test-reporter=spec "$folder/outage.test.mjs"

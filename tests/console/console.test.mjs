@@ -245,6 +245,38 @@ describe('the console', () => {
     })
   })
 
+  it('ends an idle session that blocks another, and plots the wait', async () => {
+    const close = server.idleAfter("BEGIN; UPDATE orders SET note = 'uncommitted' WHERE id = 7")
+    try {
+      const holders = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND query LIKE 'UPDATE%'"
+      await until('the row is locked', async () => (await server.psql(holders)) === '1')
+      const waiting = server.psql("UPDATE orders SET note = note || '!' WHERE id = 7 RETURNING note", { node: 1 })
+      await onPage(ADMIN, 'Cluster', async () => {
+        await page.getByRole('figure').filter({ hasText: 'Lock waits' }).locator('b', { hasText: /^(1|0\.\d+|1\.\d+)$/ }).waitFor()
+        await go('Activity')
+        await rows('Busy sessions').filter({ hasText: 'blocks 1 session' }).getByRole('button', { name: 'End' }).click()
+        await page.getByRole('dialog').getByRole('button', { name: 'End session' }).click()
+        await page.getByRole('status').filter({ hasText: 'was told to end' }).waitFor()
+        assert.match(await waiting, /^note 7!/)
+      })
+    } finally {
+      close()
+    }
+  })
+
+  it('has percentiles of statements and commits', async () => {
+    await server.psql(Array.from({ length: 10 }, (_, index) => `SELECT pg_sleep(${index ? 0.001 : 0.5}) AS percentile`).join(';'))
+    const ofShape = "SELECT calls, p50_ms < 400, p99_ms > 450 FROM quire_statements WHERE query LIKE '%AS percentile'"
+    assert.equal(await server.psql(ofShape), '10|t|t')
+    const ofLoad = 'SELECT max(statement_p99_ms) > 450, sum(commits) > 0, max(commit_p50_ms) > 0 FROM quire_load'
+    await until('a sample has the slow statement and commits', async () => (await server.psql(ofLoad)) === 't|t|t')
+    await onPage(ADMIN, 'Cluster', async () => {
+      for (const title of ['Statement percentiles', 'Time of a commit']) {
+        await page.getByRole('figure').filter({ hasText: title }).locator('.stroke[d^="M"]').first().waitFor({ state: 'attached' })
+      }
+    })
+  })
+
   it('adds up the statements of all nodes by their shape', async () => {
     await server.psql('SELECT note AS by_shape FROM orders WHERE id = 1', { node: 0 })
     await server.psql('SELECT note AS by_shape FROM orders WHERE id = 2', { node: 1 })
@@ -262,6 +294,19 @@ describe('the console', () => {
       await page.getByRole('link', { name: 'AS profiled' }).click()
       await rows('Plan').filter({ hasText: 'orders' }).waitFor()
       assert.equal(await rows('Plan').first().locator('td').nth(1).innerText(), '1')
+    })
+  })
+
+  it('shows a failed query, and its plan in the words of EXPLAIN without constants', async () => {
+    const join = "FROM orders a JOIN orders b ON a.id = b.id + 1 WHERE a.note > 'classified'"
+    const query = `SELECT a.id % 2 AS failing, 1 / (count(*) * 0 + length(pg_sleep(0.2)::text)) ${join} GROUP BY 1`
+    await assert.rejects(server.psql(`SET quire.row_programs = off; ${query}`), /22012/)
+    await onPage(ADMIN, 'Profiles', async () => {
+      await rows('Slow queries').filter({ hasText: 'failed: 22012' }).getByRole('link', { name: 'GROUP BY 1' }).click()
+      await alerted('The query failed')
+      const plan = await page.getByRole('region', { name: 'Plan' }).innerText()
+      for (const words of [/Hash Join/, /Hash Cond: /, /Seq Scan on orders/, /Filter: \(note > \?/, /Group Key: /]) assert.match(plan, words)
+      assert.doesNotMatch(plan, /classified|Coalesce|Repartition/)
     })
   })
 
@@ -317,6 +362,28 @@ describe('the console', () => {
       assert.deepEqual(await rows('Columns').locator('td').allTextContents(), ['id', 'bigint', 'not null', 'note', 'text', 'allowed'])
     }))
 
+  it('lists the keys and indexes of a table', async () => {
+    await server.psql('CREATE TABLE lines (id int PRIMARY KEY, orders bigint REFERENCES orders); CREATE INDEX by_order ON lines (orders)')
+    await onPage(ADMIN, 'Tables', async () => {
+      await page.getByRole('link', { name: 'lines' }).click()
+      await rows('Indexes').filter({ hasText: 'CREATE INDEX by_order' }).waitFor()
+      const keys = await rows('Keys and constraints').locator('code').allTextContents()
+      assert.deepEqual(keys, ['PRIMARY KEY (id)', 'FOREIGN KEY (orders) REFERENCES public.orders(id)'])
+    })
+    await server.psql('DROP TABLE lines')
+  })
+
+  it('shows the age of its figures while a refresh is late', () =>
+    onPage(ADMIN, 'Activity', async () => {
+      await page.route('**/api/view', () => {})
+      try {
+        await page.getByText(/The figures are from .* s ago/).waitFor()
+        assert.equal(await page.getByRole('button', { name: 'Delayed' }).count(), 1)
+      } finally {
+        await page.unroute('**/api/view')
+      }
+    }))
+
   it('lists branches, and undoes a drop from the history', async () => {
     for (const sql of ['CREATE TABLE "Lost" AS SELECT 7 AS n', 'DROP TABLE "Lost"', 'CREATE DATABASE trial TEMPLATE quire']) await server.psql(sql)
     await onPage(ADMIN, 'Tables', async () => {
@@ -369,7 +436,7 @@ describe('the console', () => {
         assert.equal(status, 200, name)
         assert.doesNotMatch(JSON.stringify(answer), /confidential|salaries/, name)
       }
-      assert.equal((await post('cancel', { pid }, token)).answer.error?.code, '42501')
+      for (const name of ['cancel', 'terminate']) assert.equal((await post(name, { pid }, token)).answer.error?.code, '42501', name)
       for (const name of ['Statements', 'Profiles', 'Tables']) await go(name)
       assert.deepEqual(await rows('All tables').getByRole('link').allTextContents(), ['orders'])
       await page.getByText('shown to members of pg_read_all_stats').waitFor()
@@ -402,7 +469,7 @@ describe('the console', () => {
   it('refuses requests without a token, and those of other sites', async () => {
     const token = await authorization(ADMIN)
     const write = { sql: 'INSERT INTO salaries VALUES (1)' }
-    for (const [name, body] of Object.entries({ view: { name: 'nodes' }, cancel: { pid: 1 }, sql: write })) {
+    for (const [name, body] of Object.entries({ view: { name: 'nodes' }, health: {}, cancel: { pid: 1 }, terminate: { pid: 1 }, sql: write })) {
       assert.equal((await post(name, body)).status, 401, name)
       assert.equal((await post(name, body, { Authorization: 'Bearer made-up' })).status, 401, name)
       for (const origin of ['https://other.example', 'http://127.0.0.1:1', 'null']) {

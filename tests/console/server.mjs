@@ -1,4 +1,4 @@
-// A `quire dev` of the tests' own, on loopback and with a password, and psql for it.
+// A `quire dev` and a cluster of processes of the tests' own, on loopback and with a password, and psql for them.
 
 import { execFile, spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
@@ -8,6 +8,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import process from 'node:process'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 /** @typedef {{user: string, password: string}} Role */
@@ -38,6 +39,19 @@ async function freePorts() {
     if ((await Promise.all(Array.from({ length: PORTS }, (_, index) => isFree(first + index)))).every(Boolean)) return first
   }
   throw new Error('no free ports')
+}
+
+/**
+ * What psql prints for a statement. It fails with the SQLSTATE in its message.
+ * @param {string} statement
+ * @param {number} port
+ * @param {Role} role
+ */
+async function psql(statement, port, role) {
+  const target = `host=127.0.0.1 port=${port} user=${role.user} dbname=quire`
+  const env = { ...ENVIRONMENT, PGPASSWORD: role.password }
+  const { stdout } = await promisify(execFile)('psql', ['-XAtw', '-v', 'VERBOSITY=verbose', '-c', statement, target], { env })
+  return stdout.trim()
 }
 
 export class Server {
@@ -84,11 +98,20 @@ export class Server {
    * @param {string} statement
    * @param {{role?: Role, node?: 0 | 1}} options
    */
-  async psql(statement, { role = ADMIN, node = 0 } = {}) {
-    const target = `host=127.0.0.1 port=${this.port + node} user=${role.user} dbname=quire`
-    const env = { ...ENVIRONMENT, PGPASSWORD: role.password }
-    const { stdout } = await promisify(execFile)('psql', ['-XAtw', '-v', 'VERBOSITY=verbose', '-c', statement, target], { env })
-    return stdout.trim()
+  psql(statement, { role = ADMIN, node = 0 } = {}) {
+    return psql(statement, this.port + node, role)
+  }
+
+  /**
+   * Runs a statement in a session that then stays idle, and returns the function that closes the session.
+   * @param {string} statement
+   */
+  idleAfter(statement) {
+    const target = `host=127.0.0.1 port=${this.port} user=${ADMIN.user} dbname=quire`
+    const env = { ...ENVIRONMENT, PGPASSWORD: ADMIN.password }
+    const child = spawn('psql', ['-Xw', target], { env, stdio: ['pipe', 'ignore', 'inherit'] })
+    child.stdin.write(`${statement};\n`)
+    return () => child.kill()
   }
 
   /**
@@ -110,6 +133,84 @@ export class Server {
   async stop() {
     this.process.kill('SIGKILL')
     await this.ended
+    await rm(this.folder, { recursive: true, force: true })
+  }
+}
+
+/** Three storage nodes and a compute node, each a process that a test can kill. A storage node is named by its id. */
+export class Cluster {
+  log = ''
+  /** @type {Map<number | 'compute', {child: import('node:child_process').ChildProcess, ended: Promise<unknown>}>} */
+  #running = new Map()
+
+  /** @param {string} program */
+  static async launch(program) {
+    const folder = await mkdtemp(join(tmpdir(), 'quire-console-'))
+    await writeFile(join(folder, 'password'), ADMIN.password)
+    return new Cluster(program, folder, await freePorts())
+  }
+
+  /**
+   * @param {string} program
+   * @param {string} folder
+   * @param {number} port
+   */
+  constructor(program, folder, port) {
+    this.program = program
+    this.folder = folder
+    this.port = port
+    this.origin = `http://127.0.0.1:${port + 5}`
+    for (const id of [1, 2, 3]) this.start(id)
+    this.start('compute')
+    process.on('exit', () => this.#running.forEach(({ child }) => child.kill('SIGKILL')))
+  }
+
+  /** @param {number | 'compute'} node */
+  start(node) {
+    const address = (/** @type {number} */ offset) => `127.0.0.1:${this.port + offset}`
+    const flags =
+      node === 'compute'
+        ? { listen: address(0), storage: [1, 2, 3].map(address), http: address(5), 'cache-dir': 'cache', 'admin-password-file': 'password' }
+        : {
+            'node-id': node,
+            listen: address(node),
+            peers: [1, 2, 3].map((id) => `${id}=${address(id)}`),
+            'data-dir': `storage-${node}`,
+            'object-store': `file://${this.folder}/objects`,
+          }
+    const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`)
+    const child = spawn(this.program, [node === 'compute' ? 'compute' : 'storage', ...args], { cwd: this.folder, env: ENVIRONMENT })
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (this.log += text))
+    this.#running.set(node, { child, ended: once(child, 'close') })
+  }
+
+  /** @param {number | 'compute'} node */
+  async kill(node) {
+    const running = this.#running.get(node)
+    running?.child.kill('SIGKILL')
+    await running?.ended
+    this.#running.delete(node)
+  }
+
+  /** @param {string} statement */
+  psql(statement) {
+    return psql(statement, this.port, ADMIN)
+  }
+
+  /**
+   * Repeats a query for up to a minute and a half, until it succeeds and returns true.
+   * @param {string} what
+   * @param {string} query
+   */
+  async until(what, query) {
+    const deadline = Date.now() + 90_000
+    for (let answer; (answer = await this.psql(query).catch(String)) !== 't'; await sleep(250)) {
+      if (Date.now() > deadline) throw new Error(`waited in vain until ${what}: ${answer}\n${this.log}`)
+    }
+  }
+
+  async stop() {
+    await Promise.all([...this.#running.keys()].map((node) => this.kill(node)))
     await rm(this.folder, { recursive: true, force: true })
   }
 }

@@ -7,6 +7,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("icon.svg", include_str!("files/icon.svg")),
     ("main.js", include_str!("files/main.js")),
     ("api.js", include_str!("files/api.js")),
+    ("health.js", include_str!("files/health.js")),
     ("dom.js", include_str!("files/dom.js")),
     ("format.js", include_str!("files/format.js")),
     ("parts.js", include_str!("files/parts.js")),

@@ -1,8 +1,8 @@
-// The sessions of all nodes: what they run, what they wait for, and Cancel.
+// The sessions of all nodes: what they run, what they wait for, and the buttons that cancel a statement or end a session.
 
 import { call, problemOf, view } from './api.js'
 import { h, redraw } from './dom.js'
-import { count, duration } from './format.js'
+import { count, counted, duration } from './format.js'
 import { Grid, numbers } from './grid.js'
 import { alert, badge, card, choice, empty, excerpt, Filter, heading, stacked, tiles } from './parts.js'
 
@@ -10,6 +10,26 @@ import { alert, badge, card, choice, empty, excerpt, Filter, heading, stacked, t
 
 /** @type {Record<string, import('./parts.js').Tone>} */
 const TONES = { running: 'busy', queued: 'warning', blocked: 'bad', 'in transaction': 'warning', 'failed transaction': 'bad' }
+
+/** What can be done to a session, by the name of the server's call. */
+const ACTIONS = {
+  cancel: {
+    question: (/** @type {Row} */ { pid, usename }) => `Cancel what session ${pid} of ${usename} runs?`,
+    consequence: 'The statement fails, and the session stays connected.',
+    no: 'Let it run',
+    yes: 'Cancel statement',
+    done: 'was told to cancel its statement',
+  },
+  terminate: {
+    question: (/** @type {Row} */ { pid, usename }) => `End session ${pid} of ${usename}?`,
+    consequence: 'Its transaction is rolled back, its locks are released, and its client is disconnected.',
+    no: 'Keep it',
+    yes: 'End session',
+    done: 'was told to end',
+  },
+}
+
+/** @typedef {keyof typeof ACTIONS} Action */
 
 /** @param {Row} session */
 function blockers(session) {
@@ -32,7 +52,8 @@ function status(session) {
 function drawStatus(session) {
   const waits = session.status === 'running' || session.status === 'blocked' ? session.wait_event : null
   const reason = blockers(session).length > 0 ? `by ${blockers(session).join(', ')}` : waits && `waits: ${waits}`
-  return stacked(badge(session.status, TONES[session.status ?? ''] ?? 'plain'), reason)
+  const blocks = session.blocks && h('div', { class: 'bad' }, `blocks ${session.blocks}`)
+  return h('div', {}, stacked(badge(session.status, TONES[session.status ?? ''] ?? 'plain'), reason), blocks)
 }
 
 /** @param {Row} session */
@@ -43,16 +64,19 @@ function drawNode({ node, proxy, pinned_by: pinnedBy }) {
 
 /**
  * Asks first, because rows move under the pointer with each refresh.
+ * @param {Action} action
  * @param {Row} session
  * @returns {Promise<boolean>}
  */
-function confirmCancel({ pid, usename, query }) {
-  const buttons = [h('button', { autofocus: true }, 'Let it run'), h('button', { class: 'danger', value: 'yes' }, 'Cancel statement')]
+function confirmAction(action, session) {
+  const { question, consequence, no, yes } = ACTIONS[action]
+  const buttons = [h('button', { autofocus: true }, no), h('button', { class: 'danger', value: 'yes' }, yes)]
   const dialog = h(
     'dialog',
     { class: 'card', 'aria-labelledby': 'question' },
-    h('h2', { id: 'question' }, `Cancel what session ${pid} of ${usename} runs?`),
-    h('pre', {}, query),
+    h('h2', { id: 'question' }, question(session)),
+    h('p', {}, consequence),
+    h('pre', {}, session.query),
     h('form', { method: 'dialog', class: 'controls' }, buttons),
   )
   document.body.append(dialog)
@@ -82,21 +106,36 @@ export function activity() {
   const grid = new Grid({ key: ['pid'], sortBy: 'query_ms', descending: true })
   const filter = new Filter('Filter sessions', ['pid', 'usename', 'application_name', 'client_addr', 'node', 'query', 'status'])
   let showsAll = false
-  /** @type {() => import('./dom.js').Child} what came of the last Cancel */
+  /** @type {() => import('./dom.js').Child} what came of the last action */
   let drawOutcome = () => null
 
-  /** @param {Row} session */
-  async function cancel(session) {
-    if (!(await confirmCancel(session))) return
+  /**
+   * @param {Action} action
+   * @param {Row} session
+   */
+  async function act(action, session) {
+    if (!(await confirmAction(action, session))) return
     try {
       /** @type {import('./api.js').Result} */
-      const { rows } = await call('cancel', { pid: Number(session.pid) })
-      const text = rows[0]?.[0] === 't' ? `Session ${session.pid} was told to cancel its statement.` : `Session ${session.pid} has ended already.`
+      const { rows } = await call(action, { pid: Number(session.pid) })
+      const text = `Session ${session.pid} ${rows[0]?.[0] === 't' ? ACTIONS[action].done : 'has ended already'}.`
       drawOutcome = () => h('p', { class: 'notice', role: 'status', 'data-key': 'outcome' }, text)
     } catch (error) {
       drawOutcome = () => alert(problemOf(error))
     }
     redraw()
+  }
+
+  /**
+   * A cancel does nothing to a session between statements, and need not release its locks.
+   * @param {Row} session
+   */
+  function drawActions(session) {
+    /** @type {(action: Action, text: string) => HTMLElement} */
+    const button = (action, text) => h('button', { class: 'small', 'data-key': action, onclick: () => act(action, session) }, text)
+    const mayEnd = session.blocks !== null || (session.state !== null && session.state !== 'active')
+    const mayCancel = session.state === 'active'
+    return h('div', { class: 'actions' }, mayCancel && button('cancel', 'Cancel'), mayEnd && button('terminate', 'End'))
   }
 
   /** @type {import('./grid.js').Column[]} */
@@ -108,13 +147,23 @@ export function activity() {
     numbers('Runs for', 'query_ms', duration),
     numbers('Transaction', 'transaction_ms', duration),
     { title: 'Node', by: 'node', cell: drawNode },
-    { title: '', cell: (row) => row.state === 'active' && h('button', { class: 'small', onclick: () => cancel(row) }, 'Cancel') },
+    { title: '', cell: drawActions },
   ]
 
   async function load() {
+    const rows = await view('activity')
+    /** @type {Map<string | null, number>} how many sessions wait for each */
+    const waiters = new Map()
+    for (const pid of rows.flatMap((row) => [...new Set(blockers(row))])) waiters.set(pid, (waiters.get(pid) ?? 0) + 1)
     /** @type {Row[]} */
-    const sessions = (await view('activity')).map((row) => ({ ...row, status: status(row), query_ms: row.state === 'active' ? row.query_ms : null }))
-    const busy = sessions.filter((session) => session.status !== 'idle' && session.status !== 'hidden')
+    const sessions = rows.map((row) => ({
+      ...row,
+      status: status(row),
+      query_ms: row.state === 'active' ? row.query_ms : null,
+      blocks: waiters.has(row.pid) ? counted(waiters.get(row.pid) ?? 0, 'session') : null,
+    }))
+    // An idle session can hold advisory locks.
+    const busy = sessions.filter((session) => session.blocks !== null || (session.status !== 'idle' && session.status !== 'hidden'))
     const scope = () => choice('Sessions', [[false, 'Busy'], [true, 'All']], showsAll, (chosen) => (showsAll = chosen))
     const none = () => empty(showsAll ? 'Nobody is connected' : 'Nothing is running', 'Statements and open transactions appear here as they begin.')
     return () => [

@@ -5,8 +5,11 @@
 /** @typedef {{code?: string, message: string, detail?: string, hint?: string, position?: number | string}} Problem */
 /** @typedef {Record<string, string | null>} Row */
 
-/** A view that takes longer is given up, so that a page says when its figures are old. */
+/** A view that takes longer is given up, and asked for again. */
 const VIEW_MS_MAX = 30_000
+
+/** @type {Set<AbortController>} the views that are being read */
+const reading = new Set()
 
 /** What the server refused, or that it did not answer. */
 export class Failure extends Error {
@@ -48,7 +51,7 @@ export async function call(name, body, signal) {
   })
   const answer = await response.json().catch(() => null)
   if (response.ok && answer) return answer
-  if (response.status === 401 && login) {
+  if (response.status === 401 && login && currentLogin()) {
     sessionStorage.removeItem('login')
     sessionStorage.setItem('expired', 'true')
     // A new page holds nothing of what the role has seen.
@@ -77,7 +80,18 @@ export async function logOut() {
  * @returns {Promise<Row[]>}
  */
 export async function view(name, id) {
+  const request = new AbortController()
+  const timer = setTimeout(() => request.abort(), VIEW_MS_MAX)
+  reading.add(request)
   /** @type {Result} */
-  const { columns, rows } = await call('view', { name, id }, AbortSignal.timeout(VIEW_MS_MAX))
+  const { columns, rows } = await call('view', { name, id }, request.signal).finally(() => {
+    clearTimeout(timer)
+    reading.delete(request)
+  })
   return rows.map((row) => Object.fromEntries(columns.map((column, index) => [column, row[index]])))
+}
+
+/** Gives up the views that are being read. A browser has six connections to a server, and in an outage they would take them all. */
+export function abandonViews() {
+  for (const request of reading) request.abort()
 }

@@ -4,6 +4,7 @@ import { problemOf, view } from './api.js'
 import { h } from './dom.js'
 import { bytes, counted, duration, hitShare, instant, moment, percent, rough, sum, UNKNOWN } from './format.js'
 import { Grid, numbers } from './grid.js'
+import { storageHealth } from './health.js'
 import { alert, badge, card, choice, empty, heading, meter, tiles } from './parts.js'
 import { drawPlot, Timeline } from './plot.js'
 
@@ -89,6 +90,16 @@ function level(rows, column) {
 }
 
 /**
+ * The highest value of a column; NaN if it is NULL in all rows. Percentiles of several groups or samples cannot be added up.
+ * @param {Row[]} rows
+ * @param {string} column
+ */
+function highest(rows, column) {
+  const values = rows.filter((row) => row[column] !== null).map((row) => Number(row[column]))
+  return values.length ? Math.max(...values) : NaN
+}
+
+/**
  * @param {Row[][]} samples the rows of each point
  * @returns {import('./plot.js').Plot[]}
  */
@@ -102,16 +113,43 @@ function plots(samples) {
   const meanMs = over((rows) => sum(rows, 'statement_ms') / sum(rows, 'statements'))
   /** @type {import('./plot.js').Line[]} */
   const queue = [{ name: 'running', values: levels('running') }, { name: 'queued', values: levels('queued'), tone: 'warning' }]
+  /** @type {(kind: string) => import('./plot.js').Line[]} */
+  const percentiles = (kind) => [
+    { name: 'median', values: over((rows) => highest(rows, `${kind}_p50_ms`)) },
+    { name: 'p99', values: over((rows) => highest(rows, `${kind}_p99_ms`)), tone: 'warning' },
+  ]
+  const waiting = levels('lock_wait_ms').map((ms) => ms / SAMPLE_MS)
   return [
     { title: 'Statements', format: rough, lines: [{ name: 'a second', values: rates('statements') }] },
     { title: 'Time of a statement', format: duration, lines: [{ name: 'on average', values: meanMs }] },
+    { title: 'Statement percentiles', format: duration, lines: percentiles('statement') },
+    { title: 'Errors', format: rough, lines: [{ name: 'a second', values: rates('errors'), tone: 'bad' }] },
+    { title: 'Commits', format: rough, lines: [{ name: 'a second', values: rates('commits') }] },
+    { title: 'Time of a commit', format: duration, lines: percentiles('commit') },
+    { title: 'Lock waits', format: rough, lines: [{ name: 'sessions waiting', values: waiting, tone: 'warning' }] },
     { title: 'Large queries', format: rough, scale: 'count', lines: queue },
     { title: 'Compute nodes', format: rough, scale: 'count', lines: [{ name: '', values: levels('nodes') }] },
-    { title: 'Errors', format: rough, lines: [{ name: 'a second', values: rates('errors'), tone: 'bad' }] },
     { title: 'Sessions', format: rough, scale: 'count', lines: [{ name: '', values: levels('sessions') }] },
     { title: 'Memory', format: bytes, scale: 'bytes', lines: [{ name: 'of pages and queries', values: levels('memory_bytes') }] },
     { title: 'Cache hits', format: percent, scale: 'share', lines: [{ name: 'of pages', values: over(hitShare) }] },
   ]
+}
+
+/**
+ * The storage nodes with their state at the last check of health, which is newer than the view and needs no quorum.
+ * @param {Row[]} viewed
+ * @returns {Row[]}
+ */
+function currentStorage(viewed) {
+  const health = storageHealth()
+  if (!health) return viewed
+  const ids = health.nodes.length > 0 ? health.nodes.map((node) => String(node.node_id)) : viewed.map((row) => row.node_id)
+  return ids.map((id) => {
+    const row = viewed.find((one) => one.node_id === id)
+    const isUp = health.nodes.some((node) => String(node.node_id) === id && node.is_up)
+    const isOutdated = !row || health.state !== 'available' || (row.role === 'leader' && !isUp)
+    return { ...row, node_id: id, is_up: isUp ? 't' : 'f', ...(isOutdated && { role: 'unknown', entries_behind: null }) }
+  })
 }
 
 /**
@@ -131,7 +169,7 @@ function drawSummary(compute, storage) {
     {
       label: 'Storage',
       value: storage.length ? `${up} of ${storage.length} up` : UNKNOWN,
-      note: leader ? `node ${leader.node_id} leads` : 'no leader is known',
+      note: leader ? `node ${leader.node_id} leads` : storageHealth()?.state === 'no quorum' ? 'no quorum' : 'no leader is known',
       tone: !leader ? 'bad' : up < storage.length ? 'warning' : undefined,
     },
     { label: 'Archive lag', value: duration(leader?.archive_lag_ms), note: 'until a commit is in the object store' },
@@ -159,6 +197,8 @@ export function cluster() {
   const proxyGrid = new Grid({ key: ['name'], sortBy: 'name' })
   let spanMs = 3_600_000
   let group = ''
+  /** @type {Row[]} the last samples that could be read */
+  let loadRows = []
 
   /** @param {Row[]} load */
   function drawHeading(load) {
@@ -180,19 +220,25 @@ export function cluster() {
   async function load() {
     const [nodes, storage, history] = await Promise.all(['nodes', 'storage', 'load'].map(attempt))
     if (nodes.error) throw nodes.error
+    if (!history.error) loadRows = history.rows
     const compute = nodes.rows.filter((node) => node.kind === 'compute')
     const pageServers = nodes.rows.filter((node) => node.kind === 'pages')
     const proxies = nodes.rows.filter((node) => node.kind === 'proxy')
     const asleep = empty('No compute node runs', 'A proxy wakes a group at its next statement. Looking at this page wakes nothing.')
     return () => [
-      drawHeading(history.rows),
-      drawSummary(compute, storage.rows),
-      history.error ? card('Load', alert(problemOf(history.error))) : drawLoad(history.rows),
+      drawHeading(loadRows),
+      drawSummary(compute, currentStorage(storage.rows)),
+      history.error ? card('Load', alert(problemOf(history.error))) : null,
+      (!history.error || loadRows.length > 0) && drawLoad(loadRows),
       card('Compute nodes', computeGrid.draw(COMPUTE, compute, asleep)),
       h(
         'div',
         { class: 'beside' },
-        card('Storage nodes', storage.error ? alert(problemOf(storage.error)) : storageGrid.draw(STORAGE, storage.rows, empty('None is known'))),
+        card(
+          'Storage nodes',
+          storage.error ? alert(problemOf(storage.error)) : null,
+          storageGrid.draw(STORAGE, currentStorage(storage.rows), empty('None is known')),
+        ),
         pageServers.length > 0 && card('Page servers', pageServerGrid.draw(PAGE_SERVERS, pageServers, null)),
         proxies.length > 0 && card('Proxies', proxyGrid.draw(PROXIES, proxies, null)),
       ),

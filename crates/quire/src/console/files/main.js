@@ -1,10 +1,11 @@
 // Where the console begins: the frame around the pages, which of them the address means, and their refresh.
 
 import { activity } from './activity.js'
-import { currentLogin, logOut, problemOf } from './api.js'
+import { abandonViews, currentLogin, logOut, problemOf } from './api.js'
 import { cluster } from './cluster.js'
 import { h, redraw, show } from './dom.js'
-import { clock } from './format.js'
+import { clock, duration } from './format.js'
+import { outage, watchHealth } from './health.js'
 import { showLogin } from './login.js'
 import { address, alert, empty } from './parts.js'
 import { profiles } from './profiles.js'
@@ -26,6 +27,8 @@ const PAGES = [
 
 /** How soon a page that could not be loaded is tried again. */
 const RETRY_MS = 5000
+/** How late a refresh may be before the page shows the age of its figures. */
+const LATE_MS_MAX = 3000
 
 const darkSystem = matchMedia('(prefers-color-scheme: dark)')
 let isPaused = false
@@ -54,13 +57,26 @@ function switchPause() {
 }
 
 /**
- * @param {string} current a page's name
- * @param {boolean} isLive whether the page refreshes, and could when it last tried
+ * The header's word on the figures. It is green only while they are fresh and the database answers.
+ * @param {boolean} refreshes whether the page refreshes by itself
+ * @param {boolean} isBehind whether its last refresh has failed or is late
  */
-function drawHeader(current, isLive) {
+function drawLiveness(refreshes, isBehind) {
+  const down = outage()
+  if (down) return h('span', { class: 'live down' }, down.word)
+  if (!refreshes) return null
+  const title = isPaused ? 'Refresh again' : 'Stop refreshing'
+  const word = isPaused ? 'Paused' : isBehind ? 'Delayed' : 'Live'
+  return h('button', { class: word === 'Live' ? 'live' : 'live paused', title, onclick: switchPause, 'data-key': 'pause' }, word)
+}
+
+/**
+ * @param {string} current a page's name
+ * @param {import('./dom.js').Child} liveness
+ */
+function drawHeader(current, liveness) {
   const login = currentLogin()
   const links = PAGES.map(({ name, title }) => h('a', { href: address(name), 'aria-current': name === current && 'page' }, title))
-  const pause = { class: isPaused ? 'live paused' : 'live', title: isPaused ? 'Refresh again' : 'Stop refreshing', onclick: switchPause }
   return h(
     'header',
     {},
@@ -69,7 +85,7 @@ function drawHeader(current, isLive) {
     h(
       'div',
       { class: 'account' },
-      isLive && h('button', { ...pause, 'data-key': 'pause' }, isPaused ? 'Paused' : 'Live'),
+      liveness,
       h('button', { onclick: switchTheme }, isDark() ? 'Light theme' : 'Dark theme'),
       h('span', { title: 'Role and database' }, h('b', {}, login?.user), ` on ${login?.database}`),
       h('button', { onclick: logOut }, 'Log out'),
@@ -94,6 +110,7 @@ function sleep(ms) {
 /** Shows the page of the address, and keeps it fresh until the next visit. */
 async function visit() {
   const number = ++visits
+  abandonViews()
   if (!currentLogin()) return showLogin(visit)
   const [wanted, ...parts] = route()
   const { name, title, open } = PAGES.find((page) => page.name === wanted) ?? PAGES[0]
@@ -102,20 +119,39 @@ async function visit() {
   let loaded = null
   /** @type {import('./api.js').Problem | null} */
   let problem = null
+  /** When the refresh that is under way began. */
+  let askedAt = Infinity
 
-  const drawProblem = () => problem && alert(problem, h('p', {}, loaded && `This is the state of ${clock(loaded.at)}. `, 'The console keeps trying.'))
+  const isLate = () => Date.now() - askedAt > LATE_MS_MAX
+  const refreshes = page.refreshMs !== undefined
+  function drawProblem() {
+    const ageMs = loaded ? Math.round((Date.now() - loaded.at) / 1000) * 1000 : 0
+    const age = refreshes && loaded && `The figures are from ${clock(loaded.at)}, ${duration(ageMs)} ago. `
+    const shown = outage()?.problem ?? problem
+    if (shown) return alert(shown, h('p', {}, age, 'The console keeps trying.'))
+    return age && isLate() && h('p', { class: 'notice warning', 'data-key': 'age' }, age, 'The server is slow to send newer ones.')
+  }
   const drawContent = () => loaded?.draw() ?? [!problem && h('div', { class: 'loading' }, empty('Loading…'))]
   document.title = `${title} · Quire`
-  show(() => [drawHeader(name, page.refreshMs !== undefined && !problem), h('main', { 'data-key': number }, drawProblem(), drawContent())])
+  show(() => [
+    drawHeader(name, drawLiveness(refreshes, problem !== null || isLate())),
+    h('main', { 'data-key': number }, drawProblem(), drawContent()),
+  ])
   scrollTo(0, 0)
+  const ageing = setInterval(() => {
+    if (number !== visits) clearInterval(ageing)
+    else if (problem || outage() || isLate()) redraw()
+  }, 500)
 
   while (number === visits) {
+    askedAt = Date.now()
     try {
       loaded = { draw: await page.load(), at: Date.now() }
       problem = null
     } catch (error) {
       problem = problemOf(error)
     }
+    askedAt = Infinity
     redraw()
     if (!problem && page.refreshMs === undefined) return
     await sleep(page.refreshMs ?? RETRY_MS)
@@ -127,3 +163,4 @@ darkSystem.addEventListener('change', applyTheme)
 addEventListener('hashchange', visit)
 applyTheme()
 visit()
+watchHealth()

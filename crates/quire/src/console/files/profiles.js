@@ -4,19 +4,31 @@ import { view } from './api.js'
 import { h } from './dom.js'
 import { bytes, count, duration, moment } from './format.js'
 import { Grid, numbers, table } from './grid.js'
-import { address, card, empty, excerpt, Filter, heading, meter, tiles } from './parts.js'
+import { address, alert, badge, card, empty, excerpt, Filter, heading, meter, tiles } from './parts.js'
 import { openInEditor } from './sql.js'
 
 /** @typedef {import('./api.js').Row} Row */
 /** @typedef {import('./dom.js').Child} Child */
 /** @typedef {import('./parts.js').Page} Page */
 /** @typedef {{node: string, rows: number, ms: number, bytes: number}} Task what one node did for a stage of a distributed query */
-/** @typedef {{name: string, table: string | null, rows: number | null, ms: number, spilled_bytes: number, nodes?: Task[], inputs: Step[]}} Step */
+
+/**
+ * @typedef {object} Step
+ * @property {string} name
+ * @property {string | null} table
+ * @property {string[]} [details] conditions and keys, each a line of EXPLAIN
+ * @property {number | null} rows
+ * @property {number} ms
+ * @property {number} spilled_bytes
+ * @property {Task[]} [nodes]
+ * @property {Step[]} inputs
+ */
 
 /** @type {import('./grid.js').Column[]} */
 export const PROFILE_COLUMNS = [
   { title: 'Ended', by: 'ended', cell: (row) => moment(row.ended) },
   { title: 'Query', by: 'query', kind: 'wide', cell: (row) => excerpt(row.query, address('profiles', row.node, row.id)) },
+  { title: 'Outcome', by: 'sqlstate', cell: (row) => row.sqlstate && badge(`failed: ${row.sqlstate}`, 'bad') },
   { title: 'Role', by: 'usename' },
   { title: 'Node', by: 'node' },
   numbers('Time', 'total_ms', duration),
@@ -49,7 +61,7 @@ function flattened(step, depth = 0) {
  */
 function planRow(depth, label, figures) {
   const indent = Array.from({ length: depth }, () => h('span', { class: 'indent' }))
-  const name = h('td', { class: 'step' }, h('div', {}, indent, label))
+  const name = h('td', { class: 'step' }, h('div', {}, indent, h('div', { class: 'label' }, label)))
   return h('tr', {}, name, figures.map((figure) => h('td', { class: 'number' }, figure)))
 }
 
@@ -61,7 +73,9 @@ function drawPlan(plan) {
   const totalMs = steps.reduce((total, { step }) => total + step.ms, 0)
   const titles = ['Rows', 'Time', 'Spilled', ...(steps.some(({ step }) => step.nodes) ? ['Sent'] : [])]
   const rows = steps.flatMap(({ step, depth }) => {
-    const label = [h('b', {}, step.name), step.table && h('code', {}, step.table)]
+    const details = (step.details ?? []).map((line) => h('div', { class: 'detail' }, line))
+    // EXPLAIN's name for a scan has the table in it, and the engine's name has not.
+    const label = [h('b', {}, step.name), !step.name.includes(' on ') && step.table && h('code', {}, step.table), ...details]
     const sent = step.nodes && bytes(step.nodes.reduce((total, task) => total + task.bytes, 0))
     const figures = [count(step.rows), meter(duration(step.ms), step.ms / totalMs), step.spilled_bytes > 0 && bytes(step.spilled_bytes), sent]
     const tasks = (step.nodes ?? []).map((task) =>
@@ -95,6 +109,7 @@ function detail(node, id) {
     if (!profile) return () => [heading('Query profile', back()), card('Plan', empty('No such profile', 'Later ones took its place, or its node has left.'))]
     return () => [
       heading('Query profile', back(), h('button', { onclick: () => openInEditor(profile.query ?? '') }, 'Open in editor')),
+      profile.sqlstate && alert({ code: profile.sqlstate, message: 'The query failed. The figures show its work until then.' }),
       tiles(
         { label: 'Time', value: duration(profile.total_ms), note: `ended ${moment(profile.ended)}` },
         { label: 'Queued', value: duration(profile.queued_ms), note: `on ${profile.node}` },
@@ -113,7 +128,7 @@ function detail(node, id) {
 /** @returns {Page} */
 function list() {
   const grid = profileGrid()
-  const filter = new Filter('Filter queries', ['query', 'usename', 'node'])
+  const filter = new Filter('Filter queries', ['query', 'usename', 'node', 'sqlstate'])
 
   async function load() {
     const rows = await view('profiles')

@@ -16,7 +16,7 @@ const REFRESH_MS = 10_000
 /** @type {Column[]} */
 const HOLDS = [
   { title: 'Kind', by: 'kind' },
-  { title: 'Holder', by: 'holder' },
+  { title: 'Holder', by: 'holder', cell: (row) => row.node ?? row.holder },
   { title: 'Since', by: 'since', cell: (row) => moment(row.since) },
   numbers('Log position', 'lsn'),
   numbers('Keeps', 'bytes', bytes),
@@ -129,6 +129,18 @@ function drawColumns(columns) {
 }
 
 /**
+ * @param {Row[]} definitions constraints or indexes
+ * @param {string} none what to say if there are none
+ */
+function drawDefinitions(definitions, none) {
+  if (definitions.length === 0) return h('p', { class: 'footnote' }, none)
+  const rows = definitions.map(({ name, definition }) =>
+    h('tr', {}, h('td', {}, h('b', {}, name)), h('td', { class: 'wide definition' }, h('code', {}, definition))),
+  )
+  return table(['Name', 'Definition'].map((title) => h('th', { scope: 'col' }, title)), rows)
+}
+
+/**
  * @param {string} relid
  * @returns {Page}
  */
@@ -137,7 +149,7 @@ function detail(relid) {
     const row = (await view('tables')).find((one) => one.relid === relid)
     const back = () => h('a', { href: address('tables') }, '← All tables')
     if (!row) return () => [heading('Table', back()), card('Columns', empty('No such table', 'It was dropped, or this role may not see it.'))]
-    const columns = await view('columns', Number(relid))
+    const [columns, keys, indexes] = await Promise.all(['columns', 'constraints', 'indexes'].map((name) => view(name, Number(relid))))
     const select = `SELECT * FROM ${quoted(row.schemaname)}.${quoted(row.tablename)} LIMIT 100`
     return () => [
       heading(`${row.schemaname}.${row.tablename}`, back(), h('button', { onclick: () => openInEditor(select) }, 'Open in editor')),
@@ -148,6 +160,8 @@ function detail(relid) {
         { label: 'Deleted rows', value: count(row.deleted_rows), note: 'still in segments' },
       ),
       card('Columns', drawColumns(columns)),
+      card('Keys and constraints', drawDefinitions(keys, 'The table has no key and no constraint.')),
+      card('Indexes', drawDefinitions(indexes, 'The table has no index.')),
     ]
   }
 

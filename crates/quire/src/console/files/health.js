@@ -1,0 +1,53 @@
+// Whether the database answers. The server finds that out without SQL, so it is known also while every view hangs.
+
+import { call, currentLogin, problemOf } from './api.js'
+import { redraw } from './dom.js'
+
+/** @typedef {import('./api.js').Problem} Problem */
+/** @typedef {{state: 'available' | 'no answer' | 'no quorum', nodes: {node_id: number, is_up: boolean}[]}} Storage */
+
+/** The pause between two checks. The server waits 1.5 s for storage, so an outage shows within five seconds. */
+const PAUSE_MS = 1000
+/** A server that takes longer for a check counts as not answering. */
+const CHECK_MS_MAX = 4000
+
+/** @type {{storage: Storage | null, problem: Problem | null}} */
+let last = { storage: null, problem: null }
+
+/** The state of storage at the last check, or null if that check has failed. */
+export function storageHealth() {
+  return last.storage
+}
+
+/**
+ * Why the database cannot be used, and a word for the header. It is null while the database answers.
+ * @returns {{word: string, problem: Problem} | null}
+ */
+export function outage() {
+  const { storage, problem } = last
+  if (problem) return { word: 'Offline', problem }
+  if (!storage || storage.state === 'available') return null
+  const down = storage.nodes.filter((node) => !node.is_up).map((node) => node.node_id)
+  const missing = down.length > 0 ? `Down: ${down.length === 1 ? 'node' : 'nodes'} ${down.join(', ')}.` : ''
+  const some = `Storage nodes that answer: ${storage.nodes.length - down.length} of ${storage.nodes.length}. ${missing}`
+  const detail = storage.nodes.length > 0 ? some : 'No storage node answers this server.'
+  if (storage.state === 'no quorum') {
+    const hint = 'Statements wait and then fail until a majority of the storage nodes runs again.'
+    return { word: 'No quorum', problem: { message: 'The database is down: storage has no quorum.', detail, hint } }
+  }
+  const hint = 'The storage nodes may be electing a leader, overloaded, or cut off from each other.'
+  return { word: 'Stalled', problem: { message: 'Statements are waiting: no storage leader answers.', detail, hint } }
+}
+
+/** Checks the database for as long as the console is open. */
+export async function watchHealth() {
+  if (currentLogin() && !document.hidden) {
+    const before = JSON.stringify(last)
+    last = await call('health', {}, AbortSignal.timeout(CHECK_MS_MAX)).then(
+      (storage) => ({ storage, problem: null }),
+      (error) => ({ storage: null, problem: problemOf(error) }),
+    )
+    if (JSON.stringify(last) !== before) redraw()
+  }
+  setTimeout(watchHealth, PAUSE_MS)
+}
