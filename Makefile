@@ -161,8 +161,11 @@ tests: checkout rocksdb
 console: setup-tests
 	@$(TIMED) console scripts/test-console.sh $(BIN)
 
+alerts:
+	@$(TIMED) alerts scripts/test-alerts.sh
+
 # Uses the program that was built last.
-packages-slice:
+packages-slice: alerts
 	@$(TIMED) packages scripts/test-packages.sh $(BIN)
 
 ##@ Long tests
@@ -257,8 +260,9 @@ isolation-slice:
 		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update multiple-cic nowait-3 skip-locked-3 update-conflict-out; \
 	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
 
-kubernetes: setup-tests release ## try the Helm chart on a real cluster of one node; needs root
-	@PYTHONPATH=tests:benches python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes
+kubernetes: setup-tests release ## try the Helm chart on a real cluster of one node; needs root. FROM=path upgrades from that program
+	@PYTHONPATH=tests:benches python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes \
+		$(if $(FROM),--before $(abspath $(FROM)))
 
 ##@ Measure
 

@@ -1,18 +1,22 @@
-# Alerts and recorded ratios. They expect the jobs quire-storage, quire-compute and, with page servers, quire-pages:
+# Alerts and recorded ratios. They expect the jobs quire-storage and quire-compute, and quire-proxy and quire-pages if you run those:
 #
 #   scrape_configs:
 #     - job_name: quire-storage
 #       static_configs: [{ targets: ["storage-1:8080", "storage-2:8080", "storage-3:8080"] }]
 #     - job_name: quire-compute
 #       static_configs: [{ targets: ["compute-1:8080", "compute-2:8080"] }]
+#     - job_name: quire-proxy
+#       static_configs: [{ targets: ["proxy-1:8081", "proxy-2:8081"] }]
 #     - job_name: quire-pages
 #       static_configs: [{ targets: ["pages-1:8080", "pages-2:8080"] }]
 #
 # Page servers need a job of their own: every target of quire-storage counts as a voter.
+# While a proxy answers, a compute node that does not answer counts as asleep, unless its target has the label always_on="true".
+# Several clusters in one Prometheus need a label `namespace` each.
 #
 # Durations are summaries: {quantile="0.99"} is of one node over the last minute or so and cannot be averaged over nodes;
 # _sum / _count can. A counter appears when it first counts, so for what should never happen "is new" counts as "rose".
-# `severity: page` wakes a person, `ticket` can wait until the morning.
+# `severity: page` wakes a person, `ticket` can wait until the morning. The annotation `page` names the page that helps.
 
 groups:
   - name: quire-ratios
@@ -20,18 +24,18 @@ groups:
       # pages that did not have to be fetched / pages read
       - record: quire:cache_hit:ratio_rate5m
         expr: |
-          sum by (job, instance, cache) (rate(quire_cache_pages_total{tier!="remote"}[5m]))
-            / sum by (job, instance, cache) (rate(quire_cache_pages_total[5m]))
+          sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total{tier!="remote"}[5m]))
+            / sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total[5m]))
       # failed requests to the object store / requests; "not_found" is an answer, not a failure
       - record: quire:objects_errors:ratio_rate5m
         expr: |
-          sum by (job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
-            / sum by (job, instance) (rate(quire_objects_requests_total[5m]))
+          sum by (namespace, job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
+            / sum by (namespace, job, instance) (rate(quire_objects_requests_total[5m]))
       # commits by outcome / commits
       - record: quire:commits:ratio_rate5m
         expr: |
-          sum by (outcome) (rate(quire_storage_commits_total[5m]))
-            / on () group_left () sum (rate(quire_storage_commits_total[5m]))
+          sum by (namespace, outcome) (rate(quire_storage_commits_total[5m]))
+            / on (namespace) group_left () sum by (namespace) (rate(quire_storage_commits_total[5m]))
       # commits that share a flush to disk: log entries / fsyncs
       - record: quire:appends_per_fsync:mean5m
         expr: |
@@ -40,42 +44,55 @@ groups:
       # write amplification: bytes put into the object store / bytes committed; may be below 1, since only objects are compressed
       - record: quire:write_amplification:ratio_rate1h
         expr: |
-          sum(rate(quire_objects_bytes_total{direction="out"}[1h])) / sum(rate(quire_storage_committed_bytes_total[1h]))
+          sum by (namespace) (rate(quire_objects_bytes_total{direction="out"}[1h]))
+            / sum by (namespace) (rate(quire_storage_committed_bytes_total[1h]))
       # space amplification: bytes stored / bytes of rows that are not deleted
       - record: quire:space_amplification:ratio
         expr: |
-          max((quire_storage_segment_bytes + quire_storage_retired_bytes) / quire_storage_live_bytes)
+          max by (namespace) ((quire_storage_segment_bytes + quire_storage_retired_bytes) / quire_storage_live_bytes)
 
   - name: quire-storage
     rules:
       - alert: QuireStorageQuorumLost
         # nodes up <= half of the nodes
-        expr: sum(up{job="quire-storage"}) <= count(up{job="quire-storage"}) / 2
+        expr: sum by (namespace) (up{job="quire-storage"}) <= count by (namespace) (up{job="quire-storage"}) / 2
         for: 30s
         labels: { severity: page }
         annotations:
           summary: "Only {{ $value }} storage nodes answer: no majority, so no commits and no snapshots"
+          page: docs/operating/running.md#a-lost-storage-node
+      - alert: QuireStorageNotScraped
+        expr: absent(up{job="quire-storage"})
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Prometheus has no target in the job quire-storage, so the alerts on storage cannot fire"
+          page: docs/operating/monitoring.md#what-to-alert-on
       - alert: QuireStorageNodeDown
         expr: up{job="quire-storage"} == 0
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "Storage node {{ $labels.instance }} is down: of three, the next failure stops commits"
+          page: docs/operating/running.md#after-a-crash
       - alert: QuireCommitsFail
         # commits that ended with neither success, conflict nor refusal / commits, on the node that led them
         expr: |
-          sum by (instance) (rate(quire_storage_commits_total{outcome="error"}[5m]))
-            / sum by (instance) (rate(quire_storage_commits_total[5m])) > 0.01
+          sum by (namespace, instance) (rate(quire_storage_commits_total{outcome="error"}[5m]))
+            / sum by (namespace, instance) (rate(quire_storage_commits_total[5m])) > 0.01
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the commits at {{ $labels.instance }} fail"
+          page: docs/operating/disk-full.md
       - alert: QuireCommitsSlow
-        expr: quire_storage_commit_seconds{quantile="0.99"} > 0.5 and on (instance) rate(quire_storage_commit_seconds_count[5m]) > 0
+        expr: |
+          quire_storage_commit_seconds{quantile="0.99"} > 0.5 and on (namespace, instance) rate(quire_storage_commit_seconds_count[5m]) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "1 of 100 commits at {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          page: docs/operating/sizing.md
       - alert: QuireConflictsMany
         # commits that lost to another transaction and must begin again / commits
         expr: quire:commits:ratio_rate5m{outcome="conflict"} > 0.2
@@ -83,13 +100,16 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the commits are conflicts: clients write the same rows"
+          page: docs/guide/transactions-and-retries.md#when-40001-comes
       - alert: QuireFsyncSlow
         # a fsync of the log is the floor of every commit
-        expr: quire_storage_fsync_seconds{quantile="0.99"} > 0.1 and on (instance) rate(quire_storage_fsync_seconds_count[5m]) > 0
+        expr: |
+          quire_storage_fsync_seconds{quantile="0.99"} > 0.1 and on (namespace, instance) rate(quire_storage_fsync_seconds_count[5m]) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "1 of 100 fsyncs on {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}: look at its disk"
+          page: docs/operating/sizing.md
       - alert: QuireDiskNearlyFull
         # below 512 MiB commits are refused
         expr: quire_storage_disk_free_bytes < 2 * 1024 * 1024 * 1024
@@ -97,6 +117,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "Storage node {{ $labels.node }} at {{ $labels.instance }} has {{ $value | humanize1024 }}B left on its disk: next, commits are refused"
+          page: docs/operating/disk-full.md
       - alert: QuireArchiveBehind
         # about a second is normal; commits do not wait for it
         expr: quire_archive_lag_seconds > 60
@@ -104,19 +125,20 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind: were all storage nodes lost now, so much would be gone"
+          page: docs/operating/backup.md#is-it-up-to-date-and-whole
       - alert: QuireStoreUnchecked
-        # docs/operating/wrong-store.md
         expr: quire_storage_store_checked == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Storage node {{ $labels.node }} has not found its database in the object store, and writes nothing there"
+          page: docs/operating/wrong-store.md#a-node-runs-and-writes-nothing-to-the-store
       - alert: QuireForgottenDatabaseRuns
-        # docs/operating/wrong-store.md
         expr: quire_storage_forgotten == 1
         labels: { severity: page }
         annotations:
           summary: "The database of {{ $labels.instance }} was said to be gone for good, and runs: clients may be writing to two databases"
+          page: docs/operating/wrong-store.md#a-forgotten-database-runs
       - alert: QuireFollowerBehind
         # entries in the leader's log that are not known to be on the follower; the log keeps 5,000 behind its last snapshot
         expr: quire_storage_follower_lag_entries > 10000
@@ -124,12 +146,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Storage node {{ $labels.follower }} is {{ $value }} log entries behind the leader"
+          page: docs/operating/members.md
       - alert: QuireLeaderUnknown
-        expr: max(quire_storage_leader) == 0
+        expr: max by (namespace) (quire_storage_leader) == 0
         for: 30s
         labels: { severity: page }
         annotations:
           summary: "No storage node leads: no commits and no snapshots"
+          page: docs/operating/running.md#after-a-crash
       - alert: QuireCommitsDelayed
         # rows come in faster than they are sealed and compacted
         expr: rate(quire_storage_delayed_commits_total[5m]) > 0
@@ -137,12 +161,29 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Commits at {{ $labels.instance }} wait for sealing and compaction: look at its CPU and at the object store"
+          page: docs/operating/running.md#configuration
+      - alert: QuireLargeCommitsWait
+        expr: quire_storage_admission_waiting_bytes > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Large commits keep waiting for admission at {{ $labels.instance }}: clients write faster than the log takes it"
+          page: docs/operating/monitoring.md#sessions
+      - alert: QuireOldDataHeld
+        # the object store grows meanwhile
+        expr: max by (namespace) (quire_storage_oldest_hold_seconds) > 6 * 3600
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A reader or the archive has kept old data for {{ $value | humanizeDuration }}: the view quire_holds names it"
+          page: docs/operating/backup.md#read-an-earlier-point
       - alert: QuireCompactionsFail
         expr: increase(quire_storage_compactions_failed_total[15m]) > 3
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot compact segments: deleted rows and small segments gather"
+          page: docs/operating/s3.md#requests-and-errors
       - alert: QuireSealsFail
         # rows that cannot become segments stay in the log's memory and disk, which grow
         expr: |
@@ -151,14 +192,17 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot seal rows into segments: is the object store writable?"
+          page: docs/operating/s3.md#requests-and-errors
       - alert: QuirePagesFail
         # pages that were asked for and could not be had / pages
         expr: |
-          sum by (instance) (rate(quire_storage_pages_failed_total[5m])) / sum by (instance) (rate(quire_storage_pages_total[5m])) > 0.01
+          sum by (namespace, instance) (rate(quire_storage_pages_failed_total[5m]))
+            / sum by (namespace, instance) (rate(quire_storage_pages_total[5m])) > 0.01
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the pages that {{ $labels.instance }} is asked for cannot be read"
+          page: docs/operating/s3.md#requests-and-errors
 
   - name: quire-objects
     rules:
@@ -168,22 +212,26 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s requests to the object store fail"
+          page: docs/operating/s3.md#requests-and-errors
       - alert: QuireObjectDeletesFail
         # deletes fail and none succeeds; they may be too few to show in the ratio above
         expr: |
           increase(quire_objects_requests_total{operation="delete", outcome="error"}[1h]) > 0
-            unless on (instance) increase(quire_objects_requests_total{operation="delete", outcome="ok"}[1h]) > 0
+            unless on (namespace, instance) increase(quire_objects_requests_total{operation="delete", outcome="ok"}[1h]) > 0
         for: 2h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} cannot delete objects, so the object store only grows: see docs/operating/s3.md"
+          summary: "{{ $labels.instance }} cannot delete objects, so the object store only grows"
+          page: docs/operating/s3.md
       - alert: QuireObjectStoreSlow
         expr: |
-          quire_objects_request_seconds{quantile="0.99"} > 5 and on (instance, operation) rate(quire_objects_request_seconds_count[5m]) > 0
+          quire_objects_request_seconds{quantile="0.99"} > 5
+            and on (namespace, instance, operation) rate(quire_objects_request_seconds_count[5m]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "1 of 100 {{ $labels.operation }} requests of {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          page: docs/operating/s3.md#requests-and-errors
 
   - name: quire-certificates
     rules:
@@ -191,17 +239,20 @@ groups:
         expr: quire_node_certificate_expires_seconds - time() < 30 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: "The node certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: see docs/operating/ports.md"
+          summary: "The node certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          page: docs/operating/ports.md#renew-certificates
       - alert: QuireNodeCertificateExpires
         expr: quire_node_certificate_expires_seconds - time() < 3 * 86400
         labels: { severity: page }
         annotations:
           summary: "The node certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: then it cannot connect to other nodes"
+          page: docs/operating/ports.md#renew-certificates
       - alert: QuirePostgresCertificateExpiresSoon
         expr: quire_tls_certificate_expires_seconds - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The certificate of {{ $labels.instance }}'s Postgres port expires in {{ $value | humanizeDuration }}"
+          page: docs/operating/passwords.md#tls
 
   - name: quire-integrity
     rules:
@@ -212,6 +263,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} read pages from its disk or the object store with a wrong checksum"
+          page: docs/operating/page-corrupt.md
       - alert: QuireSentPageDamaged
         # found by compute in what storage sent, and asked for again
         expr: |
@@ -219,6 +271,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} got pages with a wrong checksum from storage"
+          page: docs/reference/metrics.md#compute
       - alert: QuireCachedPageDamaged
         # found in a node's disk cache, and fetched again
         expr: |
@@ -226,28 +279,45 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} read damaged pages from its disk cache: look at its disk"
+          page: docs/operating/running.md#after-a-crash
 
   - name: quire-compute
     rules:
+      # the compute nodes that should answer: those that no proxy may have put to sleep
+      - record: quire:compute_expected:up
+        expr: |
+          up{job="quire-compute", always_on="true"} or (up{job="quire-compute"} unless on (namespace) up{job="quire-proxy"} == 1)
       - alert: QuireComputeNodeDown
-        expr: up{job="quire-compute"} == 0
+        expr: quire:compute_expected:up == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "Compute node {{ $labels.instance }} is down"
+          page: docs/operating/running.md#after-a-crash
       - alert: QuireComputeAllDown
-        expr: sum(up{job="quire-compute"}) == 0
+        expr: sum by (namespace) (up{job="quire-compute"}) == 0 and on (namespace) quire:compute_expected:up
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "No compute node answers"
+          page: docs/operating/running.md#after-a-crash
       - alert: QuireConnectionsNearLimit
-        # nine tenths of --max-connections' default, 500
-        expr: quire_pg_connections > 450
+        # nine tenths of --max-connections; a compute node that does not report it is taken to have the default, 500
+        expr: |
+          quire_pg_connections > 0.9 * quire_pg_connections_max
+            or (quire_pg_connections{job!="quire-proxy"} > 450 unless quire_pg_connections_max)
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} connections; more than --max-connections get an error"
+          page: docs/operating/scaling.md
+      - alert: QuireQueriesQueued
+        expr: quire_sql_queries_queued > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Large queries keep waiting on {{ $labels.instance }}, {{ $value }} now: add a compute node"
+          page: docs/operating/scaling.md#the-queue
       - alert: QuireLeaderNotFound
         # attempts that did not find a leader, each second
         expr: rate(quire_client_leader_retries_total[5m]) > 1
@@ -255,6 +325,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} keeps looking for the storage group's leader"
+          page: docs/operating/ports.md
       - alert: QuirePageRequestsFail
         # failed page requests / page requests; each is asked again elsewhere
         expr: rate(quire_client_page_requests_failed_total[5m]) / rate(quire_client_page_requests_total[5m]) > 0.05
@@ -262,3 +333,82 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s page requests fail"
+          page: docs/operating/page-servers.md#when-one-does-not-work
+
+  - name: quire-locks
+    rules:
+      - alert: QuireLockWaitsLong
+        # applications wait for advisory locks on purpose
+        expr: |
+          quire_sql_lock_wait_seconds{quantile="0.99", lock!="advisory"} > 10
+            and on (namespace, instance, lock) rate(quire_sql_lock_wait_seconds_count[5m]) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "1 of 100 waits for {{ $labels.lock }} locks on {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
+          page: docs/guide/locks.md#who-waits-for-whom
+      - alert: QuireLocksLost
+        expr: |
+          increase(quire_client_lost_locks_total[15m]) > 0
+            or (quire_client_lost_locks_total unless quire_client_lost_locks_total offset 15m) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "Transactions on {{ $labels.instance }} have lost their locks"
+          page: docs/guide/locks.md#when-a-node-fails
+      - alert: QuireLockHolderSilent
+        expr: |
+          increase(quire_storage_silent_lock_holders_total[15m]) > 0
+            or (quire_storage_silent_lock_holders_total unless quire_storage_silent_lock_holders_total offset 15m) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has released the locks of a compute node that did not answer"
+          page: docs/guide/locks.md#when-a-node-fails
+
+  - name: quire-proxy
+    rules:
+      - alert: QuireProxyDown
+        expr: up{job="quire-proxy"} == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Proxy {{ $labels.instance }} is down"
+          page: docs/operating/proxy.md#stopping-a-proxy
+      - alert: QuireProxiesAllDown
+        expr: sum by (namespace) (up{job="quire-proxy"}) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "No proxy answers"
+          page: docs/operating/proxy.md
+      - alert: QuireSessionsWaitForCompute
+        # the range bridges the gap between a statement that times out and its retry
+        expr: sum by (namespace) (max_over_time(quire_proxy_waiting_sessions[1m])) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Statements keep waiting for a compute node: a group does not wake, or its nodes are full"
+          page: docs/operating/proxy.md#scale-to-zero
+      - alert: QuireProxyLostSessions
+        expr: increase(quire_proxy_lost_sessions_total[15m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A compute node has died under sessions of proxy {{ $labels.instance }}"
+          page: docs/operating/proxy.md#when-a-compute-node-dies
+
+  - name: quire-pages
+    rules:
+      - alert: QuirePageServerDown
+        # other page servers and the storage nodes do its work
+        expr: up{job="quire-pages"} == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Page server {{ $labels.instance }} is down"
+          page: docs/operating/page-servers.md#when-one-stops
+      - alert: QuirePageServerJobsFail
+        expr: increase(quire_storage_job_retries_total[15m]) > 3
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Page servers keep failing the jobs of {{ $labels.instance }}: its log has the reason"
+          page: docs/operating/page-servers.md#when-one-does-not-work
