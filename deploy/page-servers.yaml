@@ -142,6 +142,7 @@ spec:
               memory: 8Gi
             requests:
               cpu: "2"
+              ephemeral-storage: 10Gi
               memory: 4Gi
           securityContext:
             allowPrivilegeEscalation: false

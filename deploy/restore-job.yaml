@@ -26,6 +26,10 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: quire
+        app.kubernetes.io/component: restore
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false

@@ -49,7 +49,7 @@ plain() {
     render --values deploy/helm/plain.yaml --show-only "templates/$1.yaml" "${@:2}" | sed '/^# Source: /d; /^$/d'
 }
 
-# write FOLDER. The page servers and the job are not in kubernetes/, so that `kubectl apply -f deploy/kubernetes` does not run them.
+# write FOLDER. What is optional is not in kubernetes/, so that `kubectl apply -f deploy/kubernetes` does not run it.
 write() {
     mkdir -p "$1/kubernetes"
     for template in storage compute proxy; do
@@ -57,6 +57,14 @@ write() {
     done
     plain pages --set pages.enabled=true >"$1/page-servers.yaml"
     plain restore --set restore.enabled=true >"$1/restore-job.yaml"
+    plain backup-checks >"$1/backup-checks.yaml"
+    plain admin --set admin.pod.enabled=true >"$1/admin-pod.yaml"
+}
+
+# Helm reads no file outside the chart, so the chart has a copy.
+rules() {
+    echo "# Written by \`make manifests\` from deploy/prometheus/rules.yaml."
+    sed '/^ *#/d; /^$/d' deploy/prometheus/rules.yaml
 }
 
 # refused MESSAGE FLAG…: these values must be refused, with these words.
@@ -85,6 +93,13 @@ check_refusals() {
     refused "'/pages/maxReplicas'" --set pages.maxReplicas=257
     refused "pages: minReplicas is above maxReplicas" --set pages.enabled=true,pages.minReplicas=9
     refused "the chart sets node-name itself" --set pages.enabled=true,pages.settings.node-name=one
+    refused "has no setting histroy" --set storage.settings.histroy=7d
+    refused "has no setting history" --set groups.etl.settings.history=7d
+    refused "has no setting histroy" --set-json 'storage.env=[{"name": "QUIRE_HISTROY", "value": "7d"}]'
+    refused "the chart sets listen itself" --set-json 'proxy.env=[{"name": "QUIRE_LISTEN", "value": "0.0.0.0:1"}]'
+    refused "given twice" --set-json 'storage.env=[{"name": "QUIRE_CACHE_DISK", "value": "1GiB"}]'
+    refused "the chart sets app.kubernetes.io/name itself" --set-json 'proxy.podLabels={"app.kubernetes.io/name": "other"}'
+    refused "--from=cronjob/quire-drill" --set restore.enabled=true --set-json 'restore.args=["--dry-run"]'
 }
 
 # metrics KINDS FLAG…: with these values, the autoscaler has these kinds of metrics.
@@ -101,6 +116,11 @@ check_autoscaler() {
     metrics "Pods Pods Resource" "${cpu[@]}"
     metrics "Pods Pods" "${server[@]}"
     metrics "Pods Pods Resource" "${server[@]}" --set pages.enabled=true
+    metrics "Pods Pods Pods" --set compute.targets.sessionsPercent=80
+    metrics "Resource" "${cpu[@]}" "${server[@]}" --set compute.targets.sessionsPercent=80
+    has 'averageValue: "400"' --set compute.targets.sessionsPercent=80 || fail "80% of the default connections are not 400"
+    has 'averageValue: "50"' --set compute.targets.sessionsPercent=50,compute.settings.max-connections=100 ||
+        fail "the target of sessions ignores max-connections"
 }
 
 # has TEXT FLAG…: with these values, the manifests contain this text.
@@ -128,6 +148,42 @@ check_spill_limit() {
     refused "the chart sets spill-limit itself" --set compute.settings.spill-limit=1TiB
 }
 
+check_sizes() {
+    local strict=(--set strictSizes=true) small=(--set compute.cacheVolumeSize=5Gi)
+    render "${required[@]}" "${strict[@]}" --set pages.enabled=true >/dev/null
+    refused "storage: cache-disk (60GiB) must be below volume.size (64G)" "${strict[@]}" --set storage.volume.size=64G
+    refused "group etl: memory-limit (16.5 GiB)" "${strict[@]}" --set 'groups.etl.settings.memory-limit=16.5 GiB'
+    refused "pages: job-memory (2GiB)" "${strict[@]}" --set pages.enabled=true,pages.resources.limits.memory=2000Mi
+    helm install quire "$chart" --dry-run=client "${required[@]}" "${small[@]}" >"$scratch/notes"
+    grep -qF "WARNING: group default: cache-disk (40GiB)" "$scratch/notes" || fail "a cache above its volume gets no warning"
+    has "ephemeral-storage: 10Gi" || fail "compute pods request no ephemeral storage"
+    has "ephemeral-storage: 5Gi" "${small[@]}" || fail "a pod requests more ephemeral storage than its cache has"
+    if has "ephemeral-storage: 10Gi" --set compute.resources.limits.ephemeral-storage=1Gi; then fail "a request is above its limit"; fi
+}
+
+check_pods() {
+    local template text
+    for template in storage pages compute proxy restore; do
+        for text in '"team": "data"' 'priorityClassName: "high"' 'nodeAffinity:' 'name: SSL_CERT_FILE' 'mountPath: /authorities' 'configMap:'; do
+            has "$text" --values tests/kubernetes/every-option.yaml --show-only "templates/$template.yaml" || fail "$template lacks $text"
+        done
+    done
+    for text in 'topologyKey: rack' 'topologyKey: kubernetes.io/hostname'; do
+        has "$text" --values tests/kubernetes/every-option.yaml --show-only templates/storage.yaml || fail "storage lacks $text"
+    done
+    has QUIRE_LOG --set storage.settings.log=debug || fail "the log's filter cannot be set"
+}
+
+check_admin() {
+    local text checks=(--show-only templates/backup-checks.yaml)
+    if has admin.key; then fail "a pod has the admin certificate by default"; fi
+    has 'secretName: "quire-admin-certs"' --set admin.pod.enabled=true || fail "the admin pod lacks its certificate"
+    has 'suspend: false' "${checks[@]}" --set admin.drill.schedule=@daily || fail "the drill ignores its schedule"
+    for text in 'suspend: false' old-is-gone data-quire-storage /certs; do
+        if has "$text" "${checks[@]}"; then fail "the checks of the backup have $text"; fi
+    done
+}
+
 check_manifests() {
     mkdir "$scratch/rendered"
     render "${required[@]}" >"$scratch/rendered/default.yaml"
@@ -138,9 +194,11 @@ check_manifests() {
     if grep -q '^kind: Role' deploy/kubernetes/proxy.yaml; then fail "the proxy has a role although no group sleeps"; fi
     if grep -A1 -e '- from:$' "$scratch/every-option.yaml" | grep -q -e '\[\]' -e null; then fail "a network policy has a rule without peers"; fi
     # The validator knows no custom resources.
-    awk 'BEGIN { RS = "---\n" } !/apiVersion: cert-manager/ { printf "---\n%s", $0 }' "$scratch/every-option.yaml" >"$scratch/rendered/options.yaml"
+    awk 'BEGIN { RS = "---\n" } !/apiVersion: (cert-manager|monitoring)/ { printf "---\n%s", $0 }' \
+        "$scratch/every-option.yaml" >"$scratch/rendered/options.yaml"
     for version in "${kubernetes_versions[@]}"; do
-        "$venv/bin/kubernetes-validate" --strict --quiet -k "$version" "$scratch"/rendered/*.yaml deploy/kubernetes/*.yaml deploy/{page-servers,restore-job}.yaml
+        "$venv/bin/kubernetes-validate" --strict --quiet -k "$version" "$scratch"/rendered/*.yaml deploy/kubernetes/*.yaml \
+            deploy/{page-servers,restore-job,backup-checks,admin-pod}.yaml
     done
 }
 
@@ -148,6 +206,7 @@ case ${1:-} in
 write)
     install_helm
     write deploy
+    rules >"$chart/files/rules.yaml"
     ;;
 check)
     install_helm
@@ -157,10 +216,14 @@ check)
     check_autoscaler
     check_page_servers
     check_spill_limit
+    check_sizes
+    check_pods
+    check_admin
     write "$scratch"
-    for written in kubernetes page-servers.yaml restore-job.yaml; do
+    for written in kubernetes {page-servers,restore-job,backup-checks,admin-pod}.yaml; do
         diff -ru "deploy/$written" "$scratch/$written" || fail "the plain manifests are not current: make manifests"
     done
+    rules | diff -u "$chart/files/rules.yaml" - || fail "the chart's alerts are not current: make manifests"
     check_manifests
     ;;
 *) fail "usage: chart.sh check|write" ;;

@@ -1,4 +1,4 @@
-# The values from which `make manifests` writes deploy/kubernetes, deploy/page-servers.yaml and deploy/restore-job.yaml. They need
+# The values from which `make manifests` writes deploy/kubernetes and the optional manifests in deploy/. They need
 # nothing that an earlier installation of these files lacks: no certificate for clients, no metrics adapter, no list of who may connect.
 image: your-registry.invalid/quire:0.4.0
 objectStore:

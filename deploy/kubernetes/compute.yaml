@@ -99,6 +99,7 @@ spec:
               memory: 16Gi
             requests:
               cpu: "2"
+              ephemeral-storage: 10Gi
               memory: 8Gi
           securityContext:
             allowPrivilegeEscalation: false

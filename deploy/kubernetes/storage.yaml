@@ -103,6 +103,14 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/component: storage
+                app.kubernetes.io/name: quire
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -111,14 +119,6 @@ spec:
             matchLabels:
               app.kubernetes.io/name: quire
               app.kubernetes.io/component: storage
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: quire
-                  app.kubernetes.io/component: storage
       containers:
         - name: quire
           image: "your-registry.invalid/quire:0.4.0"

@@ -1,10 +1,16 @@
 # The steps are in docs/operating/kubernetes.md. Every object is named after the release: NAME below.
+#
+# storage, pages, compute and proxy end with the same values for pods, which have Kubernetes' meaning. topologySpreadConstraints replaces the
+# chart's own constraint; the others add to what the chart sets.
 
 # Required: your build of deploy/Dockerfile, with its tag or digest.
 image: ""
 imagePullPolicy: IfNotPresent
 # Names of secrets.
 imagePullSecrets: []
+
+# Refuse a cache-disk that does not fit its volume, and a memory-limit or job-memory that does not fit the pod. Otherwise Helm prints a warning.
+strictSizes: false
 
 objectStore:
   # Required: s3://BUCKET/PREFIX, gs://…, az://…, or file:///objects with a claim.
@@ -25,6 +31,8 @@ nodeCertificates:
   computeSecret: ""
   # ca.crt, pages.crt and pages.key; needed only with pages.enabled. Default: NAME-pages-certs.
   pagesSecret: ""
+  # ca.crt, admin.crt and admin.key; needed only with admin.pod.enabled. Default: NAME-admin-certs.
+  adminSecret: ""
 
 # TLS for clients. While it is on, clients without TLS are refused.
 tls:
@@ -73,7 +81,7 @@ storage:
     # cache-disk, and as much again for the log and what is not sealed. Commits are refused below 512 MiB free.
     size: 120Gi
     storageClass: ""
-  # Flags by their names: docs/reference/command-line.md.
+  # Flags by their names: docs/reference/command-line.md. `log` is QUIRE_LOG. Other names are refused.
   settings:
     cache-disk: 60GiB
   resources:
@@ -85,6 +93,13 @@ storage:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  env: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Page servers take reads and background jobs off the storage nodes: docs/operating/page-servers.md.
 pages:
@@ -98,7 +113,7 @@ pages:
   scaleDownSeconds: 1800
   # An existing service account, for a cloud's workload identity. Default: storage.serviceAccount.
   serviceAccount: ""
-  # Above cache-disk.
+  # Above cache-disk. Unless resources names ephemeral-storage, a pod requests this much of it, and at most 10Gi.
   cacheVolumeSize: 100Gi
   # A pod needs about 2 GiB of memory beside job-memory.
   settings:
@@ -113,6 +128,13 @@ pages:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  env: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # The groups of compute nodes. Each may have any key of `compute`, and takes the others from there.
 groups:
@@ -123,18 +145,20 @@ compute:
   maxReplicas: 8
   # Whether the proxies scale the group to zero after proxy.sleepAfter, and wake it.
   sleeps: true
-  # The autoscaler keeps each average per pod at or below its target; 0 leaves one out. The first two need a metrics adapter:
+  # The autoscaler keeps each average per pod at or below its target; 0 leaves one out. All but cpuPercent need a metrics adapter:
   # in a cluster without one, the chart leaves them out when cpuPercent is set.
   targets:
     queuedQueries: 2
     # An empty queue alone would take away pods that are busy.
     runningQueries: 2
+    # Sessions, as a share of max-connections. Set 80 once the adapter serves quire_pg_connections.
+    sessionsPercent: 0
     cpuPercent: 0
   # How long the load must stay low before pods go, since each takes its cache with it.
   scaleDownSeconds: 600
   # How long a pod that is told to stop waits for open transactions.
   drainSeconds: 45
-  # Above cache-disk.
+  # Above cache-disk. Unless resources names ephemeral-storage, a pod requests this much of it, and at most 10Gi.
   cacheVolumeSize: 50Gi
   # Where large sorts and joins spill. The chart sets spill-limit to about 90% of it.
   spillVolumeSize: 50Gi
@@ -150,6 +174,13 @@ compute:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  env: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 proxy:
   replicas: 2
@@ -169,6 +200,47 @@ proxy:
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  env: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Jobs and a pod for the operator's commands. They reach the object store as storage pods do, and take these values of `storage`: image,
+# serviceAccount, podAnnotations, podLabels, nodeSelector, tolerations, env, extraVolumes and extraVolumeMounts.
+admin:
+  # The CronJob NAME-drill runs `quire restore --dry-run`. Without a schedule, such as "0 3 * * 0", it runs only when you start it.
+  drill:
+    schedule: ""
+    args: []
+  # The CronJob NAME-verify runs `quire admin verify`. [--read-pages] makes it read every page, too.
+  verify:
+    schedule: ""
+    args: []
+  # The idle Deployment NAME-admin has the admin certificate, for `kubectl exec deployment/NAME-admin -- quire admin …`.
+  pod:
+    enabled: false
+  # A dry run writes the lists of segments and the unsealed rows here.
+  volumeSize: 20Gi
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+    limits:
+      memory: 4Gi
+
+# Objects for the Prometheus Operator. Its selectors often need a label, such as {release: kube-prometheus-stack}.
+prometheus:
+  podMonitor:
+    enabled: false
+    labels: {}
+    interval: 15s
+  # deploy/prometheus/rules.yaml. The rules cover all namespaces, so enable them in one release only.
+  rules:
+    enabled: false
+    labels: {}
 
 # Only for `helm template --show-only templates/restore.yaml`.
 restore:

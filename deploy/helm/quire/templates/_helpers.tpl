@@ -47,10 +47,21 @@ compute{{ if ne . "default" }}-{{ . }}{{ end }}
 {{ join "," $hosts }}
 {{- end }}
 
-{{/* A pod's labels and annotations. Takes (list $ COMPONENT VALUES). */}}
-{{- define "quire.podMetadata" -}}
+{{/* A pod's labels. Takes (list $ COMPONENT VALUES). */}}
+{{- define "quire.podLabels" -}}
 labels:
   {{- include "quire.labels" . | nindent 2 }}
+  {{- range $label, $value := (index . 2).podLabels }}
+  {{- if has $label (list "app.kubernetes.io/name" "app.kubernetes.io/component") }}
+  {{- fail (printf "podLabels: the chart sets %s itself" $label) }}
+  {{- end }}
+  {{ quote $label }}: {{ quote $value }}
+  {{- end }}
+{{- end }}
+
+{{/* A node's labels and annotations. Takes (list $ COMPONENT VALUES). */}}
+{{- define "quire.podMetadata" -}}
+{{ include "quire.podLabels" . }}
 annotations:
   {{- merge (dict) (index . 2).podAnnotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8080") | toYaml | nindent 2 }}
 {{- end }}
@@ -81,17 +92,33 @@ nodeSelector:
 tolerations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with (index . 1).affinity }}
+affinity:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with (index . 1).priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- end }}
 
-{{/* Takes (list $ COMPONENT TOPOLOGY_KEY). */}}
+{{/* The items of a list of the values, to append to one of the chart. Takes (list ITEMS INDENT). */}}
+{{- define "quire.more" -}}
+{{- with index . 0 }}{{ toYaml . | nindent (index $ 1) }}{{ end }}
+{{- end }}
+
+{{/* Takes (list $ COMPONENT TOPOLOGY_KEY VALUES). */}}
 {{- define "quire.spread" -}}
 topologySpreadConstraints:
+  {{- with (index . 3).topologySpreadConstraints }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
   - maxSkew: 1
     topologyKey: {{ index . 2 }}
     whenUnsatisfiable: ScheduleAnyway
     labelSelector:
       matchLabels:
         {{- include "quire.labels" . | nindent 8 }}
+  {{- end }}
 {{- end }}
 
 {{/* What all containers have. Takes (list $ VALUES). */}}
@@ -99,7 +126,7 @@ topologySpreadConstraints:
 image: {{ (index . 1).image | default (index . 0).Values.image | quote }}
 imagePullPolicy: {{ (index . 0).Values.imagePullPolicy }}
 resources:
-  {{- toYaml (index . 1).resources | nindent 2 }}
+  {{- include "quire.resources" (index . 1) | nindent 2 }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -132,11 +159,24 @@ readinessProbe:
   failureThreshold: 5
 {{- end }}
 
-{{/* Flags as environment variables. Takes (list FLAGS_OF_THE_CHART FLAGS_OF_THE_USER), both by their names. */}}
+{{/* A node's environment: flags as variables, and then `env`. Takes (list $ ROLE FLAGS_OF_THE_CHART VALUES). */}}
 {{- define "quire.settings" -}}
-{{- $ours := index . 0 }}
-{{- range $flag, $_ := index . 1 }}
+{{- $role := index . 1 }}
+{{- $ours := index . 2 }}
+{{- $values := index . 3 }}
+{{- $known := get ((index . 0).Files.Get "files/settings.json" | fromJson) $role }}
+{{- $theirs := keys $values.settings }}
+{{- range $values.env }}
+{{- if hasPrefix "QUIRE_" .name }}
+{{- $theirs = append $theirs (trimPrefix "QUIRE_" .name | lower | replace "_" "-") }}
+{{- end }}
+{{- end }}
+{{- if ne (len $theirs) (len (uniq $theirs)) }}{{ fail (printf "%s: a setting is given twice, in settings and env" $role) }}{{ end }}
+{{- range $flag := sortAlpha $theirs }}
 {{- if hasKey $ours $flag }}{{ fail (printf "settings: the chart sets %s itself" $flag) }}{{ end }}
+{{- if not (has $flag $known) }}
+{{- fail (printf "settings: `quire %s` has no setting %s; it has %s" $role $flag (join ", " $known)) }}
+{{- end }}
 {{- end -}}
 - name: POD_NAME
   valueFrom:
@@ -146,11 +186,12 @@ readinessProbe:
   valueFrom:
     fieldRef:
       fieldPath: status.podIP
-{{- range $flag, $value := merge (dict) $ours (index . 1) }}
+{{- range $flag, $value := merge (dict) $ours $values.settings }}
 - name: QUIRE_{{ $flag | upper | replace "-" "_" }}
   {{- /* Helm would print a large number with an exponent. */}}
   value: {{ kindIs "float64" $value | ternary (toJson $value) $value | quote }}
 {{- end }}
+{{- include "quire.more" (list $values.env 0) }}
 {{- end }}
 
 {{/* About nine tenths of a volume's size, in the next smaller unit: Kubernetes evicts a pod that writes more than a volume's sizeLimit. */}}

@@ -4,7 +4,7 @@
 {{- if gt (int $group.minReplicas) (int $group.maxReplicas) }}
 {{- fail (printf "group %s: minReplicas is above maxReplicas" $name) }}
 {{- end }}
-{{- if not (or $targets.queuedQueries $targets.runningQueries $targets.cpuPercent) }}
+{{- if not (or $targets.queuedQueries $targets.runningQueries $targets.sessionsPercent $targets.cpuPercent) }}
 {{- fail (printf "group %s: all targets are 0; for a fixed size, make minReplicas and maxReplicas equal" $name) }}
 {{- end }}
 ---
@@ -33,7 +33,7 @@ spec:
       terminationGracePeriodSeconds: {{ add $group.drainSeconds 15 }}
       automountServiceAccountToken: false
       {{- include "quire.pod" (list $ $group) | nindent 6 }}
-      {{- include "quire.spread" (append $self "kubernetes.io/hostname") | nindent 6 }}
+      {{- include "quire.spread" (concat $self (list "kubernetes.io/hostname" $group)) | nindent 6 }}
       containers:
         - name: quire
           {{- include "quire.container" (list $ $group) | nindent 10 }}
@@ -42,7 +42,7 @@ spec:
             {{- $flags := dict "group" $name "cache-dir" "/var/lib/quire/cache" "drain-timeout" (printf "%ds" (int $group.drainSeconds)) }}
             {{- $_ := set $flags "spill-limit" (include "quire.spillLimit" $group.spillVolumeSize) }}
             {{- $flags = merge $flags (include "quire.sessionFlags" $ | fromYaml) }}
-            {{- include "quire.settings" (list $flags $group.settings) | nindent 12 }}
+            {{- include "quire.settings" (list $ "compute" $flags $group) | nindent 12 }}
           ports:
             {{- include "quire.sessionPorts" $ | nindent 12 }}
           {{- include "quire.probes" 60 | nindent 10 }}
@@ -52,6 +52,7 @@ spec:
               mountPath: /var/lib/quire
             - name: tmp
               mountPath: /tmp
+            {{- include "quire.more" (list $group.extraVolumeMounts 12) }}
       volumes:
         {{- include "quire.sessionVolumes" $ | nindent 8 }}
         - name: cache
@@ -60,6 +61,7 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: {{ $group.spillVolumeSize }}
+        {{- include "quire.more" (list $group.extraVolumes 8) }}
 ---
 # It leaves a deployment alone that a proxy has scaled to zero.
 apiVersion: autoscaling/v2
@@ -76,7 +78,12 @@ spec:
   metrics:
     {{- /* An autoscaler does not scale down while one of its metrics is missing. */}}
     {{- $onlyCpu := and $targets.cpuPercent (include "quire.lacksMetricsAdapter" $) }}
-    {{- range $metric, $target := dict "quire_sql_queries_queued" $targets.queuedQueries "quire_sql_queries_running" $targets.runningQueries }}
+    {{- $gauges := dict "quire_sql_queries_queued" $targets.queuedQueries "quire_sql_queries_running" $targets.runningQueries }}
+    {{- with $targets.sessionsPercent }}
+    {{- /* 500 is the default of --max-connections. */}}
+    {{- $_ := set $gauges "quire_pg_connections" (div (mul (get $group.settings "max-connections" | default 500) .) 100 | max 1) }}
+    {{- end }}
+    {{- range $metric, $target := $gauges }}
     {{- if and $target (not $onlyCpu) }}
     - type: Pods
       pods:

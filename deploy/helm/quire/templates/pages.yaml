@@ -48,7 +48,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       {{- include "quire.pod" (list . $pages) | nindent 6 }}
-      {{- include "quire.spread" (append $self "kubernetes.io/hostname") | nindent 6 }}
+      {{- include "quire.spread" (concat $self (list "kubernetes.io/hostname" $pages)) | nindent 6 }}
       containers:
         - name: quire
           {{- include "quire.container" (list . $pages) | nindent 10 }}
@@ -57,7 +57,7 @@ spec:
             {{- $flags := dict "listen" "0.0.0.0:7201" "advertise" "$(POD_IP):7201" "node-name" "$(POD_NAME)" "http" "0.0.0.0:8080" }}
             {{- $flags = merge $flags (dict "node-ca" "/certs/ca.crt" "node-cert" "/certs/pages.crt" "node-key" "/certs/pages.key") }}
             {{- $flags = merge $flags (dict "storage" (include "quire.storageHosts" .) "object-store" $store.url "cache-dir" "/var/lib/quire/cache") }}
-            {{- include "quire.settings" (list $flags $pages.settings) | nindent 12 }}
+            {{- include "quire.settings" (list . "pages" $flags $pages) | nindent 12 }}
           {{- with $store.secret }}
           envFrom:
             - secretRef:
@@ -81,6 +81,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list $pages.extraVolumeMounts 12) }}
       volumes:
         - name: cache
           emptyDir:
@@ -93,6 +94,7 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list $pages.extraVolumes 8) }}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

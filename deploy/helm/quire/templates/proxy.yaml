@@ -94,7 +94,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: {{ not (empty $names) }}
       {{- include "quire.pod" (list . $proxy) | nindent 6 }}
-      {{- include "quire.spread" (append $self "kubernetes.io/hostname") | nindent 6 }}
+      {{- include "quire.spread" (concat $self (list "kubernetes.io/hostname" $proxy)) | nindent 6 }}
       containers:
         - name: quire
           {{- include "quire.container" (list . $proxy) | nindent 10 }}
@@ -105,7 +105,7 @@ spec:
             {{- if $names }}
             {{- $flags = merge $flags (dict "deployments" (join "," $pairs) "sleep-after" $proxy.sleepAfter) }}
             {{- end }}
-            {{- include "quire.settings" (list $flags $proxy.settings) | nindent 12 }}
+            {{- include "quire.settings" (list . "proxy" $flags $proxy) | nindent 12 }}
           ports:
             {{- include "quire.sessionPorts" . | nindent 12 }}
           {{- include "quire.probes" 60 | nindent 10 }}
@@ -116,5 +116,7 @@ spec:
                 command: [sleep, "5"]
           volumeMounts:
             {{- include "quire.sessionMounts" . | nindent 12 }}
+            {{- include "quire.more" (list $proxy.extraVolumeMounts 12) }}
       volumes:
         {{- include "quire.sessionVolumes" . | nindent 8 }}
+        {{- include "quire.more" (list $proxy.extraVolumes 8) }}

@@ -1,5 +1,8 @@
 {{- if .Values.restore.enabled }}
 {{- $storage := .Values.storage }}
+{{- if has "--dry-run" .Values.restore.args }}
+{{- fail (printf "restore.args: this job is for a real restore. For a dry run: kubectl create job drill --from=cronjob/%s-drill" .Release.Name) }}
+{{- end }}
 {{- $store := .Values.objectStore -}}
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -20,6 +23,8 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    metadata:
+      {{- include "quire.podLabels" (list . "restore" $storage) | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- with $storage.serviceAccount }}
@@ -36,6 +41,7 @@ spec:
               value: /var/lib/quire/data
             - name: QUIRE_OBJECT_STORE
               value: {{ quote $store.url }}
+            {{- include "quire.more" (list $storage.env 12) }}
           {{- with $store.secret }}
           envFrom:
             - secretRef:
@@ -48,6 +54,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list $storage.extraVolumeMounts 12) }}
       volumes:
         - name: data
           persistentVolumeClaim:
@@ -57,4 +64,5 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list $storage.extraVolumes 8) }}
 {{- end }}

@@ -1,10 +1,19 @@
-{{- $storage := .Values.storage }}
+{{- $storage := deepCopy .Values.storage }}
 {{- $store := .Values.objectStore }}
 {{- $self := list . "storage" }}
 {{- $replicas := int $storage.replicas }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-storage" .Release.Name)) | int }}
 {{- if and $running (ne $running $replicas) }}
 {{- fail (printf "storage.replicas: the group has %d nodes; change its members and scale the StatefulSet first (docs/operating/members.md)" $running) }}
+{{- end }}
+{{- if $storage.onePerMachine }}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "quire.labels" $self | fromYaml)) }}
+{{- $terms := append (dig "affinity" "podAntiAffinity" $required (list) $storage) $apart }}
+{{- $storage = mergeOverwrite $storage (dict "affinity" (dict "podAntiAffinity" (dict $required $terms))) }}
+{{- end }}
+{{- if .Values.strictSizes }}
+{{- with include "quire.oversized" . | fromYamlArray }}{{ fail (join " " .) }}{{ end }}
 {{- end }}
 {{- $peers := list }}
 {{- range until $replicas }}
@@ -66,16 +75,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       {{- include "quire.pod" (list . $storage) | nindent 6 }}
-      {{- include "quire.spread" (append $self "topology.kubernetes.io/zone") | nindent 6 }}
-      {{- if $storage.onePerMachine }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- include "quire.labels" $self | nindent 18 }}
-      {{- end }}
+      {{- include "quire.spread" (concat $self (list "topology.kubernetes.io/zone" $storage)) | nindent 6 }}
       containers:
         - name: quire
           {{- include "quire.container" (list . $storage) | nindent 10 }}
@@ -88,7 +88,7 @@ spec:
           env:
             {{- $flags := dict "listen" "0.0.0.0:7101" "http" "0.0.0.0:8080" "node-ca" "/certs/ca.crt" "data-dir" "/var/lib/quire/data" }}
             {{- $flags = merge $flags (dict "peers" (join "," $peers) "object-store" $store.url) }}
-            {{- include "quire.settings" (list $flags $storage.settings) | nindent 12 }}
+            {{- include "quire.settings" (list . "storage" $flags $storage) | nindent 12 }}
           {{- with $store.secret }}
           envFrom:
             - secretRef:
@@ -113,6 +113,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list $storage.extraVolumeMounts 12) }}
       volumes:
         - name: certs
           {{- if .Values.certManager.enabled }}
@@ -141,6 +142,7 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list $storage.extraVolumes 8) }}
   volumeClaimTemplates:
     - metadata:
         name: data

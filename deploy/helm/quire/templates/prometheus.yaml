@@ -1,0 +1,48 @@
+{{- $monitor := .Values.prometheus.podMonitor }}
+{{- $rules := .Values.prometheus.rules }}
+{{- if $monitor.enabled }}
+{{- $components := list "storage" "pages" "proxy" }}
+{{- range keys .Values.groups | sortAlpha }}
+{{- $components = append $components (include "quire.component" .) }}
+{{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $monitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: {{ .Release.Name }}
+    matchExpressions:
+      - key: app.kubernetes.io/component
+        operator: In
+        values: {{ toJson $components }}
+  podMetricsEndpoints:
+    - port: http
+      interval: {{ $monitor.interval }}
+      relabelings:
+        # The jobs that the rules expect. All groups are in quire-compute.
+        - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component]
+          regex: (storage|pages|proxy|compute).*
+          targetLabel: job
+          replacement: quire-$1
+        # A group that sleeps has no pods, so every target should answer.
+        - targetLabel: always_on
+          replacement: "true"
+        - sourceLabels: [__meta_kubernetes_pod_name]
+          targetLabel: instance
+{{- end }}
+{{- if $rules.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $rules.labels | toYaml | nindent 4 }}
+spec:
+  {{- .Files.Get "files/rules.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- end }}
