@@ -1,4 +1,4 @@
-"""Installs the Helm chart on a cluster of one node, and scales, upgrades and restores it."""
+"""Installs the Helm chart on a cluster of one node, and upgrades, scales, checks and restores it."""
 
 import argparse
 import os
@@ -24,6 +24,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="kubernetes", description=__doc__)
     path = pathlib.Path
     parser.add_argument("--quire", type=path, required=True, help="the program")
+    parser.add_argument("--before", type=path, help="an older program, which is installed first and upgraded under load")
     parser.add_argument("--packages", type=path, required=True, help="where Kubernetes, Helm and containerd are unpacked")
     parser.add_argument("--out", type=path, required=True, help="where logs go")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
@@ -46,16 +47,16 @@ def enter(shelf: Shelf) -> None:
     os.execve(script, [str(script), sys.executable, "-m", "kubernetes", *sys.argv[1:], "--inside"], environment)
 
 
-def test(quire: pathlib.Path, debian: pathlib.Path, out: pathlib.Path) -> None:
+def test(before: pathlib.Path, quire: pathlib.Path, debian: pathlib.Path, out: pathlib.Path) -> None:
     out.mkdir(parents=True, exist_ok=True)
     for earlier in out.glob("pod-*.log"):
         earlier.unlink()
     control.start_control_plane(out)
     control.start_containerd(debian, out)
-    images.load(quire, debian / "bin/busybox", control.STATE)
+    images.load(before, quire, debian / "bin/busybox", control.STATE)
     control.start_node(out)
     addons.start(out)
-    release = Release(quire, out)
+    release = Release(before, quire, out)
     try:
         for step in steps.ALL:
             started = time.monotonic()
@@ -71,7 +72,7 @@ def main() -> int:
     try:
         if not args.inside:
             enter(shelf)
-        test(args.quire.resolve(), shelf.debian_files(DEBIAN), args.out.resolve())
+        test((args.before or args.quire).resolve(), args.quire.resolve(), shelf.debian_files(DEBIAN), args.out.resolve())
     except Failed as error:
         print(f"kubernetes: {error}\nlogs are in {args.out}", file=sys.stderr)
         return 1

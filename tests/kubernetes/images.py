@@ -12,17 +12,19 @@ import tempfile
 from .commands import run
 
 PAUSE = "test.invalid/pause:1"
-# Two names of one image, so that an upgrade has something to change.
+# The images before and after the upgrade. Without an older program they are two names of one image.
 QUIRE = "test.invalid/quire:1"
 QUIRE_NEXT = "test.invalid/quire:2"
 
 
-def load(quire: pathlib.Path, busybox: pathlib.Path, scratch: pathlib.Path) -> None:
+def load(before: pathlib.Path, quire: pathlib.Path, busybox: pathlib.Path, scratch: pathlib.Path) -> None:
     """Gives containerd all images."""
     shell = {"/bin/sh": busybox, "/bin/sleep": busybox}
-    libraries = {path: pathlib.Path(path) for path in re.findall(r"(/\S+) \(0x", run("ldd", quire))}
     load_one([PAUSE], shell, ["sleep", "inf"], scratch)
-    load_one([QUIRE, QUIRE_NEXT], {**shell, **libraries, "/bin/quire": quire}, ["quire"], scratch)
+    names = {quire: [QUIRE, QUIRE_NEXT]} if before == quire else {before: [QUIRE], quire: [QUIRE_NEXT]}
+    for program, its_names in names.items():
+        libraries = {path: pathlib.Path(path) for path in re.findall(r"(/\S+) \(0x", run("ldd", program))}
+        load_one(its_names, {**shell, **libraries, "/bin/quire": program}, ["quire"], scratch)
 
 
 def load_one(names: list[str], files: dict[str, pathlib.Path], entrypoint: list[str], scratch: pathlib.Path) -> None:

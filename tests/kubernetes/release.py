@@ -21,10 +21,12 @@ NAMESPACE = "database"
 
 
 class Release:
-    def __init__(self, quire: pathlib.Path, out: pathlib.Path) -> None:
+    def __init__(self, before: pathlib.Path, quire: pathlib.Path, out: pathlib.Path) -> None:
+        self.begins_older = before != quire
         self.quire = quire
         self.out = out
         self.password = secrets.token_hex()
+        self.settings: list[str] = []
 
     def install(self) -> None:
         """Installs as the manual says. From then on psql and pgbench connect to the service, and verify its certificate."""
@@ -37,7 +39,7 @@ class Release:
 
         certs = STATE / "quire-certs"
         run(self.quire, "admin", "certs", "--dir", certs)
-        for role in ("storage", "compute"):
+        for role in ("storage", "compute", "pages", "admin"):
             files = [certs / "ca.crt", *certs.glob(f"{role}*")]
             kubectl("create", "secret", "generic", f"quire-{role}-certs", *(f"--from-file={file}" for file in files))
         kubectl("create", "secret", "generic", "quire-password", f"--from-literal=password={self.password}")
@@ -54,8 +56,16 @@ class Release:
             add_volume(f"{prefix}-{number}", "ReadWriteOnce")
 
     def helm(self, verb: str, *settings: str) -> None:
+        """Settings stay in force for later calls, as those of an operator's file do."""
+        self.settings += settings
         options: list[Word] = ["--values", ROOT / "tests/kubernetes/values.yaml", "--wait", f"--timeout={PATIENCE_SECONDS}s"]
-        run("helm", verb, "quire", ROOT / "deploy/helm/quire", *options, *(f"--set={setting}" for setting in settings))
+        run("helm", verb, "quire", ROOT / "deploy/helm/quire", *options, *(f"--set={setting}" for setting in self.settings))
+
+    def follow_manual(self, heading: str) -> str:
+        """Runs the first block of commands in a section of the manual, and returns its output."""
+        page = (ROOT / "docs/operating/kubernetes.md").read_text()
+        commands = page.split(f"## {heading}\n")[1].split("```sh\n")[1].split("```")[0]
+        return run("env", f"--chdir={ROOT}", "bash", "-euo", "pipefail", "-c", commands)
 
     def pods(self, component: str) -> list[Any]:
         """Also those that are stopping."""
@@ -74,12 +84,13 @@ class Release:
 
 
 class Load:
-    """A running pgbench. After `finish`, `transactions` is how many it has committed."""
+    """A running pgbench. After `finish`, `transactions` is how many it has committed, and `retried` how many of these it has repeated."""
 
     def __init__(self, process: subprocess.Popen[bytes], log: pathlib.Path) -> None:
         self.process = process
         self.log = log
         self.transactions = 0
+        self.retried = 0
 
     def finish(self) -> None:
         # pgbench takes this signal for the end of its time, and prints its summary.
@@ -90,3 +101,5 @@ class Load:
         if status != 0 or not processed or "number of failed transactions: 0 " not in output:
             raise Failed(f"pgbench failed: {output}")
         self.transactions = int(processed[1])
+        if retried := re.search(r"transactions retried: (\d+)", output):
+            self.retried = int(retried[1])

@@ -8,16 +8,18 @@ import time
 
 from clients.servers import Failed
 
-from . import images
+from . import addons, images
 from .commands import PATIENCE_SECONDS, run, wait_until
 from .control import kubectl, write
-from .release import NAMESPACE, ROOT, Release
+from .release import NAMESPACE, Release
 
 # The service sends half of them to the proxy that does not have the session.
 CANCELS = 8
 LINEITEMS = "600572"
 COUNT = "SELECT count(*) FROM lineitem"
 LARGE_QUERY = "SELECT count(DISTINCT l_comment) FROM lineitem"
+SMALL_QUERY = "SELECT * FROM nation WHERE n_nationkey = 1"
+PAGE_SERVERS = "SELECT count(*) FROM quire_nodes WHERE kind = 'pages'"
 DEFAULT_NODES = "FROM quire_nodes WHERE kind = 'compute' AND node_group = 'default'"
 
 
@@ -41,6 +43,20 @@ def proxy_may(*request: str) -> bool:
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
+def tpch_url(release: Release) -> str:
+    return f"postgres://tpch:{release.password}@{os.environ['PGHOSTADDR']}:5432/quire"
+
+
+def run_tpch(release: Release, log: str) -> None:
+    """Runs the 22 queries. A wrong answer is a failure."""
+    report = run(release.quire, "tpch", "run", "--url", tpch_url(release), "--warmup", "0", "--repeats", "1")
+    (release.out / log).write_text(report)
+
+
+def wait_for_archive(release: Release) -> None:
+    wait_until("all is archived", lambda: release.sql("SELECT max(archive_lag_ms) = 0 FROM quire_storage_nodes") == "t")
+
+
 def install(release: Release) -> str:
     release.install()
     wait_until("the service answers", lambda: release.sql("SELECT 1"))
@@ -54,10 +70,8 @@ def install(release: Release) -> str:
 
 def tpch(release: Release) -> str:
     release.sql(f"CREATE ROLE tpch LOGIN SUPERUSER PASSWORD '{release.password}'")
-    url = f"postgres://tpch:{release.password}@{os.environ['PGHOSTADDR']}:5432/quire"
-    run(release.quire, "tpch", "load", "--url", url, "--scale", "0.1")
-    report = run(release.quire, "tpch", "run", "--url", url, "--warmup", "0", "--repeats", "1")
-    (release.out / "tpch.log").write_text(report)
+    run(release.quire, "tpch", "load", "--url", tpch_url(release), "--scale", "0.1")
+    run_tpch(release, "tpch.log")
     return "the 22 answers at scale 0.1 are right"
 
 
@@ -92,9 +106,18 @@ def scale_up(release: Release) -> str:
     with release.pgbench("large", "--client=9", "--file", write("large.sql", LARGE_QUERY)) as load:
         wait_until("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
         seconds = time.monotonic() - started
-    with release.pgbench("small", "--client=6", "--rate=20", "--file", write("small.sql", "SELECT * FROM nation WHERE n_nationkey = 1")):
+    with release.pgbench("small", "--client=6", "--rate=20", "--file", write("small.sql", SMALL_QUERY)):
         wait_until("one pod is left", lambda: len(release.pods("compute")) == 1)
     return f"the queue took compute from 1 pod to 3 in {seconds:.0f} s ({load.transactions} queries), and back to 1, without an error"
+
+
+def sessions(release: Release) -> str:
+    # Five sessions a pod, of the default 500.
+    release.helm("upgrade", "compute.targets.sessionsPercent=1")
+    with release.pgbench("sessions", "--client=14", "--rate=20", "--file", write("small.sql", SMALL_QUERY)):
+        wait_until("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
+    release.helm("upgrade", "compute.targets.sessionsPercent=0")
+    return "14 sessions without a large query took compute to 3 pods"
 
 
 def zero(release: Release) -> str:
@@ -117,9 +140,11 @@ def upgrade(release: Release) -> str:
         return {pod["spec"]["containers"][0]["image"] for pod in release.pods(component)}
 
     run("pgbench", "--initialize", "--scale=2")
+    # The locks of older releases do not survive a failover, so the manual tells clients to keep their retry loops.
+    tries = f"--max-tries={10 if release.begins_older else 1}"
     with (
-        release.pgbench("open", "--client=4", "--rate=40", "--protocol=prepared") as staying,
-        release.pgbench("new", "--rate=2", "--connect") as connecting,
+        release.pgbench("open", "--client=4", "--rate=40", "--protocol=prepared", tries) as staying,
+        release.pgbench("new", "--rate=2", "--connect", tries) as connecting,
     ):
         release.helm("upgrade", f"storage.image={images.QUIRE_NEXT}")
         expect("images of storage", images_of("storage"), {images.QUIRE_NEXT})
@@ -129,24 +154,73 @@ def upgrade(release: Release) -> str:
         expect("images of the proxies, while the old ones linger", images_of("proxy"), {images.QUIRE, images.QUIRE_NEXT})
     transactions = staying.transactions + connecting.transactions
     expect("rows of pgbench_history", release.sql("SELECT count(*) FROM pgbench_history"), str(transactions))
+    sums = (f"(SELECT sum({table[0]}balance) FROM pgbench_{table})" for table in ("accounts", "branches", "tellers"))
+    deltas = release.sql("SELECT sum(delta) FROM pgbench_history")
+    expect("sums of the balances", release.sql(f"SELECT {', '.join(sums)}").split("|"), [deltas] * 3)
     wait_until("the old proxies have left with their clients", lambda: images_of("proxy") == {images.QUIRE_NEXT})
     restarts = kubectl("get", "pods", "-o", "jsonpath={..restartCount}")
     expect("restarts of containers", set(restarts.split()), {"0"})
-    return f"every pod was replaced under {transactions} transactions of TPC-B, and none failed"
+    retried = staying.retried + connecting.retried
+    return f"every pod was replaced under {transactions} transactions of TPC-B; {retried} were retried, and none failed"
+
+
+def pages(release: Release) -> str:
+    release.helm("upgrade", "pages.enabled=true")
+    wait_until("two page servers are listed", lambda: release.sql(PAGE_SERVERS) == "2")
+    # Their successors have empty caches.
+    kubectl("delete", "pods", "-l", "app.kubernetes.io/component=compute")
+    run_tpch(release, "tpch-pages.log")
+    served = [addons.gauge(pod, "quire_storage_page_bytes_total") or 0 for pod in release.pods("pages")]
+    expect(f"both page servers have served pages ({served} bytes)", [size > 0 for size in served], [True, True])
+
+    kubectl("delete", "pods", "-l", "app.kubernetes.io/component=compute")
+    kubectl("delete", "pod", "quire-pages-0", "--now", "--wait=false")
+    run_tpch(release, "tpch-pages-replaced.log")
+    kubectl("rollout", "status", "statefulset/quire-pages", f"--timeout={PATIENCE_SECONDS}s")
+    wait_until("two page servers are listed again", lambda: release.sql(PAGE_SERVERS) == "2")
+    return f"two page servers served {sum(served) >> 20} MiB; the 22 answers are right, also when one is replaced"
+
+
+def admin(release: Release) -> str:
+    release.helm("upgrade", "admin.pod.enabled=true")
+    output = release.follow_manual("Admin commands")
+    expect(f"the status shows a leader and the page servers ({output})", "leader" in output and "quire-pages-1" in output, True)
+    expect(f"a node is left to upgrade ({output})", "upgrade node" in output, False)
+    return "the manual's commands work in the admin pod"
+
+
+def drill(release: Release) -> str:
+    def succeeded_checks() -> list[str]:
+        return [pod["metadata"]["name"] for pod in release.pods("verify") if pod["status"]["phase"] == "Succeeded"]
+
+    wait_for_archive(release)
+    storage = [pod["metadata"]["uid"] for pod in release.pods("storage")]
+    in_job = release.follow_manual("Check the backup")
+    in_storage_pod = kubectl("exec", "quire-storage-0", "--", "quire", "restore", "--dry-run")
+    for output in (in_job, in_storage_pod):
+        expect(f"the dry run has restored ({output})", "would have restored" in output and " 0 rows" not in output, True)
+
+    release.helm("upgrade", "admin.verify.schedule=* * * * *")
+    wait_until("the scheduled check has succeeded", succeeded_checks)
+    report = kubectl("logs", succeeded_checks()[0])
+    expect(f"the check has read the archive ({report})", "a restore leads to any LSN" in report, True)
+    release.helm("upgrade", "admin.verify.schedule=")
+    expect("the storage pods", [pod["metadata"]["uid"] for pod in release.pods("storage")], storage)
+    expect("rows of lineitem", release.sql(COUNT), LINEITEMS)
+    return "a dry run works as a job and in a storage pod, and `admin verify` on a schedule"
 
 
 def restore(release: Release) -> str:
     history = "SELECT count(*), sum(delta) FROM pgbench_history"
     before = release.sql(history)
-    wait_until("all is archived", lambda: release.sql("SELECT max(archive_lag_ms) = 0 FROM quire_storage_nodes") == "t")
+    wait_for_archive(release)
     release.add_storage_volumes("second")
-    page = (ROOT / "docs/operating/kubernetes.md").read_text()
-    commands = page.split("## Restore\n")[1].split("```sh\n")[1].split("```")[0]
-    run("env", f"--chdir={ROOT}", "bash", "-euo", "pipefail", "-c", commands)
+    release.follow_manual("Restore")
     wait_until("the service answers", lambda: release.sql("SELECT 1"))
     expect("pgbench_history", release.sql(history), before)
     expect("rows of lineitem", release.sql(COUNT), LINEITEMS)
     return "the manual's commands brought the database back on empty volumes"
 
 
-ALL = [install, tpch, groups, cancel, console, scale_up, zero, upgrade, restore]
+# The upgrade comes first, so that the other steps test the new program.
+ALL = [install, upgrade, tpch, groups, cancel, console, scale_up, sessions, zero, pages, admin, drill, restore]
