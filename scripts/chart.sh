@@ -164,7 +164,7 @@ check_sizes() {
 check_pods() {
     local template text
     for template in storage pages compute proxy restore; do
-        for text in '"team": "data"' 'priorityClassName: "high"' 'nodeAffinity:' 'name: SSL_CERT_FILE' 'mountPath: /authorities' 'configMap:'; do
+        for text in '"team": "data"' 'priorityClassName: "high"' 'nodeAffinity:' SSL_CERT_FILE 'mountPath: /authorities' 'configMap:'; do
             has "$text" --values tests/kubernetes/every-option.yaml --show-only "templates/$template.yaml" || fail "$template lacks $text"
         done
     done

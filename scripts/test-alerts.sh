@@ -40,7 +40,8 @@ END
 promtool check rules "$rules" "$scratch/dashboard.yaml" >"$scratch/output" 2>&1 || fail "$(cat "$scratch/output")"
 promtool test rules "$tests" >"$scratch/output" 2>&1 || fail "$(cat "$scratch/output")"
 
-awk '/- alert:/ { if (alert) print alert; alert = $3 } /^ +page: docs/ { print alert, $2; alert = "" } END { if (alert) print alert }' "$rules" |
+awk '/- alert:/ { if (alert) print alert; alert = $3 }
+    /^ +page: docs/ { print alert, $2; alert = "" } END { if (alert) print alert }' "$rules" |
     while read -r alert page; do
         [ -f "${page%#*}" ] || fail "$alert names no page of the manual"
         grep -qw "$alert" "$tests" || fail "$alert has no test"

@@ -1,7 +1,7 @@
 # The steps are in docs/operating/kubernetes.md. Every object is named after the release: NAME below.
 #
-# storage, pages, compute and proxy end with the same values for pods, which have Kubernetes' meaning. topologySpreadConstraints replaces the
-# chart's own constraint; the others add to what the chart sets.
+# storage, pages, compute and proxy end with the same values for pods, which have Kubernetes' meaning. topologySpreadConstraints replaces
+# the chart's own constraint; the others add to what the chart sets.
 
 # Required: your build of deploy/Dockerfile, with its tag or digest.
 image: ""
@@ -9,7 +9,8 @@ imagePullPolicy: IfNotPresent
 # Names of secrets.
 imagePullSecrets: []
 
-# Refuse a cache-disk that does not fit its volume, and a memory-limit or job-memory that does not fit the pod. Otherwise Helm prints a warning.
+# Refuse a cache-disk that does not fit its volume, and a memory-limit or job-memory that does not fit the pod.
+# Otherwise Helm prints a warning.
 strictSizes: false
 
 objectStore:

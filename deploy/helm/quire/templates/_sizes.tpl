@@ -13,7 +13,7 @@ The request is capped, because the pod must still fit on a machine with a small 
 */}}
 {{- define "quire.resources" -}}
 {{- $resources := deepCopy .resources }}
-{{- $isNamed := or (hasKey ($resources.requests | default dict) "ephemeral-storage") (hasKey ($resources.limits | default dict) "ephemeral-storage") }}
+{{- $isNamed := hasKey (merge (dict) ($resources.requests | default dict) ($resources.limits | default dict)) "ephemeral-storage" }}
 {{- if and .cacheVolumeSize (not $isNamed) }}
 {{- $isSmall := lt (include "quire.bytes" .cacheVolumeSize | int64) (include "quire.bytes" "10Gi" | int64) }}
 {{- $resources = merge $resources (dict "requests" (dict "ephemeral-storage" (ternary .cacheVolumeSize "10Gi" $isSmall))) }}

@@ -1,7 +1,7 @@
 {{- if .Values.restore.enabled }}
 {{- $storage := .Values.storage }}
 {{- if has "--dry-run" .Values.restore.args }}
-{{- fail (printf "restore.args: this job is for a real restore. For a dry run: kubectl create job drill --from=cronjob/%s-drill" .Release.Name) }}
+{{- fail (printf "restore.args: for a dry run, use kubectl create job drill --from=cronjob/%s-drill" .Release.Name) }}
 {{- end }}
 {{- $store := .Values.objectStore -}}
 apiVersion: v1
