@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use quire_kit::clock::{self, Instant};
+use quire_kit::{AdmittedBytes, ByteQueue};
 use quire_proto::v1;
 use quire_types::{COMMIT_BYTES_MAX, CatalogChange, Commit, Lsn, Outcome, TxnId};
 use tokio::sync::{Notify, oneshot};
@@ -25,6 +26,9 @@ const OVERHEAD_BYTES: usize = 1 << 10;
 const SHARED_BYTES_MAX: usize = 64 << 10;
 /// The size above which a commit request uses the bulk connection for pages and uploads.
 const LARGE_BYTES: usize = 1 << 20;
+/// The most bytes of large commits that a node has sent and the leader has not answered. Further ones wait here, and not in the leader's
+/// memory. The leader admits half as much at once, so it finds the next commit waiting.
+const LARGE_IN_FLIGHT_BYTES_MAX: u32 = 16 << 20;
 /// The most commits in one group-commit request to the leader.
 const SHARED_MAX: usize = 256;
 /// The most group-commit requests in flight. Meanwhile commits queue for the next: the fewer requests, the more commits share a flush and a
@@ -40,11 +44,19 @@ const CONGESTED: Duration = Duration::from_millis(10);
 const CONGESTED_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// Commits that wait to be sent.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Commits {
+    /// The queue of commits above [`SHARED_BYTES_MAX`].
+    large: ByteQueue,
     queue: Mutex<Queue>,
     /// Notified when as many commits are queued as the next request waits for.
     gathered: Notify,
+}
+
+impl Default for Commits {
+    fn default() -> Commits {
+        Commits { large: ByteQueue::new(LARGE_IN_FLIGHT_BYTES_MAX), queue: Mutex::default(), gathered: Notify::new() }
+    }
 }
 
 impl Commits {
@@ -119,6 +131,16 @@ impl StorageClient {
     /// returns the real outcome. Any other error means that nothing happened.
     pub async fn commit(&self, commit: Commit) -> Result<Outcome, ClientError> {
         self.commit_holding(commit, None).await
+    }
+
+    /// Waits for a large commit's turn, which lasts until the result is dropped. Small commits never wait. `on_wait` is called for a large
+    /// commit, and its result is dropped when the wait ends.
+    pub async fn admit<Shown>(&self, commit: &Commit, on_wait: impl FnOnce() -> Shown) -> Option<AdmittedBytes> {
+        let bytes = Some(commit.bytes()).filter(|bytes| *bytes > SHARED_BYTES_MAX)?;
+        let (_shown, began) = (on_wait(), clock::now());
+        let admitted = self.inner.commits.large.admit(bytes).await;
+        metrics::histogram!("quire_client_admission_wait_seconds").record(clock::since(began).as_secs_f64());
+        Some(admitted)
     }
 
     /// Commits a transaction that may hold locks. If it commits, the locks are released by the time this returns.

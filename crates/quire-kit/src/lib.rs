@@ -19,6 +19,9 @@ mod thread_value;
 mod batching;
 pub use batching::BatchQueue;
 
+mod byte_queue;
+pub use byte_queue::{AdmittedBytes, ByteQueue};
+
 mod shutdown;
 pub use shutdown::Shutdown;
 

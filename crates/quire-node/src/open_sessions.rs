@@ -153,6 +153,8 @@ pub enum Wait {
     Sleep,
     /// Waits in the admission queue for large queries.
     Admission,
+    /// Waits until storage takes a large commit.
+    StorageAdmission,
 }
 
 impl Wait {
@@ -166,6 +168,7 @@ impl Wait {
             Wait::Commit => ("IPC", "SyncRep"),
             Wait::Sleep => ("Timeout", "PgSleep"),
             Wait::Admission => ("IPC", "Admission"),
+            Wait::StorageAdmission => ("IPC", "StorageAdmission"),
         }
     }
 }

@@ -13,6 +13,7 @@ use quire_types::{Commit, LogEntry, Outcome, SegmentMeta, TxnId};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, Semaphore};
 use tonic::Status;
 
+use super::admission::Admission;
 use super::locks::CommitGuard;
 use super::propose_status;
 use crate::raft::Leadership;
@@ -30,6 +31,7 @@ type Decision = Shared<BoxFuture<'static, Result<Arc<[Outcome]>, Status>>>;
 pub(crate) struct Decisions {
     replica: Arc<Replica>,
     proposals: Semaphore,
+    admission: Admission,
     objects: Objects,
     /// A lock held for reading while a commit references uploaded segments, so that garbage collection does not delete them as orphans.
     uploads: Arc<RwLock<()>>,
@@ -54,7 +56,14 @@ impl Drop for InFlightGuard {
 
 impl Decisions {
     pub(crate) fn new(replica: Arc<Replica>, objects: Objects, uploads: Arc<RwLock<()>>) -> Arc<Decisions> {
-        Arc::new(Decisions { replica, proposals: Semaphore::new(PROPOSALS_MAX), objects, uploads, under_way: Mutex::default() })
+        Arc::new(Decisions {
+            replica,
+            proposals: Semaphore::new(PROPOSALS_MAX),
+            admission: Admission::new(),
+            objects,
+            uploads,
+            under_way: Mutex::default(),
+        })
     }
 
     /// Returns the outcome of each commit. Commits not yet in flight are proposed together after `delay`. Their locks are held until they
@@ -121,6 +130,7 @@ impl Decisions {
                 return Ok(vec![outcome]);
             }
         }
+        let _turn = self.admission.admit(&commits).await;
         let _kept = self.keep_uploads(&commits).await?;
         let _permit = self.proposals.acquire().await.map_err(|_| Status::unavailable("shutting down"))?;
         if self.replica.leadership() != Some(leadership) {

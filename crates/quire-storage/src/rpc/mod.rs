@@ -10,6 +10,7 @@ use crate::replica::ProposeError;
 pub(crate) mod admin;
 pub(crate) mod announced;
 pub(crate) mod announcer;
+mod admission;
 mod decisions;
 mod descriptions;
 pub(crate) mod directory;

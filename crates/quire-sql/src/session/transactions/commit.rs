@@ -2,6 +2,7 @@
 
 use quire_client::StorageClient;
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
+use quire_node::open_sessions::Wait;
 use quire_types::Outcome;
 
 use crate::SqlError;
@@ -68,8 +69,11 @@ impl Session {
         let told = transaction.distinct_notifications();
         let mut rechecks = 0;
         loop {
+            let (client, commit, listed) = (&self.statement.engine.client, transaction.to_commit()?, &self.listed);
+            let turn = client.admit(&commit, move || listed.shared().waits_for(Wait::StorageAdmission)).await;
             let committing = self.cancel.committing();
-            let outcome = send(&self.statement.engine.client, &transaction).await?;
+            let outcome = client.commit_holding(commit, transaction.locks().owner()).await.map_err(client_error)?;
+            drop(turn);
             if let Outcome::Committed(lsn) = outcome {
                 self.temp = temp;
                 if !told.is_empty() {
@@ -96,7 +100,7 @@ impl Session {
     }
 }
 
-/// Sends a transaction's commit to the log, and returns the outcome.
+/// Sends a small transaction's commit to the log, and returns the outcome.
 pub(crate) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
     client.commit_holding(transaction.to_commit()?, transaction.locks().owner()).await.map_err(client_error)
 }
