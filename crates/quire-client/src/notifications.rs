@@ -39,6 +39,16 @@ impl StorageClient {
 }
 
 impl NotificationSubscription {
+    /// Returns the LSN up to which all notifications have been received.
+    pub fn heard(&self) -> Lsn {
+        self.heard
+    }
+
+    /// Lets a new subscription begin after an earlier LSN.
+    pub fn after(self, heard: Lsn) -> NotificationSubscription {
+        NotificationSubscription { heard, stream: None, ..self }
+    }
+
     /// Returns the next commit's notifications and the LSN up to which all have been received. The list is empty if only the LSN advanced.
     pub async fn next(&mut self) -> Result<(Lsn, Vec<Notification>), NotificationsMissed> {
         loop {

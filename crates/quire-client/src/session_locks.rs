@@ -102,6 +102,17 @@ impl SessionLocks {
         }
     }
 
+    /// Acquires the advisory locks that the session with the id `from` holds on another node. No other session gets one in between.
+    pub async fn inherit(&mut self, locks: impl Iterator<Item = AdvisoryLock>, from: u64) -> Result<(), LocksLost> {
+        let Carrier::Connection(held) = &self.0 else { return Err(LocksLost("locks move from level 10 of the log on".into())) };
+        let wanted: Vec<_> = locks.map(named).map(|(name, mode)| WantedLock::new(name, mode)).collect();
+        let if_locked = IfLocked::Inherit(from);
+        let options = LockWaitOptions { if_locked, timeout: None, deadlock_timeout: Duration::ZERO, on_wait: &|_| Box::new(()) };
+        held.locks.take(&wanted, options).await.map_err(|error| LocksLost(error.to_string()))?;
+        let has_all = wanted.iter().all(|lock| held.locks.holds(lock.name, lock.mode));
+        (has_all && !held.locks.has_lost_locks()).then_some(()).ok_or_else(expelled)
+    }
+
     /// Releases advisory locks without waiting for the leader.
     pub fn give_back(&mut self, locks: Vec<AdvisoryLock>) {
         match &mut self.0 {

@@ -57,6 +57,9 @@ pub enum IfLocked {
     WaitAhead,
     /// Wait until the current holders have released the lock, without blocking others and without acquiring it.
     Outwait,
+    /// Acquire advisory locks beside the session with this id, which holds them and moves to this node. Fail with [`LockError::Busy`] if
+    /// that session lacks one.
+    Inherit(u64),
 }
 
 /// The wait policy and timeouts of a lock request.
@@ -393,7 +396,7 @@ impl TransactionLocks {
     fn request(&self, patience: LockWaitOptions<'_>, enough: usize) -> v1::TakeLocks {
         let policy = match patience.if_locked {
             IfLocked::Wait => Policy::Wait,
-            IfLocked::Fail => Policy::NoWait,
+            IfLocked::Fail | IfLocked::Inherit(_) => Policy::NoWait,
             IfLocked::Skip { .. } => Policy::Skip,
             IfLocked::WaitAhead => Policy::Ahead,
             IfLocked::Outwait => Policy::Outwait,
@@ -405,6 +408,7 @@ impl TransactionLocks {
             enough: enough.min(REQUEST_LOCKS_MAX) as u32,
             timeout_ms: patience.timeout.map_or(0, milliseconds),
             deadlock_timeout_ms: milliseconds(patience.deadlock_timeout),
+            heir_of: if let IfLocked::Inherit(from) = patience.if_locked { from } else { 0 },
             ..Default::default()
         }
     }

@@ -31,6 +31,10 @@ pub enum ListenCommand {
     UnlistenAll,
 }
 
+/// The channels of a session that moves to another node, each with the LSN up to which its client has received the notifications.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct ListenPosition(BTreeMap<String, u64>);
+
 /// The sessions of a compute node that listen for notifications.
 #[derive(Default)]
 pub struct Listeners {
@@ -49,16 +53,62 @@ struct ListenerState {
 impl Listeners {
     /// Registers a session's inbox for the notifications from the storage client's last snapshot on.
     pub fn enter(self: &Arc<Self>, client: &StorageClient, inbox: &Arc<Inbox>) -> Result<(), NotificationsMissed> {
-        let mut state = self.state.lock();
+        self.register(&mut self.state.lock(), client, inbox)
+    }
+
+    fn register(
+        self: &Arc<Self>,
+        state: &mut ListenerState,
+        client: &StorageClient,
+        inbox: &Arc<Inbox>,
+    ) -> Result<(), NotificationsMissed> {
         if !state.is_open {
             let listening = client.listening()?;
             state.is_open = true;
+            self.heard.send_modify(|heard| *heard = listening.heard().max(*heard));
             threads::serve("notifications", hear(self.clone(), listening));
         }
         let is_new = !state.inboxes.iter().any(|entered| std::ptr::eq(entered.as_ptr(), Arc::as_ptr(inbox)));
         if is_new {
             state.inboxes.push(Arc::downgrade(inbox));
         }
+        Ok(())
+    }
+
+    /// Takes a session's queued notifications, and returns them with the position from which another node continues.
+    pub fn hand_over(&self, inbox: &Inbox) -> Result<(Vec<Notification>, ListenPosition), SqlError> {
+        let _undisturbed = self.state.lock();
+        let (queued, heard) = (inbox.take()?, *self.heard.borrow());
+        Ok((queued, ListenPosition(inbox.state.lock().channels.iter().map(|(name, since)| (name.clone(), heard.max(*since).0)).collect())))
+    }
+
+    /// Lets a session from another node listen on from its position there, without a gap or a repetition.
+    pub async fn take_over(
+        self: &Arc<Self>,
+        client: &StorageClient,
+        (inbox, database): (&Arc<Inbox>, DatabaseId),
+        ListenPosition(channels): ListenPosition,
+    ) -> Result<(), NotificationsMissed> {
+        // The node's stream brings what comes after `joined`, and a stream of the session's own brings what came before.
+        let joined = {
+            let mut state = self.state.lock();
+            self.register(&mut state, client, inbox)?;
+            let (joined, mut own) = (*self.heard.borrow(), inbox.state.lock());
+            own.database = database;
+            own.channels = channels.iter().map(|(name, since)| (name.clone(), joined.max(Lsn(*since)))).collect();
+            joined
+        };
+        let mut earlier = client.listening()?.after(channels.values().min().map_or(joined, |since| Lsn(*since)));
+        let mut missed = vec![];
+        while earlier.heard() < joined {
+            let (lsn, told) = earlier.next().await?;
+            let is_missed =
+                |told: &Notification| told.database == database && channels.get(&told.channel).is_some_and(|since| lsn.0 > *since);
+            missed.extend(told.into_iter().filter(|told| lsn <= joined && is_missed(told)));
+        }
+        let mut own = inbox.state.lock();
+        own.notifications.splice(..0, missed);
+        own.tidy();
         Ok(())
     }
 

@@ -209,6 +209,16 @@ impl LockTable {
         Answer::Waits
     }
 
+    /// Grants an advisory lock that the session `from` holds, without waiting for that session or for the lock's waiters.
+    pub(crate) fn inherit(&mut self, asked: RequestKey, name: LockName, mode: LockMode, from: u64) -> Answer {
+        let lock = self.locks.get(&name).filter(|_| matches!(name, LockName::Advisory { .. }));
+        if !lock.is_some_and(|lock| lock.holds.iter().any(|hold| hold.mode == mode && self.session(hold.owner).id == from)) {
+            return Answer::Busy;
+        }
+        self.grant(name, &Wait { asked, mode, policy: Policy::NoWait, since: self.clock });
+        Answer::Granted
+    }
+
     fn grant(&mut self, name: LockName, wait: &Wait) {
         if wait.policy != Policy::Outwait {
             self.clock += 1;

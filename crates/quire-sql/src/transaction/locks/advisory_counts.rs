@@ -55,6 +55,16 @@ impl Counts {
         !self.session.is_empty()
     }
 
+    /// Returns the session-level advisory locks, each with its count.
+    pub(super) fn of_session(&self) -> Vec<(AdvisoryLock, u64)> {
+        self.session.iter().map(|(lock, count)| (*lock, *count)).collect()
+    }
+
+    /// Records the session-level advisory locks that a session has brought from another node.
+    pub(super) fn inherit(&mut self, locks: Vec<(AdvisoryLock, u64)>) {
+        self.session.extend(locks);
+    }
+
     /// Takes an advisory lock once more if the session already holds it for the same duration (`level`). Returns whether it did.
     pub(super) fn take_again(&mut self, lock: AdvisoryLock, level: Level, depth: usize) -> bool {
         let is_held = match level {

@@ -108,6 +108,24 @@ impl AdvisoryLocks {
         self.shared.state.lock().counts.has_session_locks()
     }
 
+    /// Returns the session-level advisory locks, each with its count. Fails with 57P01 if they were lost.
+    pub(crate) fn of_session(&self) -> Result<Vec<(AdvisoryLock, u64)>, SqlError> {
+        self.lost().map_or_else(|| Ok(self.shared.state.lock().counts.of_session()), Err)
+    }
+
+    /// Takes over the advisory locks that the session holds on its previous node, where it has the id `from`.
+    pub(crate) async fn inherit(&self, locks: Vec<(AdvisoryLock, u64)>, from: u64) -> Result<(), SqlError> {
+        let locker = self.shared.locker.get().ok_or_else(|| SqlError::internal("advisory locks are a session's"))?;
+        let mut inherited = locker.client.session_locks(locker.session).await.map_err(client_error)?;
+        let taken = inherited.inherit(locks.iter().map(|(lock, _)| *lock), from).await;
+        taken.map_err(|error| SqlError::new(sqlstate::CANNOT_CONNECT_NOW, error.to_string()))?;
+        *self.shared.stream.lock().await = Some(inherited);
+        let mut state = self.shared.state.lock();
+        state.counts.inherit(locks);
+        state.is_in_use = true;
+        Ok(())
+    }
+
     /// Returns the error that terminates the session if it has lost its advisory locks, since it must not continue without them.
     pub(crate) fn lost(&self) -> Option<SqlError> {
         self.shared.state.lock().is_lost.then(lost_advisory_locks)

@@ -221,6 +221,7 @@ fn take_named(table: &mut LockTable, asked: RequestKey, take: &v1::TakeLocks) ->
         let stopped = match conflicting_set(table, asked.owner, (name, mode), lock.row, wire) {
             Some(_) if wire == WirePolicy::Ahead => Stopped::Busy,
             Some(set) => wait_for_set(table, asked, set, policy),
+            None if take.heir_of != 0 => stopped_by(table.inherit(asked, name, mode, take.heir_of)),
             None => stopped_by(table.ask(asked, name, mode, policy)),
         };
         match stopped {
