@@ -92,6 +92,9 @@ mod lookups;
 pub use lookups::{FoundKeys, KeySearch, Seek, SeekAnswer};
 pub use quire_types::PICKED_ROWS_MAX;
 
+mod definitions;
+pub use definitions::{decode_definitions, encode_definitions};
+
 mod scan_share;
 pub use scan_share::ScanShare;
 

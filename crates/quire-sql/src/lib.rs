@@ -54,6 +54,7 @@ pub use quire_syntax::short_texts::is_short;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::engine::startup::{open_session, start_engine};
+pub use session::handover::{Handover, is_handed_over};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, resume_session, statement_text};
 pub use session::prepared::{Prepared, Request};
 pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

@@ -13,6 +13,7 @@ pub(crate) mod forecast;
 pub(crate) mod functions;
 pub(crate) mod known_texts;
 pub(crate) mod moving;
+pub(crate) mod handover;
 pub(crate) mod notifications;
 pub(crate) mod prepared;
 pub(crate) mod prepared_statements;

@@ -27,6 +27,7 @@ use crate::base::result::CHANGED_RESULT;
 use crate::base::wire_type::WireType;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
+use crate::session::handover::is_handed_over;
 use crate::session::prepared::Prepared;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::named_statements::ListedStatement;
@@ -90,11 +91,11 @@ pub fn lost_transaction() -> SqlError {
         .with_hint("The transaction might succeed if retried.")
 }
 
-fn encoded(key: &str, value: &impl Serialize) -> StateEntry {
+pub(super) fn encoded(key: &str, value: &impl Serialize) -> StateEntry {
     (key.to_string(), serde_json::to_vec(value).expect("a session's state is plain data"))
 }
 
-fn decoded<T: DeserializeOwned>((key, value): &StateEntry) -> Result<T, SqlError> {
+pub(super) fn decoded<T: DeserializeOwned>((key, value): &StateEntry) -> Result<T, SqlError> {
     serde_json::from_slice(value)
         .map_err(|error| SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("the session's {key} cannot be read: {error}")))
 }
@@ -296,11 +297,14 @@ pub fn resume_session<'a>(
         let login = Some(Login::new(&user, &catalog.access));
         let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
         let mut session = Session::open(engine.clone(), options)?;
-        state.iter().try_for_each(|entry| session.restore(entry))?;
+        state.iter().filter(|entry| !is_handed_over(entry)).try_for_each(|entry| session.restore(entry))?;
         // An earlier version hands over only the names of roles.
         session.statement.cell.bind_roles(&catalog.access);
         session.reported_superuser = session.statement.settings.lock().is_superuser();
         session.apply_settings();
+        for entry in state.iter().filter(|entry| is_handed_over(entry)) {
+            Box::pin(session.take_over(entry)).await?;
+        }
         Ok(session)
     }
     .boxed()

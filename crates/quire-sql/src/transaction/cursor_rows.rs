@@ -2,12 +2,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::compute::interleave_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::{self, BoxStream, StreamExt};
 use quire_error::sqlstate;
+use quire_kit::clock;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
@@ -98,7 +100,76 @@ pub(crate) struct ScrolledRows {
     place: Option<Arc<CursorPosition>>,
 }
 
+/// All rows that a cursor can still return, with its position, for a session that moves to another node.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct RemainingRows<Batch> {
+    read: Vec<Batch>,
+    unread: Vec<Batch>,
+    forgotten: usize,
+    at: usize,
+    is_past_end: bool,
+    /// Whether the cursor was declared with SCROLL or with NO SCROLL; `None` if with neither.
+    scroll: Option<bool>,
+}
+
+impl<Batch> RemainingRows<Batch> {
+    /// Converts each batch.
+    pub(crate) fn try_map<To>(self, convert: impl Fn(&Batch) -> Result<To, SqlError>) -> Result<RemainingRows<To>, SqlError> {
+        let all = |batches: &[Batch]| batches.iter().map(&convert).collect::<Result<Vec<_>, _>>();
+        let RemainingRows { forgotten, at, is_past_end, scroll, .. } = self;
+        Ok(RemainingRows { read: all(&self.read)?, unread: all(&self.unread)?, forgotten, at, is_past_end, scroll })
+    }
+}
+
 impl ScrolledRows {
+    /// Reads the cursor's query to its end without moving the cursor, and deducts the rows' size from `bytes_left`. Returns `None` if the
+    /// rows are larger, or the query fails or is not done within `time`. A later FETCH gets the rows and the error in any case.
+    pub(crate) async fn remaining(&mut self, bytes_left: &mut usize, time: Duration) -> Option<RemainingRows<RecordBatch>> {
+        *bytes_left = bytes_left.checked_sub(self.read.iter().map(bytes_of_rows).sum()).filter(|_| !self.is_broken)?;
+        let (mut ahead, mut rest) = (vec![], std::mem::replace(&mut self.unread_batches, stream::empty().boxed()));
+        let reading = async {
+            while let Some(rows) = rest.next().await {
+                let left = rows.as_ref().ok().and_then(|rows| bytes_left.checked_sub(bytes_of_rows(rows)));
+                ahead.push(rows);
+                *bytes_left = left?;
+            }
+            Some(())
+        };
+        if clock::timeout(time, reading).await.ok().flatten().is_none() {
+            self.unread_batches = stream::iter(ahead).chain(rest).boxed();
+            return None;
+        }
+        let unread = ahead.iter().flatten().cloned().collect();
+        self.unread_batches = stream::iter(ahead).boxed();
+        let scroll = match self.behind {
+            ScrollBuffer::All(_) => Some(true),
+            ScrollBuffer::Few => None,
+            ScrollBuffer::None => Some(false),
+        };
+        let ScrolledRows { forgotten, at, is_past_end, .. } = *self;
+        Some(RemainingRows { read: self.read.iter().cloned().collect(), unread, forgotten, at, is_past_end, scroll })
+    }
+
+    /// Continues a cursor from another node. `kept` accounts for the rows of a SCROLL cursor.
+    pub(crate) fn resume(rows: RemainingRows<RecordBatch>, kept: MemoryReservation) -> Result<ScrolledRows, SqlError> {
+        let RemainingRows { read, unread, forgotten, at, is_past_end, scroll } = rows;
+        let behind = match scroll {
+            Some(true) => {
+                kept.try_grow(read.iter().map(bytes_of_rows).sum()).map_err(datafusion_error)?;
+                ScrollBuffer::All(kept)
+            }
+            Some(false) => ScrollBuffer::None,
+            None => ScrollBuffer::Few,
+        };
+        Ok(ScrolledRows {
+            read: read.into(),
+            forgotten,
+            at,
+            is_past_end,
+            ..ScrolledRows::new(stream::iter(unread).map(Ok).boxed(), behind)
+        })
+    }
+
     pub(crate) fn new(unread_batches: BoxStream<'static, Result<RecordBatch, SqlError>>, behind: ScrollBuffer) -> ScrolledRows {
         ScrolledRows {
             unread_batches,

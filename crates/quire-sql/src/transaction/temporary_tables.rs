@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_types::{
-    Catalog, CatalogChange, CommentTarget, ConstraintKind, FunctionId, Grant, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef,
-    TableId, TriggerDef, ViewDef,
+    AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, FIRST_ROLE, FunctionId, Grant, RightsTarget, RoleId, SchemaDef,
+    SequenceDef, TableDef, TableId, TriggerChange, TriggerDef, ViewDef,
 };
 use sqlparser::ast::OnCommit;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
+use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::PendingWrite;
 
 /// A session's temporary tables and views, between transactions.
@@ -75,6 +76,23 @@ impl TempObjects {
             sequences: sequences.map(|(id, sequence)| (*id, sequence.clone())).collect(),
             ..TempObjects::default()
         }
+    }
+
+    /// Returns the catalog changes that create the temporary objects. `own` has the positions of their sequences.
+    pub(crate) fn definitions(&self, own: &OwnSequences) -> Vec<CatalogChange> {
+        let schema = self.schema.iter().map(|schema| CatalogChange::CreateSchema(schema.as_ref().clone()));
+        let tables = self.tables.values().map(|table| CatalogChange::CreateTable(table.as_ref().clone()));
+        let views = self.views.values().map(|view| CatalogChange::CreateView { view: view.as_ref().clone(), replace: false });
+        let sequences = self.sequences.values().map(|sequence| {
+            let position = own.uncommitted(sequence.id).unwrap_or(sequence.position);
+            CatalogChange::CreateSequence(SequenceDef { position, ..sequence.as_ref().clone() })
+        });
+        let triggers = self.triggers.iter().map(|trigger| CatalogChange::Trigger(TriggerChange { was: None, now: Some(trigger.clone()) }));
+        let comments = self.comments.iter().map(|(of, text)| CatalogChange::SetComment { target: of.clone(), text: Some(text.clone()) });
+        let owners = self.owners.iter().map(|(of, now)| AccessChange::Owner { of: *of, was: FIRST_ROLE.0, now: *now });
+        let grants = self.grants.iter().map(|(on, now)| AccessChange::Grants { on: *on, was: None, now: Some(now.clone()) });
+        let access = owners.chain(grants).map(CatalogChange::Access);
+        schema.chain(tables).chain(views).chain(sequences).chain(triggers).chain(comments).chain(access).collect()
     }
 
     /// Applies ON COMMIT DELETE ROWS and ON COMMIT DROP after the transaction has committed.
