@@ -17,11 +17,15 @@ async fn silent_connections_keep_nobody_out() -> Result<()> {
         for _ in 0..8 {
             silent.push(Raw::dial(&quire).await?);
         }
-        let clients = [quire.connect().await?, quire.connect().await?, quire.connect().await?];
+        // Superusers have three more places.
+        let mut clients = vec![];
+        for _ in 0..6 {
+            clients.push(quire.connect().await?);
+        }
         for client in &clients {
             client.query_one("SELECT 1", &[]).await?;
         }
-        let refused = quire.connect().await.err().context("a fourth session")?;
+        let refused = quire.connect().await.err().context("a seventh session")?;
         ensure!(format!("{refused:#}").contains("too many clients"), "{refused:#}");
         // Those that have waited longest made room for others, and were told.
         let answer = silent[0].rest().await?;

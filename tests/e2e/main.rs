@@ -64,6 +64,7 @@ mod peers;
 mod pg_dump;
 mod pgbench;
 mod plans;
+mod handover;
 mod proxy;
 mod psql;
 mod psql_golden;

@@ -13,7 +13,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Connects to a compute node, and returns the client and a channel with its notifications.
 async fn connect(cluster: &Cluster, node: usize) -> Result<(Client, mpsc::UnboundedReceiver<String>)> {
-    let address = cluster.addresses().get(node).context("there is no such compute node")?.clone();
+    listener_at(cluster.addresses().get(node).context("there is no such compute node")?).await
+}
+
+pub(crate) async fn listener_at(address: &str) -> Result<(Client, mpsc::UnboundedReceiver<String>)> {
     let (client, mut connection) = tokio_postgres::connect(&format!("postgresql://quire@{address}/quire"), NoTls).await?;
     let (told, heard) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -27,7 +30,7 @@ async fn connect(cluster: &Cluster, node: usize) -> Result<(Client, mpsc::Unboun
     Ok((client, heard))
 }
 
-async fn next(heard: &mut mpsc::UnboundedReceiver<String>) -> Result<String> {
+pub(crate) async fn next(heard: &mut mpsc::UnboundedReceiver<String>) -> Result<String> {
     tokio::time::timeout(PATIENCE, heard.recv()).await.context("no notification came")?.context("the connection is gone")
 }
 

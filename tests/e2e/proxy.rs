@@ -14,13 +14,13 @@ use crate::raw::{Raw, fatal, query, values};
 const OWN_NODE: &str = "SELECT node FROM quire_sessions WHERE pid = pg_backend_pid()";
 
 /// Returns the zero-based index of the compute node that runs a session.
-async fn node_of(client: &Client) -> Result<usize> {
+pub(crate) async fn node_of(client: &Client) -> Result<usize> {
     let name = lines(client, OWN_NODE).await?.concat();
     Ok(name.strip_prefix('c').with_context(|| format!("the session is on {name:?}"))?.parse::<usize>()? - 1)
 }
 
 /// Starts two compute nodes behind a proxy, creates a table `t`, and connects through the proxy.
-async fn behind_a_proxy() -> Result<(Cluster, Client)> {
+pub(crate) async fn behind_a_proxy() -> Result<(Cluster, Client)> {
     let cluster = named(2).proxies(1).start().await?;
     let client = connect(&cluster.proxy_address(0)).await?;
     client.batch_execute("CREATE TABLE t (a int PRIMARY KEY)").await?;
@@ -140,17 +140,9 @@ async fn a_view_says_why_a_session_cannot_move() -> Result<()> {
         client.batch_execute(frees).await?;
         until_lines(&watcher, &pin, &["NULL"]).await?;
     }
-    // A pinned session goes on while its node drains, and moves as soon as it can.
-    let node = node_of(&client).await?;
-    client.batch_execute("SELECT pg_advisory_lock(2)").await?;
-    cluster.compute(node).drain()?;
-    until_lines(&client, "SELECT count(*) FROM quire_nodes WHERE state = 'draining'", &["1"]).await?;
-    ensure!(lines(&client, "SELECT pg_advisory_unlock(2)").await? == ["t"]);
-    ensure!(cluster.compute(node).ended().await? == Some(0));
-    ensure!(node_of(&client).await? == 1 - node);
-    // It does not go on without what it has held.
+    // A session whose node dies does not go on without what it has held.
     client.batch_execute("SELECT pg_advisory_lock(3)").await?;
-    cluster.compute(node).restart().await?;
+    let node = 1 - node_of(&client).await?;
     let (watcher, pid) = (cluster.connect(node).await?, pid_of(&client).await?);
     cluster.compute(1 - node).kill9()?;
     ensure!(client.batch_execute("SELECT 1").await.is_err());

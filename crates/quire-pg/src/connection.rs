@@ -14,12 +14,13 @@ use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In}
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_sql::{ImplicitTransaction, Inbox, ParsedStatement, Request, Response, Session, SqlError, TransactionStatus};
+use quire_types::Notification;
 
 use crate::extended::ExtendedQueryState;
 use crate::frame::IncomingMessage;
 use crate::logged_text::without_passwords;
 use crate::place::RunOn;
-use crate::relayed::{ANSWERED, ENDED, RelayedState, is_counted, put_control};
+use crate::relayed::{ANSWERED, ENDED, HAND_OVER, RelayedState, is_counted, put_control};
 use crate::results::Results;
 use crate::rows::Formats;
 use crate::serve::{CLOSE_TIMEOUT, ServerState, Stop};
@@ -154,6 +155,13 @@ impl Connection {
                     None => return Ok(()),
                 },
             };
+            if incoming.control == Some(HAND_OVER) && self.is_at_rest {
+                if Box::pin(self.hand_over()).await? {
+                    return Ok(());
+                }
+                self.silence = self.session.silence();
+                continue;
+            }
             self.is_at_rest &= !is_counted(incoming.kind);
             if self.skipping && !incoming.ends_skipping() {
                 continue;
@@ -237,10 +245,14 @@ impl Connection {
     }
 
     fn send_notifications(&mut self) -> Result<(), WireError> {
-        for told in self.inbox.take().map_err(WireError::Protocol)? {
+        self.send_these_notifications(self.inbox.take().map_err(WireError::Protocol)?);
+        Ok(())
+    }
+
+    pub(crate) fn send_these_notifications(&mut self, notifications: Vec<Notification>) {
+        for told in notifications {
             self.wire.send(Out::NotificationResponse(NotificationResponse::new(told.pid, told.channel, told.payload)));
         }
-        Ok(())
     }
 
     /// Closes the session and the connection, after sending the fatal error in `result` if there is one.

@@ -9,6 +9,7 @@ use quire_error::sqlstate;
 use quire_sql::{Encoding, SqlError};
 
 use crate::encoding::decoded;
+use crate::relayed::CONTROL;
 
 /// The type byte of the FunctionCall message, which pgwire lacks.
 const FUNCTION_CALL: u8 = b'F';
@@ -22,6 +23,8 @@ const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
 pub(crate) struct IncomingMessage {
     /// The message's type byte.
     pub(crate) kind: u8,
+    /// The subtype, if this is a proxy's control message. `message` is then an error.
+    pub(crate) control: Option<u8>,
     /// The decoded message, or a decoding error that does not end the session.
     pub(crate) message: Result<PgWireFrontendMessage, SqlError>,
 }
@@ -66,9 +69,20 @@ pub(crate) fn split(buffer: &mut BytesMut, bytes_max: usize, encoding: Option<&E
         | copy::MESSAGE_TYPE_BYTE_COPY_DONE
         | copy::MESSAGE_TYPE_BYTE_COPY_FAIL
         | startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY => SMALL_MESSAGE_BYTES_MAX,
-        other => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid frontend message type {other}"))),
+        other => return Err(invalid_type(other)),
     };
-    Ok(cut(buffer, bytes_max)?.map(|body| IncomingMessage { kind, message: decode(kind, Fields(body, encoding)) }))
+    Ok(cut(buffer, bytes_max)?.map(|body| IncomingMessage { kind, control: None, message: decode(kind, Fields(body, encoding)) }))
+}
+
+/// Builds the error 08P01 for a type byte that no client sends.
+pub(crate) fn invalid_type(kind: u8) -> SqlError {
+    SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("invalid frontend message type {kind}"))
+}
+
+/// Removes the next complete message from `buffer`, which begins with a proxy's control message.
+pub(crate) fn split_control(buffer: &mut BytesMut) -> Result<Option<IncomingMessage>, SqlError> {
+    let message = |body: Bytes| IncomingMessage { kind: CONTROL, control: body.first().copied(), message: Err(invalid_type(CONTROL)) };
+    Ok(cut(buffer, SMALL_MESSAGE_BYTES_MAX)?.map(message))
 }
 
 /// Removes the next complete message from `buffer` and returns its body, or `None` if more bytes are needed.

@@ -10,12 +10,13 @@ use bytes::{BufMut, Bytes};
 use quire_client::is_same_secret;
 use quire_error::sqlstate;
 use quire_kit::clock;
-use quire_sql::{Encryption, Login, Session, SessionOptions, SqlError, StateEntry};
+use quire_sql::{Encryption, Login, Session, SessionOptions, SqlError, StateEntry, TransactionStatus, is_handed_over};
 use serde::{Deserialize, Serialize};
 
 use crate::connection::Connection;
+use crate::place::RunOn;
 use crate::serve::{ServerState, SessionPermit};
-use crate::session_state::{LARGE_STATE, StateAccount};
+use crate::session_state::{LARGE_STATE, State, StateAccount};
 use crate::startup::{ClientInfo, open_session, refuse, send_login_success, shutting_down};
 use crate::stream::Stream;
 use crate::wire::{Wire, WireError, protocol_violation};
@@ -26,7 +27,7 @@ pub(crate) const CONTROL: u8 = b'x';
 pub(crate) const HELLO: u8 = b'H';
 /// The control message, sent in both directions, with one entry of the session's state: its key, a zero byte and its value.
 pub(crate) const STATE: u8 = b'S';
-/// The control message by which a node confirms that the session is open.
+/// The control message by which a node confirms that the session is open. A further byte says that the node knows [`HAND_OVER`].
 pub(crate) const ACCEPTED: u8 = b'A';
 /// The control message from node to proxy with the reason why the session cannot move to another node. An empty reason means that it can
 /// move again.
@@ -36,6 +37,15 @@ pub(crate) const PIN: u8 = b'P';
 pub(crate) const ANSWERED: u8 = b'R';
 /// The control message by which a node announces that it ends the session deliberately, before it sends the client the reason.
 pub(crate) const ENDED: u8 = b'E';
+/// The control message by which a proxy asks for what pins an idle session. The node answers with [`PINNED_STATE`] messages and [`HANDED`].
+/// It then sends nothing until the proxy sends [`RESUME`] or Terminate.
+pub(crate) const HAND_OVER: u8 = b'M';
+/// The control message from node to proxy with a state entry that the next node needs, and that the proxy does not keep.
+pub(crate) const PINNED_STATE: u8 = b'C';
+/// The control message that ends a node's answer to [`HAND_OVER`]. Its byte is 1 if the session can move, and 0 if not.
+pub(crate) const HANDED: u8 = b'D';
+/// The control message by which a proxy says that the session stays after a [`HAND_OVER`].
+pub(crate) const RESUME: u8 = b'G';
 
 /// The size limit of the proxy's first message to a node ([`Hello`]). A startup packet has at most 10,000 bytes, and JSON takes up to six
 /// bytes for each.
@@ -93,12 +103,17 @@ pub(crate) struct Hello {
     pub(crate) entries: usize,
     /// Set if the session lost a transaction block with its previous node. The value is whether the client has yet to be told.
     pub(crate) lost_block: Option<bool>,
+    /// Whether the proxy may send [`HAND_OVER`], and keeps its clients from sending control messages.
+    pub(crate) hands_over: bool,
+    /// Whether the role was a superuser at login. Only the proxy uses this.
+    #[serde(skip)]
+    pub(crate) is_superuser: bool,
 }
 
 impl Hello {
     /// Builds the message with which a proxy opens a session on a node, for a client that this process has authenticated.
     pub(crate) fn of(shared: &ServerState, options: SessionOptions) -> Hello {
-        let role = options.login.as_ref().and_then(Login::role_id);
+        let (role, is_superuser) = (options.login.as_ref().and_then(Login::role_id), options.is_superuser());
         let SessionOptions { user, database, parameters, group, local, encryption, offers_tls, is_monitor, .. } = options;
         let (client, pid, secret) = (options.peer.parse().ok(), options.backend_pid, options.cancel_secret);
         let (proxy, checks) = (shared.node.name.clone(), shared.access.checks());
@@ -117,6 +132,8 @@ impl Hello {
             pid,
             secret,
             is_monitor,
+            hands_over: true,
+            is_superuser,
             ..Hello::default()
         }
     }
@@ -130,10 +147,12 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, connection: quir
     });
     let opened = clock::timeout(shared.options.startup_timeout, Box::pin(open(shared, &mut wire))).await;
     match opened.unwrap_or_else(|_| Err(protocol_violation("no startup packet in time"))) {
-        Ok((session, _place, client_info, relayed)) => {
+        Ok((session, place, client_info, relayed)) => {
             let mut connection = Connection::new(shared.clone(), wire, session, client_info);
             connection.relayed = Some(relayed);
             let ended = connection.run().await;
+            // The proxy sends the next session as soon as this connection is closed.
+            drop(place);
             connection.end(ended).await;
         }
         Err(error) => refuse(wire, error).await,
@@ -155,7 +174,8 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
             .push(state_entry(&read(wire, STATE, ENTRY_BYTES_MAX).await?).ok_or_else(|| protocol_violation("invalid state of a session"))?);
     }
     // A proxy has counted its parked sessions as its clients.
-    let place = if shared.proxy.is_some() { None } else { Some(shared.place()?) };
+    let take_place = |is_superuser| shared.proxy.is_none().then(|| shared.place(is_superuser)).transpose();
+    wire.takes_controls = hello.hands_over;
     let Hello { user, database, parameters, group, client, local, encryption, offers_tls, pid, secret, is_monitor, .. } = hello;
     let peer = client.ok_or_else(|| protocol_violation("the session has no client"))?;
     let client_info = ClientInfo { user: user.clone(), database: database.clone(), peer, pid };
@@ -176,8 +196,10 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         is_monitor,
         ..SessionOptions::default()
     };
-    let mut session = if state.is_empty() {
-        let login = shared.engine.login(&options.user).await.map_err(WireError::Protocol)?;
+    let (place, mut session) = if state.is_empty() {
+        // The console's own sessions report on an outage.
+        let login = if is_monitor { shared.engine.login(&options.user) } else { shared.engine.login_if_available(&options.user) };
+        let login = login.await.map_err(WireError::Protocol)?;
         if hello.role.is_some_and(|role| Some(role) != login.role_id()) {
             return Err(WireError::Protocol(SqlError::new(
                 sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -185,11 +207,12 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
             )));
         }
         options.login = Some(login);
-        open_session(shared, options)?
+        (take_place(options.is_superuser())?, open_session(shared, options)?)
     } else {
-        quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?
+        (take_place(false)?, quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?)
     };
-    put_control(&mut wire.output, ACCEPTED, &[]);
+    state.retain(|entry| !is_handed_over(entry));
+    put_control(&mut wire.output, ACCEPTED, &[&[1]]);
     if state.is_empty() {
         send_login_success(wire, &session, pid, secret);
     }
@@ -222,6 +245,35 @@ pub(crate) struct RelayedState {
 }
 
 impl Connection {
+    /// Answers [`HAND_OVER`], and waits for the proxy's decision. Returns whether the session has left.
+    pub(crate) async fn hand_over(&mut self) -> Result<bool, WireError> {
+        let is_whole = self.relayed.as_ref().is_some_and(|relayed| !relayed.state.withholds());
+        let mut entries = None;
+        if is_whole && self.session.transaction_status() == TransactionStatus::Idle {
+            let handover = self.guarded(RunOn::StatementThreads, |session| session.hand_over()).await?;
+            // An error means that the session has lost its locks or notifications.
+            if let Some(handover) = handover.map_err(WireError::Protocol)? {
+                self.send_these_notifications(handover.notifications);
+                entries = Some(handover.entries).filter(|entries| State::can_hold(entries));
+            }
+        }
+        for (key, value) in entries.iter().flatten() {
+            put_control(&mut self.wire.output, PINNED_STATE, &[key.as_bytes(), &[0], value]);
+        }
+        put_control(&mut self.wire.output, HANDED, &[&[u8::from(entries.is_some())]]);
+        self.wire.flush().await?;
+        let decision = tokio::select! {
+            biased;
+            incoming = self.wire.read() => incoming?,
+            error = self.session.is_to_end() => return Err(WireError::Protocol(error)),
+        };
+        let has_left = decision.is_none_or(|incoming| incoming.control != Some(RESUME));
+        if has_left {
+            self.session.complete_handover().await;
+        }
+        Ok(has_left)
+    }
+
     /// If a proxy relays the session, sends that proxy any changes to the session's state and to the reason why the session cannot move to
     /// another node.
     pub(crate) fn send_state_to_proxy(&mut self) {

@@ -27,6 +27,8 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most cancel requests forwarded to other nodes at once; further ones wait. They need no authentication, and each costs a call to
 /// every node.
 const CANCELS_MAX: usize = 16;
+/// The number of sessions that superusers may open beyond the limit. PostgreSQL reserves as many.
+const SUPERUSER_CONNECTIONS: usize = 3;
 
 /// The configuration of the PostgreSQL protocol server.
 #[derive(Clone)]
@@ -122,8 +124,9 @@ impl Drop for SessionPermit {
 
 impl ServerState {
     /// Acquires a permit for one more session. Fails with 53300 if the connection limit is reached.
-    pub(crate) fn place(self: &Arc<ServerState>) -> Result<SessionPermit, WireError> {
-        let open = |open: usize| (open < self.options.connections_max).then_some(open + 1);
+    pub(crate) fn place(self: &Arc<ServerState>, is_superuser: bool) -> Result<SessionPermit, WireError> {
+        let most = self.options.connections_max + if is_superuser { SUPERUSER_CONNECTIONS } else { 0 };
+        let open = |open: usize| (open < most).then_some(open + 1);
         let full = |_| WireError::Protocol(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
         self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
         metrics::gauge!("quire_pg_connections").increment(1.0);
@@ -186,6 +189,8 @@ impl ServerState {
 impl Server {
     /// Creates a server. It accepts no connections before [`Server::serve`] is called.
     pub fn new(engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, stop: Stop) -> Server {
+        metrics::gauge!("quire_pg_connections_max").set(options.connections_max as f64);
+        metrics::gauge!("quire_pg_connections").increment(0);
         Server(Arc::new(ServerState {
             node: engine.peers().own(),
             proxy: options.proxy.clone().map(Proxy::new),

@@ -26,11 +26,22 @@ fn entry_bytes(key: &str, value: &[u8]) -> usize {
 pub(crate) struct State {
     entries: BTreeMap<String, Vec<u8>>,
     bytes: usize,
+    /// The entries that the session's node has handed over for the move in progress.
+    pub(crate) pinned: BTreeMap<String, Vec<u8>>,
 }
 
 impl State {
+    /// Whether these entries together are within the size limit.
+    pub(crate) fn can_hold(entries: &[StateEntry]) -> bool {
+        entries.iter().map(|(key, value)| entry_bytes(key, value)).sum::<usize>() <= STATE_BYTES_MAX
+    }
+
     pub(crate) fn entries(&self) -> &BTreeMap<String, Vec<u8>> {
         &self.entries
+    }
+
+    pub(crate) fn into_entries(self) -> BTreeMap<String, Vec<u8>> {
+        self.entries
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -221,12 +221,10 @@ async fn start(
     // A listener on [::] sees IPv4 addresses mapped into IPv6.
     let local = wire.local_address()?;
     let (from, to) = (peer.ip().to_canonical(), local.ip().to_canonical());
-    let login = shared.engine.login(user).await.map_err(WireError::Protocol)?;
+    let login = shared.engine.login_if_available(user).await.map_err(WireError::Protocol)?;
     let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encrypted.is_some() };
     shared.access.admit(wire, caller, &login, encrypted, starting).await?;
     starting.moves_to(Stage::Served);
-    // Taken only after authentication, so that rejected clients do not use up the limit.
-    let place = shared.place()?;
     if shared.stop.drain.is_triggered() {
         return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));
     }
@@ -246,6 +244,8 @@ async fn start(
         keepalive: wire.keepalive,
         ..shared.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
+    // Taken only after authentication, so that rejected clients do not use up the limit.
+    let place = shared.place(options.is_superuser())?;
     options.group = shared.group_of(&options).map_err(WireError::Protocol)?;
     Ok(AdmittedClient { options, place })
 }

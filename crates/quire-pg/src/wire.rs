@@ -62,6 +62,8 @@ pub(crate) struct Wire {
     pub(crate) keepalive: Keepalive,
     /// The client encoding of all strings, in both directions.
     pub(crate) encoding: ClientEncoding,
+    /// Whether a proxy may send control messages between its client's messages.
+    pub(crate) takes_controls: bool,
     /// The bytes sent since the connection was opened.
     pub(crate) sent: u64,
     /// The number of client messages read, without [Flush and COPY messages](is_counted). A proxy uses it to tell which requests are
@@ -79,6 +81,7 @@ impl Wire {
             stream,
             input: BytesMut::new(),
             output: vec![],
+            takes_controls: false,
             scratch: BytesMut::new(),
             read_bytes: READ_BYTES,
             keepalive,
@@ -138,6 +141,9 @@ impl Wire {
 
     /// Returns the next message if it is completely in the input buffer.
     pub(crate) fn next_buffered(&mut self) -> Result<Option<IncomingMessage>, WireError> {
+        if self.takes_controls && self.input.first() == Some(&CONTROL) {
+            return frame::split_control(&mut self.input).map_err(WireError::Protocol);
+        }
         let incoming = frame::split(&mut self.input, MESSAGE_BYTES_MAX, self.encoding.as_deref()).map_err(WireError::Protocol)?;
         self.taken += u64::from(incoming.as_ref().is_some_and(|incoming| is_counted(incoming.kind)));
         Ok(incoming)

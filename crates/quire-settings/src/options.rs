@@ -33,6 +33,8 @@ pub struct EngineOptions {
     pub cache_disk_bytes: u64,
     /// The memory for decoded pages and all queries together, in bytes. A query that needs more spills or fails with 53200.
     pub memory_limit_bytes: u64,
+    /// The limit on sessions, which the node reports to proxies.
+    pub sessions_max: usize,
     /// The most bytes in the spill files of all queries together. A query that needs more fails with 53400.
     pub spill_limit_bytes: u64,
     /// Worker threads that one query spreads over; normally the number of cores.

@@ -31,7 +31,7 @@ const VALUES: &[(&str, &str)] = &[
     ("ssl_key_file", ""),
     ("ssl_library", "rustls"),
     ("stats_fetch_consistency", "none"),
-    ("superuser_reserved_connections", "0"),
+    ("superuser_reserved_connections", "3"),
     ("timezone_abbreviations", "Default"),
     ("unix_socket_directories", ""),
     ("unix_socket_permissions", "0777"),

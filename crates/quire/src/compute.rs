@@ -116,6 +116,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         cache_memory_bytes: memory.cache_memory.unwrap_or(memory.limit()).as_u64(),
         cache_disk_bytes,
         memory_limit_bytes: memory.limit().as_u64(),
+        sessions_max: memory.max_connections as usize,
         spill_limit_bytes: memory.spill_limit.as_u64(),
         target_partitions: life::processors(),
         node: node.clone(),

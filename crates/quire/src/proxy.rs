@@ -48,15 +48,18 @@ fn scaling(args: &Proxy) -> anyhow::Result<Option<ScalingConfig>> {
     let Some(wake) = args.wake_command.clone() else { return Ok(None) };
     let groups = if args.groups.is_empty() { vec![quire_sql::DEFAULT_GROUP.to_string()] } else { args.groups.clone() };
     let (sleep_after, sleep) = (sleep_after.filter(|_| args.sleep_command.is_some()), args.sleep_command.clone().unwrap_or_default());
-    let scale = move |group, to| command(if to == Scale::Wake { wake.clone() } else { sleep.clone() }, group).boxed();
+    let scale = move |group, to| match to {
+        Scale::Wake(nodes) => command(wake.clone(), group, nodes).boxed(),
+        Scale::Sleep => command(sleep.clone(), group, 0).boxed(),
+    };
     Ok(Some(ScalingConfig { groups, sleep_after, scale: Arc::new(scale) }))
 }
 
 /// Runs the operator's wake or sleep command in a shell. The shell has its own process group, so that Ctrl-C on the proxy does not stop the
 /// nodes that the command starts.
-async fn command(command: String, group: String) -> Result<(), String> {
+async fn command(command: String, group: String, nodes: usize) -> Result<(), String> {
     let mut shell = tokio::process::Command::new("sh");
-    shell.args(["-c", &command]).env("QUIRE_GROUP", group).stdin(Stdio::null()).process_group(0);
+    shell.args(["-c", &command]).env("QUIRE_GROUP", group).env("QUIRE_NODES", nodes.to_string()).stdin(Stdio::null()).process_group(0);
     match shell.status().await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("the command has ended with {status}")),

@@ -1,6 +1,8 @@
 //! Chooses the compute node for a session. Each proxy spreads its own sessions evenly over a group's nodes, which also balances the total.
+//!
+//! While statements wait and all nodes of their group are full, idle sessions give up their places and are parked in the proxy.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use quire_client::Peer;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_sql::DEFAULT_GROUP;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// How long no session is moved to a node after it was unreachable or full.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
@@ -18,22 +20,53 @@ const AVOIDED_FOR: Duration = Duration::from_secs(2);
 const DRAINING_KEPT_FOR: Duration = Duration::from_secs(6);
 /// The most compute group names that the balancer remembers, including groups whose last node is gone. Further names are not recorded.
 const GROUPS_MAX: usize = 1024;
+/// The shortest interval at which all sessions are asked whether they can make room for waiting ones.
+const ROOM_INTERVAL: Duration = Duration::from_millis(20);
+const WAITING_SESSIONS: &str = "quire_proxy_waiting_sessions";
 
 pub(crate) struct Balancer {
     state: Mutex<State>,
     /// Notifies sessions that they should check whether to move to another node.
     changed: watch::Sender<()>,
+    /// Notifies the waiting sessions: one for each place that becomes free, and all of a new node.
+    pub(super) room: Notify,
 }
 
 struct State {
     nodes: Vec<Node>,
-    /// The names of the compute groups that have or had nodes, or can be woken.
-    groups: BTreeSet<String>,
+    /// The compute groups that have or had nodes, or can be woken, by name.
+    groups: BTreeMap<String, Group>,
+    asked_for_room: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Group {
+    /// The number of sessions whose statement waits for a place on a node.
+    waiting: usize,
+    /// The limit on sessions of the group's last known node; 0 if none is known.
+    sessions_max: usize,
+}
+
+/// A guard that counts a session as waiting for a place on a node.
+pub(super) struct WaitingSession<'a> {
+    balancer: &'a Balancer,
+    group: &'a str,
+}
+
+/// The number of a group's nodes that take sessions, and the number that all its sessions need.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Demand {
+    pub(super) running: usize,
+    pub(super) wanted: usize,
 }
 
 struct Node {
     peer: Peer,
     seats: usize,
+    /// The number of the seats whose sessions are making room.
+    leaving: usize,
+    /// The sessions of other proxies and direct ones, as of the node's last report.
+    others: usize,
     gone: Shutdown,
     listed: Instant,
     avoided_until: Option<Instant>,
@@ -46,6 +79,7 @@ pub(crate) struct NodeAssignment {
     /// Triggered when the compute node has left the node list.
     pub(crate) gone: Shutdown,
     is_counted: bool,
+    is_making_room: bool,
 }
 
 /// The load balancer's decision on whether an idle session stays on its compute node, moves to another, or is held in the proxy without a
@@ -53,7 +87,7 @@ pub(crate) struct NodeAssignment {
 pub(crate) enum MoveDecision {
     Stay,
     MoveTo(Box<NodeAssignment>),
-    /// The proxy holds the session without a compute node: its node is draining, and the group has no other.
+    /// The proxy holds the session without a compute node: its node is draining and no other has room, or a waiting session needs the place.
     Park,
 }
 
@@ -68,6 +102,16 @@ impl State {
         self.nodes.iter_mut().find(|node| node.peer.id == id)
     }
 
+    fn serving(&self, group: &str) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(move |node| node.peer.group == group && !node.peer.is_draining)
+    }
+
+    /// Whether more sessions of a group wait than its nodes have room for, once the sessions that are making room have left.
+    fn lacks_room(&self, group: &str) -> bool {
+        let room = self.serving(group).fold(0usize, |sum, node| sum.saturating_add(node.room()).saturating_add(node.leaving));
+        self.groups.get(group).is_some_and(|group| group.waiting > room)
+    }
+
     fn is_uneven(&self) -> bool {
         let is_emptier =
             |other: &Node, than: &Node| other.peer.group == than.peer.group && !other.peer.is_draining && other.seats + 1 < than.seats;
@@ -76,20 +120,36 @@ impl State {
 }
 
 impl Node {
+    /// Returns the number of further sessions that the node takes. A node of an earlier version reports no limit.
+    fn room(&self) -> usize {
+        match self.peer.load.sessions_max as usize {
+            0 => usize::MAX,
+            most => most.saturating_sub(self.seats + self.others),
+        }
+    }
+
     fn is_avoided(&self) -> bool {
         self.avoided_until.is_some_and(|until| clock::now() < until)
     }
 
     fn seat(&mut self, balancer: &Arc<Balancer>) -> NodeAssignment {
         self.seats += 1;
-        NodeAssignment { balancer: balancer.clone(), peer: self.peer.clone(), gone: self.gone.clone(), is_counted: true }
+        NodeAssignment {
+            balancer: balancer.clone(),
+            peer: self.peer.clone(),
+            gone: self.gone.clone(),
+            is_counted: true,
+            is_making_room: false,
+        }
     }
 }
 
 impl Balancer {
     pub(super) fn new(groups: impl Iterator<Item = String>) -> Balancer {
-        let state = State { nodes: vec![], groups: groups.chain([DEFAULT_GROUP.to_string()]).collect() };
-        Balancer { state: Mutex::new(state), changed: watch::Sender::new(()) }
+        metrics::gauge!(WAITING_SESSIONS).increment(0);
+        let groups = groups.chain([DEFAULT_GROUP.to_string()]).map(|name| (name, Group::default())).collect();
+        let state = State { nodes: vec![], groups, asked_for_room: None };
+        Balancer { state: Mutex::new(state), changed: watch::Sender::new(()), room: Notify::new() }
     }
 
     /// Updates the balancer with the latest list of nodes.
@@ -102,13 +162,18 @@ impl Balancer {
         for peer in peers.iter().filter(|peer| !peer.group.is_empty()) {
             if let Some(node) = state.node(peer.id) {
                 (node.peer, node.listed) = (peer.clone(), clock::now());
+                node.others = (peer.load.sessions as usize).saturating_sub(node.seats);
                 continue;
             }
             has_new = true;
-            state.nodes.push(Node { peer: peer.clone(), seats: 0, gone: Shutdown::new(), listed: clock::now(), avoided_until: None });
-            if state.groups.len() < GROUPS_MAX {
-                state.groups.insert(peer.group.clone());
+            let (others, gone) = (peer.load.sessions as usize, Shutdown::new());
+            state.nodes.push(Node { peer: peer.clone(), seats: 0, leaving: 0, others, gone, listed: clock::now(), avoided_until: None });
+            if state.groups.len() < GROUPS_MAX || state.groups.contains_key(&peer.group) {
+                state.groups.entry(peer.group.clone()).or_default().sessions_max = peer.load.sessions_max as usize;
             }
+        }
+        if has_new {
+            self.room.notify_waiters();
         }
         if has_new || state.is_uneven() {
             self.changed.send_replace(());
@@ -120,16 +185,48 @@ impl Balancer {
     }
 
     pub(super) fn knows(&self, group: &str) -> bool {
-        self.state.lock().groups.contains(group)
+        self.state.lock().groups.contains_key(group)
     }
 
-    /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried`.
-    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64]) -> Option<NodeAssignment> {
-        Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id))?.seat(self))
+    /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried`, and with `needs_room` those that are full.
+    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64], needs_room: bool) -> Option<NodeAssignment> {
+        Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id) && (!needs_room || node.room() > 0))?.seat(self))
+    }
+
+    /// Counts a session as waiting for a place in a group.
+    pub(super) fn wait<'a>(&'a self, group: &'a str) -> WaitingSession<'a> {
+        metrics::gauge!(WAITING_SESSIONS).increment(1);
+        self.state.lock().groups.get_mut(group).into_iter().for_each(|group| group.waiting += 1);
+        WaitingSession { balancer: self, group }
+    }
+}
+
+impl WaitingSession<'_> {
+    /// Asks idle sessions to make room if the group's nodes are full, and returns how many nodes the group needs.
+    pub(super) fn ask_for_room(&self) -> Demand {
+        let mut state = self.balancer.state.lock();
+        let (running, seated) = state.serving(self.group).fold((0, 0), |(nodes, sum), node| (nodes + 1, sum + node.seats + node.others));
+        if running > 0 && state.lacks_room(self.group) && state.asked_for_room.is_none_or(|at| clock::since(at) >= ROOM_INTERVAL) {
+            state.asked_for_room = Some(clock::now());
+            self.balancer.changed.send_replace(());
+        }
+        let group = state.groups.get(self.group).filter(|group| group.sessions_max > 0);
+        Demand { running, wanted: group.map_or(1, |group| (seated + group.waiting).div_ceil(group.sessions_max)) }
+    }
+}
+
+impl Drop for WaitingSession<'_> {
+    fn drop(&mut self) {
+        metrics::gauge!(WAITING_SESSIONS).decrement(1);
+        self.balancer.state.lock().groups.get_mut(self.group).into_iter().for_each(|group| group.waiting -= 1);
     }
 }
 
 impl NodeAssignment {
+    pub(super) fn is_draining(&self) -> bool {
+        self.balancer.state.lock().node(self.peer.id).is_some_and(|own| own.peer.is_draining)
+    }
+
     /// Decides whether the session should move. A moving session counts on its new node at once, so that other sessions do not follow it
     /// needlessly.
     pub(super) fn advice(&mut self) -> MoveDecision {
@@ -137,9 +234,17 @@ impl NodeAssignment {
         let Some((seats, is_draining)) = state.node(self.peer.id).map(|own| (own.seats, own.peer.is_draining)) else {
             return MoveDecision::Stay;
         };
-        let better = match state.best(&self.peer.group, |node| !node.is_avoided() && (is_draining || node.seats + 1 < seats)) {
+        let lacks_room = state.lacks_room(&self.peer.group);
+        let is_better = |node: &Node| !node.is_avoided() && node.room() > 0 && !lacks_room && (is_draining || node.seats + 1 < seats);
+        let better = match state.best(&self.peer.group, is_better) {
             Some(better) => better.seat(&self.balancer),
-            None => return if is_draining { MoveDecision::Park } else { MoveDecision::Stay },
+            None if is_draining => return MoveDecision::Park,
+            None if lacks_room => {
+                state.node(self.peer.id).into_iter().for_each(|own| own.leaving += 1);
+                self.is_making_room = true;
+                return MoveDecision::Park;
+            }
+            None => return MoveDecision::Stay,
         };
         state.node(self.peer.id).into_iter().for_each(|own| own.seats -= 1);
         self.is_counted = false;
@@ -148,8 +253,10 @@ impl NodeAssignment {
 
     /// Adds the session back to its current compute node's session count for load balancing, after a move to another node has failed.
     pub(super) fn stay(&mut self) {
-        if !std::mem::replace(&mut self.is_counted, true) {
-            self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats += 1);
+        let (was_counted, was_making_room) = (std::mem::replace(&mut self.is_counted, true), std::mem::take(&mut self.is_making_room));
+        if let Some(node) = self.balancer.state.lock().node(self.peer.id).filter(|_| !self.gone.is_triggered()) {
+            node.seats += usize::from(!was_counted);
+            node.leaving = node.leaving.saturating_sub(was_making_room.into());
         }
     }
 
@@ -161,14 +268,21 @@ impl NodeAssignment {
 impl Drop for NodeAssignment {
     fn drop(&mut self) {
         // A node that left the list and came back has a fresh count.
-        if self.is_counted && !self.gone.is_triggered() {
-            self.balancer.state.lock().node(self.peer.id).into_iter().for_each(|node| node.seats = node.seats.saturating_sub(1));
+        if let Some(node) = self.balancer.state.lock().node(self.peer.id).filter(|_| self.is_counted && !self.gone.is_triggered()) {
+            node.seats = node.seats.saturating_sub(1);
+            node.leaving = node.leaving.saturating_sub(self.is_making_room.into());
+            // A node that has just refused this session would refuse the next one too.
+            if !node.is_avoided() || self.is_making_room {
+                self.balancer.room.notify_one();
+            }
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quire_client::PeerLoad;
+
     use super::*;
 
     fn peer(id: u64, is_draining: bool) -> Peer {
@@ -188,10 +302,29 @@ mod tests {
     }
 
     #[test]
+    fn as_many_idle_sessions_make_room_as_others_wait() {
+        let balancer = Arc::new(Balancer::new(std::iter::empty()));
+        balancer.update(&[Peer { load: PeerLoad { sessions: 1, sessions_max: 5, ..PeerLoad::default() }, ..peer(1, false) }]);
+        let mut seats: Vec<NodeAssignment> = (0..9).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], true)).collect();
+        assert_eq!(seats.len(), 4);
+        let waiting = [balancer.wait(DEFAULT_GROUP), balancer.wait(DEFAULT_GROUP)];
+        assert_eq!(waiting[0].ask_for_room(), Demand { running: 1, wanted: 2 });
+        let parks: Vec<bool> = seats.iter_mut().map(|seat| matches!(seat.advice(), MoveDecision::Park)).collect();
+        assert_eq!(parks, [true, true, false, false]);
+        assert!(balancer.seat(DEFAULT_GROUP, &[], true).is_none(), "they have not left yet");
+        seats.drain(..2);
+        assert!(balancer.seat(DEFAULT_GROUP, &[], true).is_some());
+
+        balancer.update(&[]);
+        let crowd: Vec<_> = (0..9).map(|_| balancer.wait(DEFAULT_GROUP)).collect();
+        assert_eq!(crowd[0].ask_for_room(), Demand { running: 0, wanted: 3 });
+    }
+
+    #[test]
     fn sessions_spread_to_new_nodes_and_leave_those_that_drain() {
         let balancer = Arc::new(Balancer::new(std::iter::empty()));
         balancer.update(&[peer(1, false)]);
-        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[])).collect();
+        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], true)).collect();
         balancer.update(&[peer(1, false), peer(2, false), peer(3, false)]);
         assert_eq!(rebalance(&mut seats), [4, 4, 4]);
         balancer.update(&[peer(1, true), peer(2, false), peer(3, false)]);

@@ -14,16 +14,19 @@ use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::{SqlError, terminated};
 
-use crate::frame::HEADER_BYTES;
+use crate::frame::{HEADER_BYTES, invalid_type};
 use crate::proxy::Proxy;
-use crate::proxy::balancer::MoveDecision;
 use crate::proxy::pipe::{Pipe, header};
-use crate::proxy::requests::{HEAD_BYTES, NextRequest, Requests, is_one_request, next_request, unknown_outcome};
+use crate::proxy::requests::{HEAD_BYTES, NextRequest, Requests, next_request, unknown_outcome};
 use crate::proxy::upstream::{OpenError, Upstream, error_message};
-use crate::relayed::{ANSWERED, CONTROL, ENDED, Hello, PIN, STATE, is_counted, state_entry};
+use crate::relayed::{ANSWERED, CONTROL, ENDED, HANDED, Hello, PIN, PINNED_STATE, STATE, is_counted, state_entry};
 use crate::serve::{CLOSE_TIMEOUT, ServerState};
 use crate::session_state::{LARGE_STATE, STATE_BYTES_MAX, State};
 use crate::startup::shutting_down;
+
+mod moves;
+
+use moves::Handover;
 
 /// The backpressure limit of a relay: one side is not read while this many bytes wait to be sent to the other.
 const BUFFERED_MAX: usize = 64 << 10;
@@ -81,6 +84,8 @@ struct NodeSession {
     /// For a session that the proxy holds without a compute node, the bytes of client input that may be forwarded to the proxy's own SQL
     /// engine.
     allowance: usize,
+    /// Set from the request for what pins the session until the session has moved or stays.
+    handover: Option<Handover>,
 }
 
 enum Event {
@@ -88,7 +93,11 @@ enum Event {
     NodeGone,
     AtRest,
     NeedsCompute,
+    /// The node has answered the request for what pins the session.
+    Handed,
     InvalidLength,
+    /// The client has sent a message with the type of control messages.
+    InvalidType,
 }
 
 /// The end of a relayed session, with an optional last message for the client.
@@ -149,6 +158,7 @@ impl NodeSession {
             takes_rest: false,
             is_ended: false,
             allowance: 0,
+            handover: None,
         }
     }
 
@@ -202,6 +212,8 @@ impl Relay<'_> {
                     return Err(End(None));
                 }
                 Event::InvalidLength => return Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid message length").into()),
+                Event::InvalidType => return Err(invalid_type(CONTROL).into()),
+                Event::Handed => unreachable!("only a move awaits a handover, and ends it"),
                 Event::AtRest | Event::NeedsCompute if terminate.is_triggered() => return Err(terminated().into()),
                 Event::AtRest if is_draining => return Err(shutting_down().into()),
                 Event::AtRest => self.rebalance(stay).await,
@@ -209,61 +221,6 @@ impl Relay<'_> {
                 Event::NodeGone => self.recover(stay).await?,
             };
         }
-    }
-
-    /// Opens the session on a compute node of its group, or in the proxy's own engine if the group has no node.
-    async fn open_anywhere(&mut self) -> Result<NodeSession, End> {
-        let upstream = match self.proxy.open(self.shared, &self.hello, &self.state).await? {
-            Some(upstream) => upstream,
-            None => Upstream::here(self.shared, &self.hello, &self.state).await?,
-        };
-        Ok(NodeSession::new(upstream, &self.state))
-    }
-
-    /// Moves the session if its node is draining or has too many sessions. If it cannot be opened elsewhere, it stays and retries later.
-    async fn rebalance(&mut self, mut stay: NodeSession) -> NodeSession {
-        self.should_look = false;
-        let may_move = stay.pin().is_none();
-        let Some(seat) = stay.upstream.seat.as_mut().filter(|_| may_move) else { return stay };
-        let moved = match seat.advice() {
-            MoveDecision::Stay => return stay,
-            MoveDecision::MoveTo(better) => Upstream::on(self.shared, *better, &self.hello, &self.state).await,
-            MoveDecision::Park => Upstream::here(self.shared, &self.hello, &self.state).await,
-        };
-        let Ok(upstream) = moved else {
-            seat.stay();
-            return stay;
-        };
-        metrics::counter!("quire_proxy_moves_total").increment(1);
-        NodeSession::new(upstream, &self.state)
-    }
-
-    /// Waits for a compute node and moves a session that the proxy holds to that node. If no node becomes available, the pending request
-    /// fails.
-    async fn wake(&mut self, parked: NodeSession) -> Result<NodeSession, End> {
-        let woken = tokio::select! {
-            woken = self.proxy.wake(self.shared, &self.hello, &self.state) => woken?,
-            () = self.shared.engine.cancellation(self.hello.pid) => Err(SqlError::cancelled()),
-            () = self.terminate.triggered() => return Err(terminated().into()),
-        };
-        let error = match woken {
-            Ok(upstream) => return Ok(NodeSession::new(upstream, &self.state)),
-            Err(error) => error,
-        };
-        // The refused request might end a block, or begin the one that the requests behind it are meant for.
-        let has_sent_more = poll_fn(|context| Poll::Ready(self.client.poll_fill(context).is_ready())).await;
-        if self.status != Some(IDLE) || has_sent_more || !is_one_request(&self.client.input) {
-            return Err(error.into());
-        }
-        self.client.output.extend_from_slice(&error_message(&error, "ERROR"));
-        match header(&self.client.input) {
-            Some((b'Q' | b'F', length)) => {
-                self.client.rest = length;
-                self.tell_ready(IDLE);
-            }
-            _ => self.is_skipping = true,
-        }
-        Ok(parked)
     }
 
     /// Reopens the session elsewhere after its node was lost, and resends or fails the unanswered requests.
@@ -323,10 +280,12 @@ impl Relay<'_> {
         loop {
             // Check before forwarding the next request: a busy client is idle only at this moment.
             let is_at_rest = stay.requests.are_answered() && self.client.rest == 0 && !self.is_skipping && stay.upstream.pipe.rest == 0;
-            if self.should_look && is_at_rest && self.status == Some(IDLE) && !stay.is_ended {
-                return Poll::Ready(Event::AtRest);
-            }
-            if let Some(event) = self.pass_requests(stay) {
+            let event = match &stay.handover {
+                Some(handover) => handover.can_move.map(|_| Event::Handed),
+                None if self.should_look && is_at_rest && self.status == Some(IDLE) && !stay.is_ended => Some(Event::AtRest),
+                None => self.pass_requests(stay),
+            };
+            if let Some(event) = event {
                 return Poll::Ready(event);
             }
             // Input from a lost node must still be read; its end of stream reports the loss.
@@ -367,6 +326,9 @@ impl Relay<'_> {
             let (kind, length) = header(&self.client.input).filter(|_| self.client.rest == 0)?;
             if length == 0 {
                 return Some(Event::InvalidLength);
+            }
+            if kind == CONTROL {
+                return Some(Event::InvalidType);
             }
             if kind == b'X' {
                 stay.upstream.pipe.output.extend_from_slice(&[b'X', 0, 0, 0, 4]);
@@ -430,8 +392,9 @@ impl Relay<'_> {
             if length > BUFFERED_MAX {
                 let Some(&control) = node.input.get(HEADER_BYTES) else { return Some(()) };
                 // Only state entries are this long. Any other control message comes from a later version, and is safe to ignore.
-                if control != STATE || length > STATE_BYTES_MAX {
+                if !matches!(control, STATE | PINNED_STATE) || length > STATE_BYTES_MAX {
                     (node.rest, stay.drops_rest) = (length, true);
+                    stay.handover.iter_mut().for_each(|handover| handover.lacks_entry |= control == PINNED_STATE);
                     stay.has_lost_state |= control == STATE;
                     continue;
                 }
@@ -441,6 +404,10 @@ impl Relay<'_> {
                 (CONTROL, [STATE, entry @ ..]) => stay.has_lost_state |= !self.state.set(state_entry(entry)?),
                 (CONTROL, [PIN, pin @ ..]) => stay.pin = (!pin.is_empty()).then(|| String::from_utf8_lossy(pin).into_owned()),
                 (CONTROL, [ANSWERED, count @ ..]) => stay.answered = u64::from_be_bytes(count.try_into().ok()?),
+                (CONTROL, [PINNED_STATE, entry @ ..]) if let Some(handover) = &mut stay.handover => {
+                    handover.lacks_entry |= !handover.entries.set(state_entry(entry)?);
+                }
+                (CONTROL, [HANDED, can_move]) if let Some(handover) = &mut stay.handover => handover.can_move = Some(*can_move == 1),
                 (CONTROL, [ENDED]) => stay.is_ended = true,
                 // A control message of a later version, which is safe to ignore.
                 (CONTROL, _) => {}

@@ -15,14 +15,16 @@ use quire_kit::task;
 const WAKE_AGAIN: Duration = Duration::from_secs(10);
 /// The interval before a failed attempt to start a stopped compute group is retried.
 const WAKE_AGAIN_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// The interval after which the proxy asks for more nodes than it has just asked for.
+const WAKE_MORE: Duration = Duration::from_millis(500);
 /// The interval after which nodes that should have stopped, and still run, are stopped again.
 const SLEEP_AGAIN: Duration = Duration::from_secs(60);
 
 /// A scaling action on a compute group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
-    /// Starts a node for the compute group, unless it has one.
-    Wake,
+    /// Starts nodes for the compute group, unless it has this many.
+    Wake(usize),
     /// Stops all nodes of the compute group.
     Sleep,
 }
@@ -46,6 +48,8 @@ pub(super) struct Scaler {
 #[derive(Default)]
 struct Group {
     woken: Option<Instant>,
+    /// The number of nodes that the last wake has asked for.
+    wanted: usize,
     failure: Option<String>,
     /// When the compute group was last stopped, and the ids of its nodes at that time.
     stopped: Option<(Instant, Vec<u64>)>,
@@ -70,14 +74,14 @@ impl Scaler {
                 .stopped
                 .as_ref()
                 .is_some_and(|(at, stopped)| clock::since(*at) < SLEEP_AGAIN && ids.iter().all(|id| stopped.contains(id)));
-            if !was_stopped {
+            if !was_stopped && nodes.len() >= group.wanted {
                 (group.woken, group.failure) = (None, None);
             }
             let is_idle = |after| nodes.iter().all(|node| node.load.pinned == 0 && Duration::from_millis(node.load.idle_ms) >= after);
             if was_stopped || !self.scaling.sleep_after.is_some_and(is_idle) {
                 continue;
             }
-            group.stopped = Some((clock::now(), ids));
+            (group.stopped, group.woken) = (Some((clock::now(), ids)), None);
             tracing::info!(group = name, "the group is idle: its nodes are stopped");
             let (stopping, sleep, name) = (group.stopping.clone(), (self.scaling.scale)(name.clone(), Scale::Sleep), name.clone());
             task::spawn("stop a group", async move {
@@ -89,23 +93,24 @@ impl Scaler {
         }
     }
 
-    /// Begins to start a stopped compute group for a waiting statement, unless that was tried recently. Returns the reason if the last
+    /// Begins to give a compute group `wanted` nodes for waiting statements, unless that was tried recently. Returns the reason if the last
     /// attempt failed.
-    pub(super) fn wake(self: &Arc<Self>, name: &str) -> Result<(), String> {
+    pub(super) fn wake(self: &Arc<Self>, name: &str, wanted: usize) -> Result<(), String> {
         let mut groups = self.groups.lock();
         let Some(group) = groups.get_mut(name) else { return Ok(()) };
         let pause = if group.failure.is_some() { WAKE_AGAIN_AFTER_FAILURE } else { WAKE_AGAIN };
+        let pause = if wanted > group.wanted { pause.min(WAKE_MORE) } else { pause };
         if group.woken.is_some_and(|at| clock::since(at) < pause) {
             return group.failure.clone().map_or(Ok(()), Err);
         }
         let began = clock::now();
-        (group.woken, group.failure) = (Some(began), None);
-        tracing::info!(group = name, "a statement waits: the group is woken");
+        (group.woken, group.wanted, group.failure) = (Some(began), wanted, None);
+        tracing::info!(group = name, nodes = wanted, "a statement waits: the group is woken");
         metrics::counter!("quire_proxy_wakes_total").increment(1);
         let (scaler, stopping, name) = (self.clone(), group.stopping.clone(), name.to_string());
         task::spawn("wake a group", async move {
             drop(stopping.lock().await);
-            let Err(error) = (scaler.scaling.scale)(name.clone(), Scale::Wake).await else { return };
+            let Err(error) = (scaler.scaling.scale)(name.clone(), Scale::Wake(wanted)).await else { return };
             // A command that stays in the foreground ends with its node, long after the wake.
             if let Some(group) = scaler.groups.lock().get_mut(&name).filter(|group| group.woken == Some(began)) {
                 tracing::warn!(group = name, error, "a group could not be woken");

@@ -20,6 +20,8 @@ use crate::session_state::State;
 
 /// The timeout for connecting to a compute node. A live node on the same network answers in microseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a session waits for the node that it has left. That node waits at most a second for storage.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a statement that waits for a compute node retries the nodes that refused it, and checks whether starting the group has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The size limit of a node's first message. An error may quote the startup packet, which has up to 10,000 bytes.
@@ -30,6 +32,8 @@ pub(crate) struct Upstream {
     pub(crate) pipe: Pipe,
     /// The session's assignment to a compute node, or `None` for a session in this process.
     pub(crate) seat: Option<NodeAssignment>,
+    /// Whether the node can hand over what pins the session.
+    pub(crate) hands_over: bool,
 }
 
 /// The error with which opening an upstream session failed.
@@ -63,7 +67,7 @@ impl Upstream {
     /// Opens a session in this process's own engine.
     pub(crate) async fn here(shared: &ServerState, hello: &Hello, state: &State) -> Result<Upstream, OpenError> {
         let own = Peer { address: shared.options.own_address.to_string(), ..shared.node.clone() };
-        Ok(Upstream { pipe: open(shared, &own, hello, state).await?, seat: None })
+        open(shared, &own, hello, state).await
     }
 
     pub(super) async fn on(shared: &ServerState, seat: NodeAssignment, hello: &Hello, state: &State) -> Result<Upstream, OpenError> {
@@ -77,7 +81,20 @@ impl Upstream {
                 seat.avoid_node();
             }
         }
-        Ok(Upstream { pipe: opened?, seat: Some(seat) })
+        Ok(Upstream { seat: Some(seat), ..opened? })
+    }
+
+    /// Ends the session on a node that it has left, and waits until the node has released its locks and its place.
+    pub(super) async fn leave(mut self) {
+        self.pipe.output.extend_from_slice(&[b'X', 0, 0, 0, 4]);
+        let closed = async {
+            if self.pipe.drain().await.is_ok() {
+                while self.pipe.message(0).await.is_ok() {}
+            }
+        };
+        if clock::timeout(LEAVE_TIMEOUT, closed).await.is_err() {
+            tracing::debug!("a node has not confirmed that a session has left");
+        }
     }
 }
 
@@ -85,13 +102,13 @@ fn unreachable_node(node: &Peer, reason: impl ToString) -> SqlError {
     SqlError::new(sqlstate::CANNOT_CONNECT_NOW, format!("compute node \"{}\" cannot be reached: {}", node.name, reason.to_string()))
 }
 
-async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -> Result<Pipe, OpenError> {
+async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -> Result<Upstream, OpenError> {
     let connected = clock::timeout(CONNECT_TIMEOUT, shared.engine.peers().connect_session(&node.address)).await;
     let io = connected.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     let mut pipe = Pipe::new(io, BytesMut::new(), BytesMut::new());
-    let hello = Hello { token: node.token.clone(), entries: state.entries().len(), ..hello.clone() };
+    let hello = Hello { token: node.token.clone(), entries: state.entries().len() + state.pinned.len(), ..hello.clone() };
     put_control(&mut pipe.output, HELLO, &[&serde_json::to_vec(&hello).expect("a hello is plain data")]);
-    state.entries().iter().for_each(|(key, value)| put_state(&mut pipe.output, key, value));
+    state.entries().iter().chain(&state.pinned).for_each(|(key, value)| put_state(&mut pipe.output, key, value));
     let answer = clock::timeout(shared.options.startup_timeout, async {
         pipe.drain().await?;
         // The buffer has grown to the size of the state.
@@ -103,7 +120,7 @@ async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -
     });
     let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     match (message[0], message.get(HEADER_BYTES)) {
-        (CONTROL, Some(&ACCEPTED)) => Ok(pipe),
+        (CONTROL, Some(&ACCEPTED)) => Ok(Upstream { pipe, seat: None, hands_over: message.len() > HEADER_BYTES + 1 }),
         (b'E', _) => Err(OpenError {
             is_of_node: matches!(field(&message, b'C').as_deref(), Some(sqlstate::CANNOT_CONNECT_NOW | sqlstate::TOO_MANY_CONNECTIONS)),
             message,
@@ -124,34 +141,34 @@ impl Proxy {
         }
     }
 
-    /// Opens a session on a node of its group, or returns `None` if no node accepts it now. A new session is refused if all nodes are full.
+    /// Opens a session on a node of its group, or returns `None` if no node accepts it now.
     pub(super) async fn open(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Option<Upstream>, OpenError> {
-        let (mut tried, mut full) = (vec![], None);
-        while let Some(seat) = self.balancer.seat(&hello.group, &tried) {
+        // A superuser's new session may take a place beyond a node's limit.
+        let (mut tried, needs_room) = (vec![], !(hello.is_superuser && state.entries().is_empty()));
+        while let Some(seat) = self.balancer.seat(&hello.group, &tried, needs_room) {
             tried.push(seat.peer.id);
             match Upstream::on(shared, seat, hello, state).await {
                 Ok(upstream) => return Ok(Some(upstream)),
                 Err(refusal) if !refusal.is_of_node => return Err(refusal),
-                Err(refusal)
-                    if state.entries().is_empty() && field(&refusal.message, b'C').as_deref() == Some(sqlstate::TOO_MANY_CONNECTIONS) =>
-                {
-                    full = Some(refusal)
-                }
                 Err(_) => {}
             }
         }
-        full.map_or(Ok(None), Err)
+        Ok(None)
     }
 
-    /// Opens a session like [`Proxy::open`], but starts the stopped compute group and waits for a node. The inner error explains why no
-    /// node became available.
+    /// Opens a session like [`Proxy::open`], but starts the nodes that its group lacks, and waits for a place. The inner error explains why
+    /// none became available.
     pub(crate) async fn wake(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, OpenError> {
-        let (began, mut changes, group) = (clock::now(), self.balancer.changes(), &hello.group);
+        let (began, group, waiting) = (clock::now(), &hello.group, self.balancer.wait(&hello.group));
         loop {
+            let room = self.balancer.room.notified();
             if let Some(upstream) = self.open(shared, hello, state).await? {
                 return Ok(Ok(upstream));
             }
-            if let Some(Err(reason)) = self.scaler.as_ref().map(|scaler| scaler.wake(group)) {
+            let demand = waiting.ask_for_room();
+            // Idle sessions make room on the nodes that run, even if no further node can be started.
+            if let Some(Err(reason)) = self.scaler.as_ref().map(|scaler| scaler.wake(group, demand.wanted)).filter(|_| demand.running == 0)
+            {
                 return Ok(Err(
                     SqlError::new(sqlstate::CANNOT_CONNECT_NOW, format!("group \"{group}\" could not be woken")).with_detail(reason)
                 ));
@@ -161,7 +178,7 @@ impl Proxy {
                 return Ok(Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message)
                     .with_hint("The proxy's log says why nodes have refused it, if there are any.")));
             }
-            let _unchanged = clock::timeout(RETRY_INTERVAL, changes.changed()).await;
+            let _still_full = clock::timeout(RETRY_INTERVAL, room).await;
         }
     }
 }

@@ -42,6 +42,8 @@ pub struct Engine {
     pub(crate) tasks: Arc<quire_distributed::Node>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) memory_limit_bytes: u64,
+    /// The limit on sessions, which the node reports to proxies.
+    pub(crate) sessions_max: usize,
     pub(crate) databases: DatabaseViews,
     pub(crate) listeners: Arc<Listeners>,
     /// The default number of partitions that a query runs in.

@@ -38,14 +38,15 @@ impl Deployments {
         Ok(Deployments { client: client.build()?, url, by_group })
     }
 
-    /// Scales a group's Deployment to one replica or to zero. Waking does not change a Deployment that has replicas: an autoscaler or
-    /// another proxy was first.
+    /// Scales a group's Deployment up or to zero. Waking does not change a Deployment that has enough replicas: an autoscaler or another
+    /// proxy was first.
     pub(super) async fn scale(self: Arc<Self>, group: String, to: Scale) -> anyhow::Result<()> {
         let url = format!("{}/{}/scale", self.url, self.by_group.get(&group).context("the group has no deployment")?);
-        if to == Scale::Wake && send(self.client.get(&url)).await?["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas > 0) {
+        let wanted = if let Scale::Wake(nodes) = to { nodes as u64 } else { 0 };
+        if wanted > 0 && send(self.client.get(&url)).await?["spec"]["replicas"].as_u64().is_some_and(|replicas| replicas >= wanted) {
             return Ok(());
         }
-        let patch = json!({ "spec": { "replicas": u8::from(to == Scale::Wake) } });
+        let patch = json!({ "spec": { "replicas": wanted } });
         send(self.client.patch(&url).header("content-type", "application/merge-patch+json").body(patch.to_string())).await.map(drop)
     }
 }

@@ -1,11 +1,14 @@
 //! The engine's interface to the server outside of sessions: logins, readiness and shutdown.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::View;
 use quire_distributed::TaskPort;
+use quire_error::sqlstate;
+use quire_kit::clock;
 use quire_settings::options::{Login, SessionOptions};
 use quire_settings::settings::{GROUP, Settings};
 
@@ -13,10 +16,31 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
 
+/// How long a new connection waits for storage: longer than a failover takes, and shorter than the usual timeouts of drivers.
+const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
+
 impl Engine {
     /// Looks up the role that a client wants to log in as. Uses the last known catalog if storage does not answer.
     pub fn login<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Login, SqlError>> {
         async move { Ok(Login::new(name, &self.newest_view().await?.catalog.access)) }.boxed()
+    }
+
+    /// Looks up a role like [`Engine::login`], for a client that needs storage. Fails with 57P03 if storage has stopped answering.
+    pub fn login_if_available<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Login, SqlError>> {
+        async move {
+            if self.client.known_view().is_none() {
+                return self.login(name).await;
+            }
+            let unavailable = |reason: String| {
+                SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is not available")
+                    .with_detail(reason)
+                    .with_hint("A majority of the storage nodes must run and be reachable. See \"quire admin status\".")
+            };
+            let late = |_| unavailable(format!("No storage leader has answered within {} s.", LOGIN_WAIT_MAX.as_secs()));
+            let view = clock::timeout(LOGIN_WAIT_MAX, self.client.snapshot()).await.map_err(late)?;
+            Ok(Login::new(name, &view.map_err(|error| unavailable(error.to_string()))?.catalog.access))
+        }
+        .boxed()
     }
 
     pub(crate) async fn newest_view(&self) -> Result<Arc<View>, SqlError> {

@@ -113,6 +113,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             tasks,
             admission: Arc::new(Admission::new(options.large_queries_max, runtime.memory_pool.clone())),
             memory_limit_bytes: options.memory_limit_bytes,
+            sessions_max: options.sessions_max,
             databases: DatabaseViews::default(),
             listeners: Arc::default(),
             target_partitions,
