@@ -25,7 +25,7 @@ DECIDED_SECONDS = 30.0
 PLACES = "SELECT application_name FROM pg_stat_activity JOIN quire_sessions s USING (pid) WHERE s.node = %s"
 # pgbench prints no SQLSTATE. It goes on after 40001, and ends at 08007.
 PGBENCH_ERROR = re.compile(r"(got an error|aborted) in command .*\n")
-NODE_LOST = "compute node"
+NODE_LOST = "compute node was lost"
 
 
 class Excuses:
