@@ -11,13 +11,14 @@ use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
-use base64::prelude::{BASE64_STANDARD, Engine};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_binder::Type;
 use quire_client::{AdvisoryLock, decode_definitions, encode_definitions};
 use quire_error::sqlstate;
+use quire_settings::options::SessionOptions;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{Catalog, Collation, DatabaseId, Notification, TableId, bytes_of_rows, compact};
 use serde::{Deserialize, Serialize};
@@ -26,8 +27,9 @@ use sqlparser::ast::OnCommit;
 use crate::SqlError;
 use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
+use crate::planner::engine::Engine;
 use crate::session::connection::Session;
-use crate::session::moving::{StateEntry, decoded, encoded};
+use crate::session::moving::{StateEntry, decoded, encoded, restore_session};
 use crate::transaction::cursor_rows::{Cursor, RemainingRows, ScrolledRows};
 use crate::transaction::named_statements::ListedCursor;
 use crate::transaction::pending_write::PendingWrite;
@@ -54,6 +56,23 @@ pub struct Handover {
 /// Whether an entry of a session's state comes from a [`Handover`].
 pub fn is_handed_over((key, _): &StateEntry) -> bool {
     [TEMPORARY, CURSORS, LOCKS, CHANNELS].contains(&key.as_str())
+}
+
+/// Restores a session that has moved from another node, with the entries of a [`Handover`] if there was one.
+pub fn resume_session<'a>(
+    engine: &'a Arc<Engine>,
+    options: SessionOptions,
+    state: &'a [StateEntry],
+) -> BoxFuture<'a, Result<Session, SqlError>> {
+    let (handed_over, kept): (Vec<_>, Vec<_>) = state.iter().partition(|entry| is_handed_over(entry));
+    async move {
+        let mut session = restore_session(engine, options, &kept).await?;
+        for entry in handed_over {
+            Box::pin(session.take_over(entry)).await?;
+        }
+        Ok(session)
+    }
+    .boxed()
 }
 
 #[derive(Serialize, Deserialize)]
@@ -202,7 +221,7 @@ impl Session {
     }
 
     /// Restores one entry of a [`Handover`].
-    pub(super) async fn take_over(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
+    async fn take_over(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
         match entry.0.as_str() {
             TEMPORARY => self.take_over_temporary(decoded(entry)?),
             CURSORS => decoded::<Vec<CursorState>>(entry)?.into_iter().try_for_each(|cursor| self.take_over_cursor(cursor)),

@@ -27,7 +27,6 @@ use crate::base::result::CHANGED_RESULT;
 use crate::base::wire_type::WireType;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
-use crate::session::handover::is_handed_over;
 use crate::session::prepared::Prepared;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::named_statements::ListedStatement;
@@ -276,36 +275,26 @@ impl Session {
     }
 }
 
-/// Restores a session that has moved from another node. Its role has already logged in, so connection limits and the CONNECT privilege are
+/// Opens a session with the state that its proxy keeps. Its role has already logged in, so connection limits and the CONNECT privilege are
 /// not checked again.
-pub fn resume_session<'a>(
-    engine: &'a Arc<Engine>,
-    options: SessionOptions,
-    state: &'a [StateEntry],
-) -> BoxFuture<'a, Result<Session, SqlError>> {
-    async move {
-        let identity = state.iter().find(|(key, _)| key == IDENTITY);
-        let IdentityState { role, database, began } =
-            decoded(identity.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "the session has no role"))?)?;
-        let catalog = engine.newest_view().await?.catalog.clone();
-        let dropped = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {role} was concurrently dropped"));
-        let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
-        let database = catalog
-            .databases
-            .get(&database)
-            .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
-        let login = Some(Login::new(&user, &catalog.access));
-        let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
-        let mut session = Session::open(engine.clone(), options)?;
-        state.iter().filter(|entry| !is_handed_over(entry)).try_for_each(|entry| session.restore(entry))?;
-        // An earlier version hands over only the names of roles.
-        session.statement.cell.bind_roles(&catalog.access);
-        session.reported_superuser = session.statement.settings.lock().is_superuser();
-        session.apply_settings();
-        for entry in state.iter().filter(|entry| is_handed_over(entry)) {
-            Box::pin(session.take_over(entry)).await?;
-        }
-        Ok(session)
-    }
-    .boxed()
+pub(super) async fn restore_session(engine: &Arc<Engine>, options: SessionOptions, state: &[&StateEntry]) -> Result<Session, SqlError> {
+    let identity = state.iter().copied().find(|(key, _)| key == IDENTITY);
+    let IdentityState { role, database, began } =
+        decoded(identity.ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "the session has no role"))?)?;
+    let catalog = engine.newest_view().await?.catalog.clone();
+    let dropped = || SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("role with OID {role} was concurrently dropped"));
+    let user = catalog.access.roles.get(&role).ok_or_else(dropped)?.name.clone();
+    let database = catalog
+        .databases
+        .get(&database)
+        .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
+    let login = Some(Login::new(&user, &catalog.access));
+    let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
+    let mut session = Session::open(engine.clone(), options)?;
+    state.iter().try_for_each(|entry| session.restore(entry))?;
+    // An earlier version hands over only the names of roles.
+    session.statement.cell.bind_roles(&catalog.access);
+    session.reported_superuser = session.statement.settings.lock().is_superuser();
+    session.apply_settings();
+    Ok(session)
 }
