@@ -24,7 +24,7 @@ import psycopg
 from applications.deployment import logged_errors
 from cluster import STORAGE_NODES, Process, running
 from contention.load import Connection, Failed, summary
-from elastic.stage import NODES, Stage, wait_until
+from elastic.stage import NODES, Stage, name, wait_until
 from elastic.traffic import Repeated, repeated
 from storage.nodes import PageServer
 
@@ -102,7 +102,7 @@ class Killer:
     def kill_compute_node(self) -> None:
         node = COMPUTE_NODES[0]
         process = self.stage.computes[node]
-        self.excuses.grant(client for [client] in self.observer.execute(PLACES, [process.name]).fetchall())
+        self.excuses.grant(client for [client] in self.observer.execute(PLACES, [name(node)]).fetchall())
         self.restart(process, self.stage.http(node), "compute nodes")
 
     def watch_until(self, end: float, threads: list[Repeated]) -> None:

@@ -16,6 +16,8 @@ JOB_SECONDS = 0.05
 # Longer than any run, so that only a notification makes a worker look for jobs.
 POLL_SECONDS = 3600
 
+# Its one warning is that the app is in the main module, which is harmless while producer and workers are this same program.
+logging.getLogger("procrastinate.blueprints").setLevel(logging.ERROR)
 app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=sys.argv[1], min_size=2, max_size=4))
 
 
