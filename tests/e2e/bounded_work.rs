@@ -178,3 +178,26 @@ async fn busy_time(quire: &mut Quire) -> Result<Duration> {
         ensure!(busy < BUSY_MAX, "the node still works {busy:?} after the cancel");
     }
 }
+
+/// The plan of a query of the catalogs shows how many rows were built for it.
+#[tokio::test]
+async fn a_catalog_lookup_builds_no_rows_for_other_tables() -> Result<()> {
+    let mut quire = Quire::builder().start().await?;
+    let client = quire.connect().await?;
+    let table = |name: &str| format!("CREATE TABLE {name} (id serial PRIMARY KEY, note text)");
+    client.batch_execute(&table("sought")).await?;
+    let queries = [
+        ("SELECT attname FROM pg_attribute", true),
+        ("SELECT attname FROM pg_attribute WHERE attrelid = 'sought'::regclass", false),
+        ("SELECT attname FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid WHERE attrelid = to_regclass('sought')", false),
+        ("SELECT attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid WHERE relname = 'sought'", false),
+        ("SELECT conname FROM pg_index, pg_constraint WHERE conrelid = indrelid AND indrelid = 'sought'::regclass", false),
+    ];
+    for (number, (query, grows)) in queries.into_iter().enumerate() {
+        let before = lines(&client, &format!("EXPLAIN {query}")).await?;
+        client.batch_execute(&table(&format!("other_{number}"))).await?;
+        let after = lines(&client, &format!("EXPLAIN {query}")).await?;
+        ensure!((before != after) == grows, "{query}: {before:?}, then {after:?}");
+    }
+    quire.stop().await
+}
