@@ -60,9 +60,11 @@ impl State {
             databases.extend(redefined_database(&catalog, change));
             catalog.apply(change);
         }
+        // Replicas of earlier versions check all tables, and would reject a commit for a reference that was broken before.
+        let changes = (self.level >= Level::TENTH).then_some(commit.catalog.as_slice());
         let broken = match self.level >= Level::EIGHTH {
-            true => databases.into_iter().find_map(|database| broken_reference(&catalog.of_database(database), &commit.catalog)),
-            false => broken_reference(&catalog, &commit.catalog),
+            true => databases.into_iter().find_map(|database| broken_reference(&catalog.of_database(database), changes)),
+            false => broken_reference(&catalog, changes),
         };
         broken.map_or(Ok(Some(catalog)), |why| Err(Outcome::CatalogConflict(why)))
     }
@@ -172,9 +174,9 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
 }
 
 /// Returns an error message if a definition references an object that the catalog lacks. Concurrent DDL statements that are each valid can
-/// cause this.
-fn broken_reference(catalog: &Catalog, changes: &[CatalogChange]) -> Option<String> {
-    let tables = affected_tables(catalog, changes);
+/// cause this. With `changes`, only the tables that those can affect are checked.
+fn broken_reference(catalog: &Catalog, changes: Option<&[CatalogChange]>) -> Option<String> {
+    let tables = changes.map_or_else(|| catalog.tables.values().collect(), |changes| affected_tables(catalog, changes));
     if let Some((table, key)) = catalog.broken_foreign_key(&tables) {
         return Some(format!("the table or key that constraint \"{key}\" on table \"{}\" references is gone", table.name));
     }
@@ -184,7 +186,7 @@ fn broken_reference(catalog: &Catalog, changes: &[CatalogChange]) -> Option<Stri
     catalog.broken_function().or_else(|| catalog.missing_text_object(&tables))
 }
 
-/// Returns the tables in which the changes may have broken a reference, in the order of their ids. Earlier commits have broken none.
+/// Returns the tables in which the changes may have broken a reference, in the order of their ids.
 fn affected_tables<'a>(catalog: &'a Catalog, changes: &[CatalogChange]) -> Vec<&'a Arc<TableDef>> {
     let mut ids = BTreeSet::new();
     for change in changes {
