@@ -43,7 +43,9 @@ pub fn without_constants(text: &str) -> String {
     let (mut shown, mut rest) = (String::new(), text);
     while let Some(first) = rest.chars().next() {
         let (piece, length) = piece(rest, first, shown.as_bytes().last().copied());
-        shown.push_str(if matches!(piece, Piece::Constant) { "?" } else { &rest[..length] });
+        // DataFusion names a computed column after its expression, with strings in double quotes.
+        let is_string = first == '"' && (shown.ends_with("Utf8(") || shown.ends_with("Utf8View("));
+        shown.push_str(if is_string || matches!(piece, Piece::Constant) { "?" } else { &rest[..length] });
         rest = &rest[length..];
     }
     shown
@@ -245,6 +247,7 @@ mod tests {
     #[test]
     fn an_expression_loses_only_its_constants() {
         assert_eq!(without_constants("((a1 > 1.5) AND (b = 'it''s'::text))"), "((a1 > ?) AND (b = ?::text))");
+        assert_eq!(without_constants("f(\"A\",Utf8View(\"b\"),Int64(1))"), "f(\"A\",Utf8View(?),Int64(?))");
     }
 
     #[test]
