@@ -8,9 +8,9 @@ use tonic::{Code, Status, Streaming};
 use crate::replica::ProposeError;
 
 pub(crate) mod admin;
+mod admission;
 pub(crate) mod announced;
 pub(crate) mod announcer;
-mod admission;
 mod decisions;
 mod descriptions;
 pub(crate) mod directory;

@@ -2,6 +2,7 @@
 
 use quire_client::StorageClient;
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
+use quire_kit::clock;
 use quire_node::open_sessions::Wait;
 use quire_types::Outcome;
 
@@ -70,10 +71,12 @@ impl Session {
         let mut rechecks = 0;
         loop {
             let (client, commit, listed) = (&self.statement.engine.client, transaction.to_commit()?, &self.listed);
+            let began = clock::now();
             let turn = client.admit(&commit, move || listed.shared().waits_for(Wait::StorageAdmission)).await;
             let committing = self.cancel.committing();
             let outcome = client.commit_holding(commit, transaction.locks().owner()).await.map_err(client_error)?;
             drop(turn);
+            self.statement.engine.open_sessions.statements.note_commit(clock::since(began));
             if let Outcome::Committed(lsn) = outcome {
                 self.temp = temp;
                 if !told.is_empty() {

@@ -73,9 +73,9 @@ impl Session {
             };
         }
         let (transaction, guests) = host.run_guests(transaction, clock::sleep(GUESTS_TIME_MAX)).await;
-        let client = self.statement.engine.client.clone();
+        let (client, node, began) = (self.statement.engine.client.clone(), self.statement.engine.open_sessions.clone(), clock::now());
         let verdict = match transaction.has_changes() {
-            true => async move { send(&client, &transaction).await }.boxed(),
+            true => async move { send(&client, &transaction).await.inspect(|_| node.statements.note_commit(clock::since(began))) }.boxed(),
             false => std::future::ready(Ok(Outcome::Committed(transaction.view().lsn))).boxed(),
         };
         let (verdict, _committing) = (verdict.shared(), self.cancel.committing());
