@@ -15,6 +15,7 @@ from clients.servers import SCRATCH, Failed, Quire, running
 from cluster import Unfit  # benches/cluster.py
 
 from .calls import CALL_TARGETS
+from .handover import HANDOVER_TARGETS
 from .load import LOAD_TARGETS
 from .migrate import MIGRATE_TARGETS
 from .page_servers import PAGE_SERVER_TARGETS
@@ -24,7 +25,9 @@ from .targets import TARGETS, Case
 from .transactions import TRANSACTION_TARGETS
 from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
-WITH_OWN_PROCESSES = STANDALONE_TARGETS | CALL_TARGETS | PAGE_SERVER_TARGETS | TRANSACTION_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
+WITH_OWN_PROCESSES = (
+    STANDALONE_TARGETS | CALL_TARGETS | PAGE_SERVER_TARGETS | HANDOVER_TARGETS | TRANSACTION_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
+)
 NAMES = [*TARGETS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20

@@ -7,9 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use arrow::error::ArrowError;
-use arrow::ipc::reader::StreamReader;
-use arrow::ipc::writer::StreamWriter;
+use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -18,9 +16,10 @@ use futures::future::BoxFuture;
 use quire_binder::Type;
 use quire_client::{AdvisoryLock, decode_definitions, encode_definitions};
 use quire_error::sqlstate;
+use quire_segment::{RowDecoder, encode_rows};
 use quire_settings::options::SessionOptions;
-use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{Catalog, Collation, DatabaseId, Notification, TableId, bytes_of_rows, compact};
+use quire_table::page_reader::widen;
+use quire_types::{Catalog, Collation, DatabaseId, FIELD_COLUMN_ID, Notification, TableId, bytes_of_rows};
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::OnCommit;
 
@@ -119,21 +118,22 @@ fn unreadable(error: impl std::fmt::Display) -> SqlError {
     SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("what the session has brought along cannot be read: {error}"))
 }
 
-/// Encodes a batch as an Arrow stream in Base64.
-fn encode_batch(rows: &RecordBatch) -> Result<String, SqlError> {
-    let write = || -> Result<Vec<u8>, ArrowError> {
-        let rows = compact(rows)?;
-        let mut stream = StreamWriter::try_new(vec![], rows.schema_ref())?;
-        stream.write(&rows)?;
-        stream.into_inner()
-    };
-    Ok(BASE64_STANDARD.encode(write().map_err(arrow_error)?))
+/// Encodes a table's rows like delta rows, in Base64. Returns `None` if a column has a type that no table can have.
+fn encode_batch(rows: &RecordBatch) -> Option<String> {
+    encode_rows(rows).ok().map(|bytes| BASE64_STANDARD.encode(bytes))
+}
+
+/// Encodes a cursor's rows like [`encode_batch`], with the positions of their columns as ids.
+fn encode_result(rows: &RecordBatch) -> Option<String> {
+    let mut fields: Vec<Field> = rows.schema_ref().fields().iter().map(|field| field.as_ref().clone()).collect();
+    for (at, field) in fields.iter_mut().enumerate() {
+        field.metadata_mut().insert(FIELD_COLUMN_ID.to_string(), at.to_string());
+    }
+    encode_batch(&RecordBatch::try_new(Arc::new(Schema::new(fields)), rows.columns().to_vec()).ok()?)
 }
 
 fn decode_batch(text: &str) -> Result<RecordBatch, SqlError> {
-    let bytes = BASE64_STANDARD.decode(text).map_err(unreadable)?;
-    let mut stream = StreamReader::try_new(bytes.as_slice(), None).map_err(unreadable)?;
-    stream.next().ok_or_else(|| unreadable("a batch is missing"))?.map_err(unreadable)
+    RowDecoder::default().decode(&BASE64_STANDARD.decode(text).map_err(unreadable)?.into()).map_err(unreadable)
 }
 
 impl ColumnState {
@@ -166,7 +166,7 @@ impl Session {
                 let Some(state) = self.temporary_state()? else { return Ok(None) };
                 entries.push(encoded(TEMPORARY, &state));
             }
-            let Some(cursors) = self.cursor_states().await? else { return Ok(None) };
+            let Some(cursors) = self.cursor_states().await else { return Ok(None) };
             entries.extend((!cursors.is_empty()).then(|| encoded(CURSORS, &cursors)));
             let locks = self.advisory_locks.of_session()?.into_iter();
             let locks: Vec<_> = locks.map(|(lock, count)| (lock.database, lock.key, lock.is_pair, lock.is_shared, count)).collect();
@@ -195,29 +195,30 @@ impl Session {
         for (table, write) in &self.temp.rows {
             let batches = write.live_batches()?;
             bytes += batches.iter().map(bytes_of_rows).sum::<usize>();
-            if bytes > ROWS_BYTES_MAX {
+            let Some(batches) = batches.iter().map(|rows| encode_batch(rows).filter(|_| bytes <= ROWS_BYTES_MAX)).collect() else {
                 return Ok(None);
-            }
-            rows.push((table.0, write.version, batches.iter().map(encode_batch).collect::<Result<_, _>>()?));
+            };
+            rows.push((table.0, write.version, batches));
         }
         let definitions = encode_definitions(&self.temp.definitions(&self.statement.cell.own_sequences().lock()));
         let emptied = self.temp.on_commit.keys().map(|table| table.0).collect();
         Ok(Some(TemporaryState { definitions: BASE64_STANDARD.encode(definitions), rows, emptied }))
     }
 
-    async fn cursor_states(&mut self) -> Result<Option<Vec<CursorState>>, SqlError> {
+    async fn cursor_states(&mut self) -> Option<Vec<CursorState>> {
         let (cursors, catalog) = (self.statement.cursors.lock().clone(), self.statement.engine.known_catalog());
         let (mut states, mut bytes_left) = (vec![], ROWS_BYTES_MAX);
         for (name, cursor) in cursors {
             let columns = cursor.columns.iter().map(|column| ColumnState::of(column, &catalog)).collect();
             let rows = cursor.rows.lock().await.remaining(&mut bytes_left, CURSOR_TIME_MAX).await;
+            let rows = rows.and_then(|rows| rows.try_map(|rows| encode_result(rows).ok_or(())).ok());
             let listed = self.statement.cell.listed.cursors.lock();
-            let (Some(columns), Some(rows), Some(listed)) = (columns, rows, listed.get(&name)) else { return Ok(None) };
-            let (text, rows) = (listed.text.to_string(), rows.try_map(encode_batch)?);
+            let (Some(columns), Some(rows), Some(listed)) = (columns, rows, listed.get(&name)) else { return None };
+            let text = listed.text.to_string();
             let ListedCursor { is_scrollable, is_binary, made, .. } = *listed;
             states.push(CursorState { name, text, is_scrollable, is_binary, made, columns, rows });
         }
-        Ok(Some(states))
+        Some(states)
     }
 
     /// Restores one entry of a [`Handover`].
@@ -245,9 +246,13 @@ impl Session {
         self.temp = TempObjects::of(&catalog);
         self.temp.on_commit = emptied.into_iter().map(|table| (TableId(table), OnCommit::DeleteRows)).collect();
         for (table, version, batches) in rows {
+            let def = self.temp.tables.get(&TableId(table)).ok_or_else(|| unreadable("rows of no table"))?;
             let mut write = PendingWrite::default();
             write.version = version;
-            batches.iter().try_for_each(|rows| write.push(decode_batch(rows)?, Some(&self.statement.engine.held_rows)))?;
+            for rows in batches {
+                let rows = widen(def, decode_batch(&rows)?).map_err(unreadable)?;
+                write.push(rows, Some(&self.statement.engine.held_rows))?;
+            }
             self.temp.rows.insert(TableId(table), write);
         }
         Ok(())
@@ -257,8 +262,11 @@ impl Session {
         let CursorState { name, text, is_scrollable, is_binary, made, columns, rows } = state;
         let (catalog, kept) =
             (self.statement.engine.known_catalog(), MemoryConsumer::new("cursor").register(&self.statement.engine.memory()));
-        let columns = Arc::new(columns.iter().map(|column| column.column(&catalog)).collect());
-        let rows = Arc::new(ScrolledRows::resume(rows.try_map(|rows| decode_batch(rows))?, kept)?.into());
+        let columns: Arc<Vec<_>> = Arc::new(columns.iter().map(|column| column.column(&catalog)).collect());
+        let decode = |text: &String| {
+            Some(decode_batch(text)?).filter(|rows| rows.num_columns() == columns.len()).ok_or_else(|| unreadable("rows of other columns"))
+        };
+        let rows = Arc::new(ScrolledRows::resume(rows.try_map(decode)?, kept)?.into());
         let listed = ListedCursor { text: Arc::<str>::from(text).into(), is_holdable: true, is_scrollable, is_binary, place: None, made };
         self.statement.cell.listed.cursors.lock().insert(name.clone(), listed);
         self.statement.cursors.lock().insert(name, Cursor { columns, rows, locks_rows: false, is_binary, is_held: true, is_kept: true });

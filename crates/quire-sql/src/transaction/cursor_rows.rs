@@ -114,7 +114,7 @@ pub(crate) struct RemainingRows<Batch> {
 
 impl<Batch> RemainingRows<Batch> {
     /// Converts each batch.
-    pub(crate) fn try_map<To>(self, convert: impl Fn(&Batch) -> Result<To, SqlError>) -> Result<RemainingRows<To>, SqlError> {
+    pub(crate) fn try_map<To, E>(self, convert: impl Fn(&Batch) -> Result<To, E>) -> Result<RemainingRows<To>, E> {
         let all = |batches: &[Batch]| batches.iter().map(&convert).collect::<Result<Vec<_>, _>>();
         let RemainingRows { forgotten, at, is_past_end, scroll, .. } = self;
         Ok(RemainingRows { read: all(&self.read)?, unread: all(&self.unread)?, forgotten, at, is_past_end, scroll })
