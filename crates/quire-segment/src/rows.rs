@@ -20,6 +20,7 @@ use quire_types::{FIELD_COLUMN_ID, SqlType, compact};
 use self::fixed_layout::{Layout, Message};
 use crate::SegmentError;
 
+mod bounds;
 mod fixed_layout;
 
 /// The format version of encoded delta rows, stored in their first byte.
@@ -201,6 +202,9 @@ impl RowSchema {
     fn read_any(&self, bytes: &Bytes, parts: &Parts<'_>) -> Result<RecordBatch, SegmentError> {
         let message = root_as_message(parts.message).map_err(|e| inconsistent(&e.to_string()))?;
         let batch = message.header_as_record_batch().ok_or_else(|| inconsistent("no rows"))?;
+        if !bounds::hold(&batch, &self.schema, parts.body.len()) {
+            return Err(inconsistent("a buffer is too short, or lies beyond their end"));
+        }
         let body = Buffer::from(bytes.slice_ref(parts.body));
         let read = || reader::read_record_batch(&body, batch, self.schema.clone(), &HashMap::new(), None, &message.version());
         // Arrow's reader panics on some malformed messages.
