@@ -56,7 +56,7 @@ use crate::postgres::relations::{self, Relation};
 use crate::transaction::scope::ScopeCell;
 
 /// Registers a session's `pg_catalog`, its `information_schema` and the functions that read the session's state.
-pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context: &SessionContext, client: &StorageClient) -> Result<()> {
+pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context: &SessionContext, client: &StorageClient) {
     for schema in ["pg_catalog", "information_schema"] {
         database.system.write().insert(schema.to_string(), Arc::new(SystemSchema { schema, cell: cell.clone(), client: client.clone() }));
     }
@@ -72,7 +72,6 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     usage::register(context, cell);
     advisory_functions::register(context, cell);
     locks::register(context, client);
-    Ok(())
 }
 
 /// `pg_catalog` or `information_schema` of one session.

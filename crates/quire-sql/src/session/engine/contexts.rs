@@ -60,7 +60,7 @@ fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::R
     let context = SessionContext::new_with_state(state.build());
     engine.functions.register(&context);
     cell.set_state(context.state_weak_ref());
-    crate::pg_catalog::register(&database, cell, &context, &engine.client)?;
+    crate::pg_catalog::register(&database, cell, &context, &engine.client);
     crate::pg_catalog::functions::transaction_functions::register(&context, cell, &engine.client);
 
     register_time_functions(&context, &cell.moments, &cell.types);
