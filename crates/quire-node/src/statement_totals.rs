@@ -9,7 +9,7 @@ use quire_error::sqlstate;
 use quire_types::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
-use self::durations::Durations;
+use self::durations::{Durations, SharedDurations};
 use crate::statement_shape::Shape;
 use crate::work::Work;
 
@@ -28,9 +28,9 @@ type DatabaseAndRole = (DatabaseId, RoleId);
 pub struct StatementTotals {
     by_shape: Mutex<HashMap<(DatabaseAndRole, i64), Total>>,
     /// The durations of the statements since the node's last load report.
-    recent_statements: Mutex<Durations>,
+    recent_statements: SharedDurations,
     /// The durations of the commits since the node's last load report.
-    recent_commits: Mutex<Durations>,
+    recent_commits: SharedDurations,
 }
 
 /// The statistics of all statements with one normalized text that ran in one database as one role.
@@ -158,19 +158,17 @@ impl StatementTotals {
 
     /// Counts a statement's duration for the next load report.
     pub fn note_statement(&self, microseconds: u64) {
-        self.recent_statements.lock().add(microseconds);
+        self.recent_statements.add(microseconds);
     }
 
     /// Counts the time that storage took for a commit, for the next load report.
     pub fn note_commit(&self, took: Duration) {
-        self.recent_commits.lock().add(took.as_micros() as u64);
+        self.recent_commits.add(took.as_micros() as u64);
     }
 
     /// Counts the statements and the commits since the last call by their rounded durations in microseconds.
     pub fn take_recent_times(&self) -> [BTreeMap<u64, u64>; 2] {
-        let statements = std::mem::take(&mut self.recent_statements.lock().0);
-        let commits = std::mem::take(&mut self.recent_commits.lock().0);
-        [statements, commits]
+        [self.recent_statements.take(), self.recent_commits.take()]
     }
 
     /// Returns a copy of all statement statistics entries.
