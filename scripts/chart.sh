@@ -121,6 +121,7 @@ check_autoscaler() {
     has 'averageValue: "400"' --set compute.targets.sessionsPercent=80 || fail "80% of the default connections are not 400"
     has 'averageValue: "50"' --set compute.targets.sessionsPercent=50,compute.settings.max-connections=100 ||
         fail "the target of sessions ignores max-connections"
+    has 'value: "default=8,etl=3"' --set groups.etl.maxReplicas=3 || fail "the proxies may wake more pods than maxReplicas"
 }
 
 # has TEXT FLAG…: with these values, the manifests contain this text.

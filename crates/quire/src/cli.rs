@@ -228,7 +228,7 @@ pub(crate) struct Proxy {
     /// Time without work after which a group is scaled to zero; 0s for never
     #[arg(long, env = "QUIRE_SLEEP_AFTER", value_name = "TIME", default_value = "5m", value_parser = duration)]
     pub(crate) sleep_after: Duration,
-    /// Shell command that starts a node of the group in $QUIRE_GROUP, unless one runs
+    /// Shell command that starts nodes of the group in $QUIRE_GROUP, unless $QUIRE_NODES of them run
     #[arg(long, env = "QUIRE_WAKE_COMMAND", value_name = "COMMAND")]
     pub(crate) wake_command: Option<String>,
     /// Shell command that stops all nodes of the group in $QUIRE_GROUP
@@ -240,6 +240,9 @@ pub(crate) struct Proxy {
     /// Instead of commands: the Kubernetes Deployment of each group, in the proxy's namespace
     #[arg(long, env = "QUIRE_DEPLOYMENTS", value_name = "GROUP=NAME", value_delimiter = ',', value_parser = deployment)]
     pub(crate) deployments: Vec<(String, String)>,
+    /// Most replicas to which a group's Deployment is raised for waiting sessions; by default 1
+    #[arg(long, env = "QUIRE_MAX_REPLICAS", value_name = "GROUP=N", value_delimiter = ',', value_parser = max_replicas)]
+    pub(crate) max_replicas: Vec<(String, usize)>,
 }
 
 /// The flags that compute nodes and proxies share.
@@ -575,6 +578,12 @@ fn group_name(text: &str) -> Result<String, String> {
 fn deployment(text: &str) -> Result<(String, String), String> {
     let (group, name) = text.split_once('=').ok_or("expected GROUP=NAME")?;
     Ok((group_name(group)?, cluster_name(name)?))
+}
+
+fn max_replicas(text: &str) -> Result<(String, usize), String> {
+    let (group, number) = text.split_once('=').ok_or("expected GROUP=N")?;
+    let number = number.parse::<usize>().ok().filter(|number| *number > 0).ok_or("expected a number of at least 1")?;
+    Ok((group_name(group)?, number))
 }
 
 pub(crate) fn short_text(text: &str) -> Result<String, String> {

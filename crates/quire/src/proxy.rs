@@ -39,8 +39,12 @@ fn scaling(args: &Proxy) -> anyhow::Result<Option<ScalingConfig>> {
     ensure!(args.sleep_command.is_none() || args.wake_command.is_some(), "--sleep-command needs --wake-command");
     ensure!(args.groups.is_empty() || args.wake_command.is_some(), "--groups needs --wake-command");
     ensure!(args.deployments.is_empty() || args.wake_command.is_none(), "give either --deployments or --wake-command");
+    for (group, _) in &args.max_replicas {
+        ensure!(args.deployments.iter().any(|(known, _)| known == group), "--max-replicas names {group}, which --deployments lacks");
+    }
     if !args.deployments.is_empty() {
-        let deployments = Arc::new(kubernetes::Deployments::of_pod(args.deployments.iter().cloned().collect())?);
+        let (names, max_replicas) = (args.deployments.iter().cloned().collect(), args.max_replicas.iter().cloned().collect());
+        let deployments = Arc::new(kubernetes::Deployments::of_pod(names, max_replicas)?);
         let groups = args.deployments.iter().map(|(group, _)| group.clone()).collect();
         let scale = move |group, to| deployments.clone().scale(group, to).map(|done| done.map_err(|error| format!("{error:#}"))).boxed();
         return Ok(Some(ScalingConfig { groups, sleep_after, scale: Arc::new(scale) }));

@@ -1,12 +1,14 @@
 {{- $proxy := .Values.proxy }}
 {{- $self := list . "proxy" }}
-{{- /* The deployments of the groups that sleep: their names, and GROUP=NAME. */}}
+{{- /* The deployments of the groups that sleep: their names, GROUP=NAME and GROUP=MAX_REPLICAS. */}}
 {{- $names := list }}
 {{- $pairs := list }}
+{{- $maxima := list }}
 {{- range $name, $group := include "quire.groups" . | fromYaml }}
 {{- if $group.sleeps }}
 {{- $names = append $names (printf "%s-%s" $.Release.Name (include "quire.component" $name)) }}
 {{- $pairs = append $pairs (printf "%s=%s" $name (last $names)) }}
+{{- $maxima = append $maxima (printf "%s=%d" $name (int $group.maxReplicas)) }}
 {{- end }}
 {{- end -}}
 apiVersion: v1
@@ -103,7 +105,7 @@ spec:
             {{- $flags := dict "linger" (printf "%ds" (int $proxy.lingerSeconds)) "drain-timeout" (printf "%ds" (int $proxy.drainSeconds)) }}
             {{- $flags = merge $flags (dict "wake-timeout" $proxy.wakeTimeout) (include "quire.sessionFlags" . | fromYaml) }}
             {{- if $names }}
-            {{- $flags = merge $flags (dict "deployments" (join "," $pairs) "sleep-after" $proxy.sleepAfter) }}
+            {{- $flags = merge $flags (dict "deployments" (join "," $pairs) "max-replicas" (join "," $maxima) "sleep-after" $proxy.sleepAfter) }}
             {{- end }}
             {{- include "quire.settings" (list . "proxy" $flags $proxy) | nindent 12 }}
           ports:
