@@ -174,7 +174,8 @@ readinessProbe:
 {{- if ne (len $theirs) (len (uniq $theirs)) }}{{ fail (printf "%s: a setting is given twice, in settings and env" $role) }}{{ end }}
 {{- range $flag := sortAlpha $theirs }}
 {{- if hasKey $ours $flag }}{{ fail (printf "settings: the chart sets %s itself" $flag) }}{{ end }}
-{{- if not (has $flag $known) }}
+{{- /* check-plans is a switch for tests, which no flag has. */}}
+{{- if not (has $flag (append $known "check-plans")) }}
 {{- fail (printf "settings: `quire %s` has no setting %s; it has %s" $role $flag (join ", " $known)) }}
 {{- end }}
 {{- end -}}
