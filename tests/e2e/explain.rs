@@ -81,6 +81,23 @@ Limit
     cluster.stop().await
 }
 
+#[tokio::test]
+async fn a_join_shows_the_expressions_of_its_conditions() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
+    let client = cluster.connect(0).await?;
+    let fill = "CREATE TABLE a AS SELECT i AS x FROM generate_series(1, 20000) AS s(i); CREATE TABLE b AS SELECT x AS y FROM a";
+    client.batch_execute(fill).await?;
+    for (from, detail) in [
+        ("a JOIN b ON x + 1 = y * 2", "Hash Cond: ("),
+        ("a WHERE x + 1 IN (SELECT y * 2 FROM b)", "Hash Cond: ("),
+        ("a JOIN b ON x + 1 < y * 2", "Join Filter: ("),
+    ] {
+        let shown = lines(&client, &format!("EXPLAIN SELECT count(*) FROM {from}")).await?;
+        ensure!(shown.iter().any(|line| [detail, "(x + 1)", "(y * 2)"].iter().all(|part| line.contains(part))), "{from}: {shown:?}");
+    }
+    cluster.stop().await
+}
+
 /// Runs EXPLAIN ANALYZE of a scan on the second compute node. Returns which of its byte counters are nonzero, and the whole output.
 async fn scanned(cluster: &Cluster) -> Result<(Vec<bool>, String)> {
     let client = cluster.connect(1).await?;

@@ -6,7 +6,7 @@
 //! itself, also where Quire's sort or window runs in its place (`direct`).
 
 mod changed_input;
-pub(super) mod condition;
+pub mod condition;
 pub(super) mod copied_arrays;
 mod direct;
 mod few_buffers;

@@ -20,7 +20,12 @@ use regex::{Captures, Regex};
 use crate::planner::plan_node::order_words;
 
 /// The internal functions that implement SQL operators, each with the operator that EXPLAIN shows.
-const OPERATORS: [(&str, &str); 16] = [
+const OPERATORS: [(&str, &str); 21] = [
+    ("quire_add", "+"),
+    ("quire_subtract", "-"),
+    ("quire_multiply", "*"),
+    ("quire_divide", "/"),
+    ("quire_concatenate", "||"),
     ("quire_array_contains", "@>"),
     ("quire_array_overlaps", "&&"),
     ("quire_json_get", "->"),

@@ -2,6 +2,7 @@
 
 pub(super) mod expressions;
 pub(crate) mod format;
+mod join_conditions;
 pub(super) mod markup;
 pub(super) mod nodes;
 pub(super) mod operators;

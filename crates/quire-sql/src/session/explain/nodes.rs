@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::common::JoinType;
-use datafusion::physical_expr::{DynamicFilterTracking, PhysicalExpr};
+use datafusion::physical_expr::DynamicFilterTracking;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
@@ -23,6 +23,7 @@ use quire_table::scan_exec::ScanExec;
 use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
 use crate::planner::query_size::expected_rows;
 use crate::session::explain::expressions::{all_of, sort_key, without_ids, written};
+use crate::session::explain::join_conditions;
 
 /// The name under which a node counts the bytes that its operators have spilled. Only profiles show them.
 pub(super) const SPILLED_BYTES: &str = "spilled_bytes";
@@ -157,12 +158,10 @@ fn aggregate_node(aggregate: &AggregateExec) -> PlanNode {
 
 /// Returns the EXPLAIN node of a join, or `None` for another operator. The build side is the operator's first input, but the node's second.
 fn join_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
-    type Keys = [(Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>)];
-    let equal = |keys: &Keys| all_of(keys.iter().map(|(kept, other)| format!("({} = {})", written(other), written(kept))));
     let (kind, how, keys, filter): (_, _, _, Option<&JoinFilter>) = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        ("Hash Join", *join.join_type(), ("Hash Cond", equal(join.on())), join.filter())
+        ("Hash Join", *join.join_type(), ("Hash Cond", join_conditions::keys(plan, join.on())), join.filter())
     } else if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
-        ("Merge Join", join.join_type(), ("Merge Cond", equal(join.on())), join.filter().as_ref())
+        ("Merge Join", join.join_type(), ("Merge Cond", join_conditions::keys(plan, join.on())), join.filter().as_ref())
     } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
         ("Nested Loop", *join.join_type(), ("", None), join.filter())
     } else if plan.is::<CrossJoinExec>() {
@@ -193,5 +192,9 @@ fn join_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     };
     let title = if how == "Inner" { kind.to_string() } else { format!("{} {how} Join", kind.trim_end_matches(" Join")) };
     let node = PlanNode { title, rows_passed, ..PlanNode::new(kind, vec![other, kept]) };
-    Some(node.known_by("Join Type", how).with(keys.0, keys.1).with("Join Filter", filter.map(|filter| written(filter.expression()))))
+    Some(
+        node.known_by("Join Type", how)
+            .with(keys.0, keys.1)
+            .with("Join Filter", filter.map(|filter| join_conditions::filter(plan, filter))),
+    )
 }

@@ -27,7 +27,7 @@ pub(super) fn attended(join: &NestedLoopJoinExec) -> Result<Option<Arc<dyn Execu
 }
 
 /// Returns a join's condition without the wrapper that checks for cancellation.
-pub(in crate::execution) fn within(condition: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
+pub fn within(condition: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
     condition.downcast_ref::<Condition>().map_or(condition, |attended| &attended.0)
 }
 
