@@ -105,8 +105,7 @@ pub(crate) struct Hello {
     pub(crate) lost_block: Option<bool>,
     /// Whether the proxy may send [`HAND_OVER`], and keeps its clients from sending control messages.
     pub(crate) hands_over: bool,
-    /// Whether the role was a superuser at login. Only the proxy uses this.
-    #[serde(skip)]
+    /// Whether the role was a superuser at login, so that the session may take a reserved place also after a move.
     pub(crate) is_superuser: bool,
 }
 
@@ -209,7 +208,7 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         options.login = Some(login);
         (take_place(options.is_superuser())?, open_session(shared, options)?)
     } else {
-        (take_place(false)?, quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?)
+        (take_place(hello.is_superuser)?, quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?)
     };
     state.retain(|entry| !is_handed_over(entry));
     put_control(&mut wire.output, ACCEPTED, &[&[1]]);

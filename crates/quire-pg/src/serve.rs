@@ -28,7 +28,7 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// every node.
 const CANCELS_MAX: usize = 16;
 /// The number of sessions that superusers may open beyond the limit. PostgreSQL reserves as many.
-const SUPERUSER_CONNECTIONS: usize = 3;
+pub(crate) const SUPERUSER_CONNECTIONS: usize = 3;
 
 /// The configuration of the PostgreSQL protocol server.
 #[derive(Clone)]

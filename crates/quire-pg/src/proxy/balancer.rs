@@ -13,6 +13,8 @@ use quire_kit::clock::{self, Instant};
 use quire_sql::DEFAULT_GROUP;
 use tokio::sync::{Notify, watch};
 
+use crate::serve::SUPERUSER_CONNECTIONS;
+
 /// How long no session is moved to a node after it was unreachable or full.
 const AVOIDED_FOR: Duration = Duration::from_secs(2);
 /// How long a draining node with sessions is kept after it disappears from the node list. A new leader needs 5 s to hear from all nodes,
@@ -87,7 +89,7 @@ pub(crate) struct NodeAssignment {
 pub(crate) enum MoveDecision {
     Stay,
     MoveTo(Box<NodeAssignment>),
-    /// The proxy holds the session without a compute node: its node is draining and no other has room, or a waiting session needs the place.
+    /// The proxy holds the session without a node: its node is draining and no other has room, or a waiting session needs the place.
     Park,
 }
 
@@ -108,7 +110,7 @@ impl State {
 
     /// Whether more sessions of a group wait than its nodes have room for, once the sessions that are making room have left.
     fn lacks_room(&self, group: &str) -> bool {
-        let room = self.serving(group).fold(0usize, |sum, node| sum.saturating_add(node.room()).saturating_add(node.leaving));
+        let room = self.serving(group).fold(0usize, |sum, node| sum.saturating_add(node.room(false)).saturating_add(node.leaving));
         self.groups.get(group).is_some_and(|group| group.waiting > room)
     }
 
@@ -121,10 +123,10 @@ impl State {
 
 impl Node {
     /// Returns the number of further sessions that the node takes. A node of an earlier version reports no limit.
-    fn room(&self) -> usize {
+    fn room(&self, for_superusers: bool) -> usize {
         match self.peer.load.sessions_max as usize {
             0 => usize::MAX,
-            most => most.saturating_sub(self.seats + self.others),
+            most => most.saturating_add(if for_superusers { SUPERUSER_CONNECTIONS } else { 0 }).saturating_sub(self.seats + self.others),
         }
     }
 
@@ -188,9 +190,9 @@ impl Balancer {
         self.state.lock().groups.contains_key(group)
     }
 
-    /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried`, and with `needs_room` those that are full.
-    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64], needs_room: bool) -> Option<NodeAssignment> {
-        Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id) && (!needs_room || node.room() > 0))?.seat(self))
+    /// Assigns a session to the least loaded node of a group, excluding the nodes in `tried` and those that are full.
+    pub(super) fn seat(self: &Arc<Self>, group: &str, tried: &[u64], is_superuser: bool) -> Option<NodeAssignment> {
+        Some(self.state.lock().best(group, |node| !tried.contains(&node.peer.id) && node.room(is_superuser) > 0)?.seat(self))
     }
 
     /// Counts a session as waiting for a place in a group.
@@ -202,6 +204,11 @@ impl Balancer {
 }
 
 impl WaitingSession<'_> {
+    /// Whether the group's nodes have room for all waiting sessions, so that this one takes nobody's place.
+    pub(super) fn has_room(&self) -> bool {
+        !self.balancer.state.lock().lacks_room(self.group)
+    }
+
     /// Asks idle sessions to make room if the group's nodes are full, and returns how many nodes the group needs.
     pub(super) fn ask_for_room(&self) -> Demand {
         let mut state = self.balancer.state.lock();
@@ -235,7 +242,7 @@ impl NodeAssignment {
             return MoveDecision::Stay;
         };
         let lacks_room = state.lacks_room(&self.peer.group);
-        let is_better = |node: &Node| !node.is_avoided() && node.room() > 0 && !lacks_room && (is_draining || node.seats + 1 < seats);
+        let is_better = |node: &Node| !node.is_avoided() && node.room(false) > 0 && !lacks_room && (is_draining || node.seats + 1 < seats);
         let better = match state.best(&self.peer.group, is_better) {
             Some(better) => better.seat(&self.balancer),
             None if is_draining => return MoveDecision::Park,
@@ -305,15 +312,18 @@ mod tests {
     fn as_many_idle_sessions_make_room_as_others_wait() {
         let balancer = Arc::new(Balancer::new(std::iter::empty()));
         balancer.update(&[Peer { load: PeerLoad { sessions: 1, sessions_max: 5, ..PeerLoad::default() }, ..peer(1, false) }]);
-        let mut seats: Vec<NodeAssignment> = (0..9).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], true)).collect();
+        let mut seats: Vec<NodeAssignment> = (0..9).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], false)).collect();
         assert_eq!(seats.len(), 4);
+        let reserved: Vec<NodeAssignment> = (0..9).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], true)).collect();
+        assert_eq!(reserved.len(), SUPERUSER_CONNECTIONS);
+        drop(reserved);
         let waiting = [balancer.wait(DEFAULT_GROUP), balancer.wait(DEFAULT_GROUP)];
         assert_eq!(waiting[0].ask_for_room(), Demand { running: 1, wanted: 2 });
         let parks: Vec<bool> = seats.iter_mut().map(|seat| matches!(seat.advice(), MoveDecision::Park)).collect();
         assert_eq!(parks, [true, true, false, false]);
-        assert!(balancer.seat(DEFAULT_GROUP, &[], true).is_none(), "they have not left yet");
+        assert!(balancer.seat(DEFAULT_GROUP, &[], false).is_none(), "they have not left yet");
         seats.drain(..2);
-        assert!(balancer.seat(DEFAULT_GROUP, &[], true).is_some());
+        assert!(balancer.seat(DEFAULT_GROUP, &[], false).is_some());
 
         balancer.update(&[]);
         let crowd: Vec<_> = (0..9).map(|_| balancer.wait(DEFAULT_GROUP)).collect();
@@ -324,7 +334,7 @@ mod tests {
     fn sessions_spread_to_new_nodes_and_leave_those_that_drain() {
         let balancer = Arc::new(Balancer::new(std::iter::empty()));
         balancer.update(&[peer(1, false)]);
-        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], true)).collect();
+        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], false)).collect();
         balancer.update(&[peer(1, false), peer(2, false), peer(3, false)]);
         assert_eq!(rebalance(&mut seats), [4, 4, 4]);
         balancer.update(&[peer(1, true), peer(2, false), peer(3, false)]);

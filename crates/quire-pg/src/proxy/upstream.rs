@@ -1,5 +1,6 @@
 //! Opening a session on a compute node, or in the proxy's own engine.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -143,9 +144,8 @@ impl Proxy {
 
     /// Opens a session on a node of its group, or returns `None` if no node accepts it now.
     pub(super) async fn open(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Option<Upstream>, OpenError> {
-        // A superuser's new session may take a place beyond a node's limit.
-        let (mut tried, needs_room) = (vec![], !(hello.is_superuser && state.entries().is_empty()));
-        while let Some(seat) = self.balancer.seat(&hello.group, &tried, needs_room) {
+        let mut tried = vec![];
+        while let Some(seat) = self.balancer.seat(&hello.group, &tried, hello.is_superuser) {
             tried.push(seat.peer.id);
             match Upstream::on(shared, seat, hello, state).await {
                 Ok(upstream) => return Ok(Some(upstream)),
@@ -160,9 +160,13 @@ impl Proxy {
     /// none became available.
     pub(crate) async fn wake(&self, shared: &ServerState, hello: &Hello, state: &State) -> Result<Result<Upstream, SqlError>, OpenError> {
         let (began, group, waiting) = (clock::now(), &hello.group, self.balancer.wait(&hello.group));
+        // The session queues behind the others. A busy one would otherwise take back the place that it has just given up.
+        let mut is_its_turn = waiting.has_room();
+        let mut room = pin!(self.balancer.room.notified());
         loop {
-            let room = self.balancer.room.notified();
-            if let Some(upstream) = self.open(shared, hello, state).await? {
+            if std::mem::replace(&mut is_its_turn, true)
+                && let Some(upstream) = self.open(shared, hello, state).await?
+            {
                 return Ok(Ok(upstream));
             }
             let demand = waiting.ask_for_room();
@@ -178,7 +182,10 @@ impl Proxy {
                 return Ok(Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message)
                     .with_hint("The proxy's log says why nodes have refused it, if there are any.")));
             }
-            let _still_full = clock::timeout(RETRY_INTERVAL, room).await;
+            // A timeout keeps the session's position in the queue.
+            if clock::timeout(RETRY_INTERVAL, room.as_mut()).await.is_ok() {
+                room.set(self.balancer.room.notified());
+            }
         }
     }
 }
