@@ -20,12 +20,15 @@ use quire_segment::{RowDecoder, encode_rows};
 use quire_settings::options::SessionOptions;
 use quire_table::page_reader::widen;
 use quire_types::{Catalog, Collation, DatabaseId, FIELD_COLUMN_ID, Notification, TableId, bytes_of_rows};
+use quire_values::TimeContext;
 use serde::{Deserialize, Serialize};
 use sqlparser::ast::OnCommit;
 
 use crate::SqlError;
+use crate::base::parameter_values::names_objects;
 use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
+use crate::base::wire_values::{as_stored, to_wire};
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
 use crate::session::moving::{StateEntry, decoded, encoded, restore_session};
@@ -63,7 +66,9 @@ pub fn resume_session<'a>(
     options: SessionOptions,
     state: &'a [StateEntry],
 ) -> BoxFuture<'a, Result<Session, SqlError>> {
-    let (handed_over, kept): (Vec<_>, Vec<_>) = state.iter().partition(|entry| is_handed_over(entry));
+    let (mut handed_over, kept): (Vec<&StateEntry>, Vec<&StateEntry>) = state.iter().partition(|entry| is_handed_over(entry));
+    // A cursor's rows may name temporary objects.
+    handed_over.sort_by_key(|entry| entry.0 == CURSORS);
     async move {
         let mut session = restore_session(engine, options, &kept).await?;
         for entry in handed_over {
@@ -123,13 +128,18 @@ fn encode_batch(rows: &RecordBatch) -> Option<String> {
     encode_rows(rows).ok().map(|bytes| BASE64_STANDARD.encode(bytes))
 }
 
-/// Encodes a cursor's rows like [`encode_batch`], with the positions of their columns as ids.
-fn encode_result(rows: &RecordBatch) -> Option<String> {
-    let mut fields: Vec<Field> = rows.schema_ref().fields().iter().map(|field| field.as_ref().clone()).collect();
-    for (at, field) in fields.iter_mut().enumerate() {
+/// Encodes a cursor's rows like [`encode_batch`], with the positions of their columns as ids. The next node applies its [`to_wire`].
+fn encode_result(rows: &RecordBatch, columns: &[OutputColumn], time_context: &TimeContext<'_>) -> Option<String> {
+    let (mut fields, mut arrays) = (vec![], vec![]);
+    for (at, (array, column)) in rows.columns().iter().zip(columns).enumerate() {
+        let ty = column.ty.stored();
+        let array = if names_objects(ty) { array.clone() } else { as_stored(array, ty, time_context).ok()? };
+        let mut field = Field::new("", array.data_type().clone(), true);
         field.metadata_mut().insert(FIELD_COLUMN_ID.to_string(), at.to_string());
+        fields.push(field);
+        arrays.push(array);
     }
-    encode_batch(&RecordBatch::try_new(Arc::new(Schema::new(fields)), rows.columns().to_vec()).ok()?)
+    encode_batch(&RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).ok()?)
 }
 
 fn decode_batch(text: &str) -> Result<RecordBatch, SqlError> {
@@ -211,7 +221,8 @@ impl Session {
         for (name, cursor) in cursors {
             let columns = cursor.columns.iter().map(|column| ColumnState::of(column, &catalog)).collect();
             let rows = cursor.rows.lock().await.remaining(&mut bytes_left, CURSOR_TIME_MAX).await;
-            let rows = rows.and_then(|rows| rows.try_map(|rows| encode_result(rows).ok_or(())).ok());
+            let time_context = self.statement.statement_time_context();
+            let rows = rows.and_then(|rows| rows.try_map(|rows| encode_result(rows, &cursor.columns, &time_context).ok_or(())).ok());
             let listed = self.statement.cell.listed.cursors.lock();
             let (Some(columns), Some(rows), Some(listed)) = (columns, rows, listed.get(&name)) else { return None };
             let text = listed.text.to_string();
@@ -225,7 +236,11 @@ impl Session {
     async fn take_over(&mut self, entry: &StateEntry) -> Result<(), SqlError> {
         match entry.0.as_str() {
             TEMPORARY => self.take_over_temporary(decoded(entry)?),
-            CURSORS => decoded::<Vec<CursorState>>(entry)?.into_iter().try_for_each(|cursor| self.take_over_cursor(cursor)),
+            CURSORS => {
+                // FETCH takes no snapshot, and needs a catalog to show composite values and the names of objects.
+                self.enter_scope().await?;
+                decoded::<Vec<CursorState>>(entry)?.into_iter().try_for_each(|cursor| self.take_over_cursor(cursor))
+            }
             LOCKS => {
                 let LocksState { session, locks } = decoded(entry)?;
                 let lock = |(database, key, is_pair, is_shared, count)| (AdvisoryLock { key, is_pair, is_shared, database }, count);
@@ -263,8 +278,14 @@ impl Session {
         let (catalog, kept) =
             (self.statement.engine.known_catalog(), MemoryConsumer::new("cursor").register(&self.statement.engine.memory()));
         let columns: Arc<Vec<_>> = Arc::new(columns.iter().map(|column| column.column(&catalog)).collect());
-        let decode = |text: &String| {
-            Some(decode_batch(text)?).filter(|rows| rows.num_columns() == columns.len()).ok_or_else(|| unreadable("rows of other columns"))
+        let time_context = self.statement.statement_time_context();
+        let decode = |text: &String| -> Result<RecordBatch, SqlError> {
+            let rows = decode_batch(text)?;
+            if rows.num_columns() == columns.len() {
+                to_wire(&rows, &columns, &time_context)
+            } else {
+                Err(unreadable("rows of other columns"))
+            }
         };
         let rows = Arc::new(ScrolledRows::resume(rows.try_map(decode)?, kept)?.into());
         let listed = ListedCursor { text: Arc::<str>::from(text).into(), is_holdable: true, is_scrollable, is_binary, place: None, made };

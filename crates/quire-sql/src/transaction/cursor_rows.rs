@@ -85,6 +85,8 @@ pub(crate) fn fetch_stream(rows: Arc<CursorRows>, wanted: CursorMove, columns: u
 /// The rows of a cursor: the stream of unread rows, and a buffer of rows that may be fetched again.
 pub(crate) struct ScrolledRows {
     unread_batches: BoxStream<'static, Result<RecordBatch, SqlError>>,
+    /// What [`ScrolledRows::remaining`] has taken from the stream. It comes before the stream's rest.
+    ahead: VecDeque<Result<RecordBatch, SqlError>>,
     /// The buffered batches: the retained past rows, the current row, and rows read ahead.
     read: VecDeque<RecordBatch>,
     /// The number of rows discarded before the first buffered batch.
@@ -125,22 +127,21 @@ impl ScrolledRows {
     /// Reads the cursor's query to its end without moving the cursor, and deducts the rows' size from `bytes_left`. Returns `None` if the
     /// rows are larger, or the query fails or is not done within `time`. A later FETCH gets the rows and the error in any case.
     pub(crate) async fn remaining(&mut self, bytes_left: &mut usize, time: Duration) -> Option<RemainingRows<RecordBatch>> {
-        *bytes_left = bytes_left.checked_sub(self.read.iter().map(bytes_of_rows).sum()).filter(|_| !self.is_broken)?;
-        let (mut ahead, mut rest) = (vec![], std::mem::replace(&mut self.unread_batches, stream::empty().boxed()));
+        if self.is_broken || self.ahead.iter().any(Result::is_err) {
+            return None;
+        }
+        *bytes_left = bytes_left.checked_sub(self.read.iter().chain(self.ahead.iter().flatten()).map(bytes_of_rows).sum())?;
         let reading = async {
-            while let Some(rows) = rest.next().await {
+            while let Some(rows) = self.unread_batches.next().await {
                 let left = rows.as_ref().ok().and_then(|rows| bytes_left.checked_sub(bytes_of_rows(rows)));
-                ahead.push(rows);
+                self.ahead.push_back(rows);
                 *bytes_left = left?;
             }
             Some(())
         };
-        if clock::timeout(time, reading).await.ok().flatten().is_none() {
-            self.unread_batches = stream::iter(ahead).chain(rest).boxed();
-            return None;
-        }
-        let unread = ahead.iter().flatten().cloned().collect();
-        self.unread_batches = stream::iter(ahead).boxed();
+        clock::timeout(time, reading).await.ok().flatten()?;
+        self.unread_batches = stream::empty().boxed();
+        let unread = self.ahead.iter().flatten().cloned().collect();
         let scroll = match self.behind {
             ScrollBuffer::All(_) => Some(true),
             ScrollBuffer::Few => None,
@@ -173,6 +174,7 @@ impl ScrolledRows {
     pub(crate) fn new(unread_batches: BoxStream<'static, Result<RecordBatch, SqlError>>, behind: ScrollBuffer) -> ScrolledRows {
         ScrolledRows {
             unread_batches,
+            ahead: VecDeque::new(),
             read: VecDeque::new(),
             forgotten: 0,
             at: 0,
@@ -242,12 +244,16 @@ impl ScrolledRows {
         self.forgotten + self.read.iter().map(RecordBatch::num_rows).sum::<usize>()
     }
 
+    async fn next_unread(&mut self) -> Option<Result<RecordBatch, SqlError>> {
+        if self.ahead.is_empty() { self.unread_batches.next().await } else { self.ahead.pop_front() }
+    }
+
     /// Reads the next batch from a cursor's stream into its buffer. Returns false at the end.
     async fn read_batch(&mut self) -> Result<bool, SqlError> {
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cursor cannot be run again after it has failed"));
         }
-        while let Some(rows) = self.unread_batches.next().await {
+        while let Some(rows) = self.next_unread().await {
             let rows = rows?;
             if rows.num_rows() == 0 {
                 continue;
@@ -420,6 +426,16 @@ mod tests {
         for (i, (wanted, expected)) in steps.iter().enumerate() {
             assert_eq!(fetch(&mut rows, *wanted).await.unwrap(), *expected, "step {i}: {wanted:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn failed_handovers_leave_a_cursor_as_it_was_however_many_they_are() {
+        let mut rows = rows(ScrollBuffer::None);
+        assert_eq!(fetch(&mut rows, CursorMove::Forward(1)).await, Ok(vec![1]));
+        for _ in 0..100_000 {
+            assert!(rows.remaining(&mut 12, Duration::from_secs(60)).await.is_none());
+        }
+        assert_eq!(fetch(&mut rows, CursorMove::Forward(9)).await, Ok(vec![2, 3, 4, 5]));
     }
 
     #[tokio::test]
