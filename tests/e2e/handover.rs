@@ -1,5 +1,6 @@
 //! Sessions that hold something leave a draining node through the proxy, and sessions share the places of full nodes.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -72,7 +73,8 @@ async fn a_listener_gets_each_notification_once_and_in_order() -> Result<()> {
 async fn small_temporary_tables_and_held_cursors_move() -> Result<()> {
     let (mut cluster, client) = behind_a_proxy().await?;
     let objects = "CREATE TYPE mood AS ENUM ('low', 'high');
-        CREATE TEMP TABLE cart (id serial PRIMARY KEY, item text UNIQUE, how mood DEFAULT 'high', tags int[], price numeric CHECK (price > 0));
+        CREATE TEMP TABLE cart (id serial PRIMARY KEY, item text UNIQUE, how mood DEFAULT 'high', tags int[],
+            price numeric CHECK (price > 0));
         INSERT INTO cart (item, tags, price) SELECT repeat('item', i), ARRAY[i], i / 4.0 FROM generate_series(1, 9) i;
         DELETE FROM cart WHERE id = 2; ALTER TABLE cart ADD note text DEFAULT 'none'; COMMENT ON TABLE cart IS 'mine';
         CREATE TEMP VIEW total AS SELECT sum(price) FROM cart; CREATE TEMP TABLE scratch (a int) ON COMMIT DELETE ROWS;
@@ -96,6 +98,21 @@ async fn small_temporary_tables_and_held_cursors_move() -> Result<()> {
             == ["11|high|11", "1|high|1", "20000|high|20000"]
     );
     ensure!(lines(&client, "FETCH ALL FROM once").await? == ["2", "3"] && sqlstate(&client, "FETCH PRIOR FROM once").await? == "55000");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_held_cursor_keeps_zones_composite_values_and_the_names_of_objects() -> Result<()> {
+    let (mut cluster, client) = behind_a_proxy().await?;
+    client.batch_execute("CREATE TYPE pair AS (a int, b text); CREATE TEMP TABLE mine (a int); SET TIME ZONE 'Asia/Tokyo'").await?;
+    let query = "SELECT 't'::regclass, 'mine'::regclass, (1, 'x y')::pair, at, ARRAY[at], tstzrange(at, NULL) FROM to_timestamp(0) at";
+    let before = lines(&client, query).await?;
+    client.batch_execute(&format!("DECLARE kept CURSOR WITH HOLD FOR {query}")).await?;
+    for _ in 0..2 {
+        move_on(&mut cluster, &client).await?;
+    }
+    // FETCH is the session's first statement on its node.
+    ensure!(lines(&client, "FETCH kept").await? == before);
     cluster.stop().await
 }
 
@@ -179,6 +196,29 @@ async fn more_sessions_than_a_node_takes_get_their_turns_and_ask_for_nodes() -> 
     ensure!(lines(&connect(&address).await?, "SELECT count(*), count(DISTINCT a) FROM t").await? == ["36|12"]);
     let refused = connect_as("clerk", &cluster.addresses()[0]).await.err().context("a fifth session")?;
     ensure!(refused.code().is_some_and(|code| code.code() == "53300"), "{refused:?}");
+    drop(clients);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn busy_sessions_do_not_starve_waiting_ones_and_no_superuser_waits_for_them() -> Result<()> {
+    let mut cluster = named(1).proxies(1).compute_flag("--max-connections", "2").start().await?;
+    let address = cluster.proxy_address(0);
+    let admin = connect(&address).await?;
+    admin.batch_execute("CREATE ROLE clerk LOGIN").await?;
+    let clients = try_join_all((0..4).map(|_| connect_as("clerk", &address))).await?;
+    let counts = &<[AtomicUsize; 4]>::default();
+    let work = clients.iter().zip(counts).map(|(client, own)| async move {
+        while counts.iter().any(|count| count.load(Ordering::Relaxed) < 5) {
+            client.batch_execute("SELECT pg_sleep(0.02)").await?;
+            ensure!(own.fetch_add(1, Ordering::Relaxed) < 100, "{counts:?}");
+        }
+        anyhow::Ok(())
+    });
+    try_join_all(work).await?;
+    // The superuser's idle session has made room long ago. It comes back while transactions hold all places.
+    try_join_all(clients[..2].iter().map(|client| client.batch_execute("BEGIN"))).await?;
+    ensure!(lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction'").await? == ["2"]);
     drop(clients);
     cluster.stop().await
 }
