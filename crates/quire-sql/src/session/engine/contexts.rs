@@ -8,7 +8,6 @@ use parking_lot::RwLock;
 use quire_functions::functions::register_time_functions;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
-use quire_table::execution::errors::datafusion_error;
 
 use crate::SqlError;
 use crate::planner::catalog_provider::{Database, Databases};
@@ -26,7 +25,7 @@ pub(crate) fn session_context(
     let database = engine.database(&options.database)?.id;
     let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(database);
     let cell = Arc::new(cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()));
-    let planner = open_planner(&engine, &cell).map_err(datafusion_error)?;
+    let planner = open_planner(&engine, &cell);
     Ok(StatementContext::new(engine, options, settings, cell, planner))
 }
 
@@ -36,15 +35,15 @@ pub(crate) fn nested_context(
     options: SessionOptions,
     settings: SharedSettings,
     caller: &ScopeCell,
-) -> Result<StatementContext, SqlError> {
+) -> StatementContext {
     let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(caller.database());
     let cell = Arc::new(cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()).called_from(caller));
-    let planner = open_planner(&engine, &cell).map_err(datafusion_error)?;
-    Ok(StatementContext::new(engine, options, settings, cell, planner))
+    let planner = open_planner(&engine, &cell);
+    StatementContext::new(engine, options, settings, cell, planner)
 }
 
 /// Creates the DataFusion context of one session, which resolves names through `cell`.
-fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::Result<SessionContext> {
+fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> SessionContext {
     let database = Arc::new(Database { system: RwLock::default() });
     let mut state = SessionStateBuilder::new_from_existing(engine.template.clone())
         .with_session_id(format!("{:016x}", quire_kit::random::u64()))
@@ -64,5 +63,5 @@ fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> datafusion::common::R
     crate::pg_catalog::functions::transaction_functions::register(&context, cell, &engine.client);
 
     register_time_functions(&context, &cell.moments, &cell.types);
-    Ok(context)
+    context
 }

@@ -70,7 +70,7 @@ impl NestedSessions for FunctionSessions {
     }
 
     fn restricted_context(&self, caller: &StatementContext, settings: SharedSettings) -> Result<Box<StatementContext>, SqlError> {
-        let statement = nested_context(caller.engine.clone(), caller.options.clone(), settings, &caller.cell)?;
+        let statement = nested_context(caller.engine.clone(), caller.options.clone(), settings, &caller.cell);
         Ok(Box::new(Session::below(statement, caller.depth + 1)?.statement.into_statement()))
     }
 }
@@ -94,7 +94,7 @@ impl ReadOnlySessions {
         let mut session = match known {
             Some(session) => session,
             None => {
-                Session::below(nested_context(engine, self.options.clone(), Arc::new(Mutex::new(given.clone())), &caller)?, self.depth + 1)?
+                Session::below(nested_context(engine, self.options.clone(), Arc::new(Mutex::new(given.clone())), &caller), self.depth + 1)?
             }
         };
         *session.statement.settings.lock() = given.clone();
@@ -132,7 +132,7 @@ impl Session {
 
     fn within(caller: &StatementContext) -> Result<Session, SqlError> {
         let (engine, options, settings) = (caller.engine.clone(), caller.options.clone(), caller.settings.clone());
-        let mut statement = nested_context(engine, options, settings, &caller.cell)?;
+        let mut statement = nested_context(engine, options, settings, &caller.cell);
         statement.cursors = caller.cursors.clone();
         Session::below(statement, caller.depth + 1)
     }
