@@ -10,38 +10,42 @@ use super::Group;
 
 /// The maximum number of Raft entries cached in memory: as many as a follower lags behind when the majority does not need it.
 const ENTRIES_MAX: usize = super::spare_followers::ENTRIES_MAX;
-/// The maximum size of a cached Raft entry, so that the cache takes at most 8 MiB.
-const ENTRY_BYTES_MAX: usize = 64 << 10;
+/// The maximum bytes of cached Raft entries: twice as many as the leader admits of large commits at once.
+const BYTES_MAX: usize = 8 << 20;
 
 /// An in-memory cache of the last consecutive entries of the Raft log.
 #[derive(Default)]
-pub(super) struct LogTail(VecDeque<EntryOf<Group>>);
+pub(super) struct LogTail {
+    /// Each entry with its encoded size.
+    entries: VecDeque<(EntryOf<Group>, usize)>,
+    bytes: usize,
+}
 
 impl LogTail {
     /// Caches a newly appended entry whose encoded size is `bytes`.
     pub(super) fn push(&mut self, entry: EntryOf<Group>, bytes: usize) {
-        if bytes > ENTRY_BYTES_MAX {
-            return self.clear();
-        }
-        if self.0.back().is_some_and(|last| last.index() + 1 != entry.index()) {
+        if self.entries.back().is_some_and(|(last, _)| last.index() + 1 != entry.index()) {
             self.clear();
         }
-        if self.0.len() == ENTRIES_MAX {
-            self.0.pop_front();
+        self.entries.push_back((entry, bytes));
+        self.bytes += bytes;
+        while self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX {
+            self.bytes -= self.entries.pop_front().map_or(0, |(_, bytes)| bytes);
         }
-        self.0.push_back(entry);
     }
 
     /// Empties the cache of recent Raft entries, after the log was truncated or purged.
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        self.entries.clear();
+        self.bytes = 0;
     }
 
     /// Returns the entries in an index range, if all of them are cached.
     pub(super) fn get(&self, indexes: Range<u64>) -> Option<Vec<EntryOf<Group>>> {
-        let first = self.0.front()?.index();
+        let first = self.entries.front()?.0.index();
         let (from, to) = (indexes.start.checked_sub(first)?, indexes.end.checked_sub(first)?);
-        (from <= to && to <= self.0.len() as u64).then(|| self.0.range(from as usize..to as usize).cloned().collect())
+        let is_cached = from <= to && to <= self.entries.len() as u64;
+        is_cached.then(|| self.entries.range(from as usize..to as usize).map(|(entry, _)| entry.clone()).collect())
     }
 }
 
@@ -60,9 +64,13 @@ mod tests {
         assert_eq!(got(&tail, 198..201), Some(vec![198, 199, 200]));
         assert_eq!(got(&tail, 73..74), Some(vec![73]));
         assert_eq!((got(&tail, 72..74), got(&tail, 200..202)), (None, None));
-        push(&mut tail, 201, ENTRY_BYTES_MAX + 1);
+        push(&mut tail, 201, BYTES_MAX + 1);
         push(&mut tail, 202, 10);
         assert_eq!((got(&tail, 201..203), got(&tail, 202..203)), (None, Some(vec![202])));
+        push(&mut tail, 203, BYTES_MAX - 10);
+        assert_eq!(got(&tail, 202..204), Some(vec![202, 203]));
+        push(&mut tail, 204, 10);
+        assert_eq!((got(&tail, 202..205), got(&tail, 203..205)), (None, Some(vec![203, 204])));
         push(&mut tail, 300, 10);
         assert_eq!((got(&tail, 202..204), got(&tail, 300..301)), (None, Some(vec![300])), "after a snapshot");
     }
