@@ -180,9 +180,16 @@ fn root(path: &str) -> Result<PathBuf, ObjectError> {
     }
 }
 
+/// Writes a new file durably. A large one is flushed piece by piece, so that a log on the same disk never waits for all of it.
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    const PIECE_BYTES: usize = 4 << 20;
     let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
-    file.write_all(bytes)?;
+    for (number, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
+        if number > 0 {
+            file.sync_data()?;
+        }
+        file.write_all(piece)?;
+    }
     file.sync_all()
 }
 

@@ -165,6 +165,10 @@ const STREAM_BATCH_BYTES: usize = 1 << 20;
 const WRITE_AHEAD_BYTES_MAX: u64 = 64 << 20;
 /// The size at which RocksDB's diagnostic log and manifest start a new file. By default they grow without limit and up to 1 GiB.
 const OWN_FILE_BYTES_MAX: usize = 4 << 20;
+/// The bytes that a flush or a compaction hands to the disk at once.
+const BACKGROUND_PIECE_BYTES: u64 = 1 << 20;
+/// The size from which a value goes into a blob file, which compactions do not rewrite.
+const BLOB_BYTES_MIN: u64 = 256 << 10;
 
 /// The size at which buffered writes are passed to RocksDB: some hundred small commits, which take a millisecond or two.
 const BEHIND_BYTES_MAX: usize = 128 << 10;
@@ -309,7 +313,9 @@ fn options() -> Options {
     // Appends gather in this process until a flush makes them durable: a write is no system call. A killed node comes back with
     // what was flushed, log and state as of one moment; Raft needs no more.
     options.set_manual_wal_flush(true);
-    options
+    // Flushes and compactions wait for the disk after each piece, so that the log's fsync never queues behind a whole file.
+    options.set_bytes_per_sync(BACKGROUND_PIECE_BYTES);
+    options.get_options_from_string("strict_bytes_per_sync=true").expect("RocksDB has this option")
 }
 
 fn families() -> [ColumnFamilyDescriptor; 5] {
@@ -317,6 +323,10 @@ fn families() -> [ColumnFamilyDescriptor; 5] {
         let mut options = Options::default();
         options.set_write_buffer_size(64 << 20);
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
+        // Entries and delta rows are all deleted soon, so their blob files need no garbage collection.
+        options.set_enable_blob_files(matches!(family, Family::Log | Family::Delta));
+        options.set_min_blob_size(BLOB_BYTES_MIN);
+        options.set_blob_compression_type(rocksdb::DBCompressionType::Lz4);
         ColumnFamilyDescriptor::new(family.name(), options)
     })
 }
