@@ -27,7 +27,7 @@ const SHARED_BYTES_MAX: usize = 64 << 10;
 /// The size above which a commit request uses the bulk connection for pages and uploads.
 const LARGE_BYTES: usize = 1 << 20;
 /// The most bytes of large commits that a node has sent and the leader has not answered. Further ones wait here, and not in the leader's
-/// memory. The leader admits half as much at once, so it finds the next commit waiting.
+/// memory. The leader admits less at once, so it finds the next commit waiting.
 const LARGE_IN_FLIGHT_BYTES_MAX: u32 = 16 << 20;
 /// The most commits in one group-commit request to the leader.
 const SHARED_MAX: usize = 256;

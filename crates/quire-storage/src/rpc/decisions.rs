@@ -130,7 +130,7 @@ impl Decisions {
                 return Ok(vec![outcome]);
             }
         }
-        let _turn = self.admission.admit(&commits).await;
+        let turn = self.admission.admit(&commits).await;
         let _kept = self.keep_uploads(&commits).await?;
         let _permit = self.proposals.acquire().await.map_err(|_| Status::unavailable("shutting down"))?;
         if self.replica.leadership() != Some(leadership) {
@@ -139,6 +139,9 @@ impl Decisions {
         let brought: Vec<u64> = commits.iter().map(brought).collect();
         let entries: Vec<LogEntry> = commits.into_iter().map(LogEntry::Commit).collect();
         let outcomes = self.replica.propose_all(&entries).await.map_err(propose_status)?;
+        if let Some(turn) = turn {
+            turn.end();
+        }
         let committed = outcomes.iter().zip(brought).filter(|(outcome, _)| outcome.committed().is_some());
         metrics::counter!("quire_storage_committed_bytes_total").increment(committed.map(|(_, bytes)| bytes).sum());
         Ok(outcomes)
