@@ -169,6 +169,7 @@ def soak(args: argparse.Namespace) -> str:
             with psycopg.connect(stage.urls[COMPUTE_NODES[-1]], autocommit=True) as observer:
                 killer = Killer(stage, servers, observer, excuses)
                 steps = load_and_kill(stage, killer, benches)
+            killer.levels.write_samples(args.logs / "memory.csv")
             transactions = check_balances(stage, benches, before)
     lines = [
         f"{args.minutes:g} minutes with seed {args.seed}: {transactions:,} transactions of pgbench, {steps}; answers and sums are right",

@@ -1,6 +1,7 @@
 """Whether the memory of nodes is level, though they are killed and start again with little."""
 
 import itertools
+import pathlib
 from collections import defaultdict
 
 from cluster import Process
@@ -41,6 +42,11 @@ class Levels:
 
     def growing(self) -> list[str]:
         return [one.name for one in self.series() if one.verdict() != "level"]
+
+    def write_samples(self, path: pathlib.Path) -> None:
+        """Writes a CSV file with a column of MiB for each node."""
+        rows = (",".join(f"{resident / MIB:.1f}" for resident in row) for row in zip(*self.by_node.values(), strict=False))
+        path.write_text("\n".join([",".join(self.by_node), *rows, ""]))
 
     def __str__(self) -> str:
         peaks = {name: Series(name, samples).peaks() for name, samples in self.by_node.items()}
