@@ -233,9 +233,9 @@ async fn without_storage_a_statement_fails_in_time_and_works_once_it_is_back() -
     let write = fails(&client, "INSERT INTO kept VALUES (2)").await?;
     // in doubt or not at all
     ensure!(["58030", "08007"].contains(&write.code().code()), "{write:?}");
-    // a new client is let in, and told the same
-    let other = in_time(cluster.connect(0)).await?;
-    ensure!(fails(&other, "SELECT * FROM kept").await?.code().code() == "58030");
+    let refused = in_time(cluster.connect(0)).await.err().context("a session without storage")?;
+    let code = refused.downcast_ref::<tokio_postgres::Error>().and_then(tokio_postgres::Error::code);
+    ensure!(code.is_some_and(|code| code.code() == "57P03"), "{refused:#}");
 
     for node in 0..3 {
         cluster.storage(node).start()?;
