@@ -26,8 +26,8 @@ use crate::store::OrderedStore;
 
 /// The interval between checks whether a checkpoint is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// The uncompressed size at which a checkpoint part is closed.
-const PART_BYTES: usize = 64 << 20;
+/// The uncompressed size at which a checkpoint part is closed. The leader holds a part in memory several times while it encodes it.
+const PART_BYTES: usize = 16 << 20;
 /// The minimum volume of changes that triggers a new checkpoint; the last checkpoint's size if that is larger. So replaying the changes
 /// takes no longer than reading the checkpoint, or than a few hundred milliseconds.
 const CHANGED_BYTES_MIN: u64 = 64 << 20;
