@@ -92,8 +92,7 @@ pub(super) fn relocated_tables(
             .map_or_else(|| if first == name { old.into() } else { format!("{name}_{old}") }, |rest| format!("{name}{rest}"));
         free_name(&wanted, |name| !now.name_taken(schema, name) && taken.insert(name.to_string()))
     };
-    let mut objects = Catalog::default();
-    objects.comments = then.comments.clone();
+    let mut objects = Catalog { comments: then.comments.clone(), ..Catalog::default() };
     for old in tables {
         let mut table = TableDef { schema, name: renamed(&old.name), inheritance: inheritance_among(old, tables), ..old.as_ref().clone() };
         table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }));
