@@ -175,7 +175,9 @@ async fn connect_as(role: &str, address: &str) -> Result<Client, tokio_postgres:
 
 #[tokio::test]
 async fn more_sessions_than_a_node_takes_get_their_turns_and_ask_for_nodes() -> Result<()> {
-    let cluster = named(1).proxies(1).compute_flag("--max-connections", "4").proxy_flag("--wake-command", "echo wanted $QUIRE_NODES");
+    // Twelve sessions need three nodes. The node's last report may still count sessions that have left, at most one node's worth.
+    let wake = "case $QUIRE_NODES in 3|4) echo wanted enough;; *) echo wanted $QUIRE_NODES;; esac";
+    let cluster = named(1).proxies(1).compute_flag("--max-connections", "4").proxy_flag("--wake-command", wake);
     let mut cluster = cluster.start().await?;
     let address = cluster.proxy_address(0);
     cluster.connect(0).await?.batch_execute("CREATE ROLE clerk LOGIN; CREATE TABLE t (a int); GRANT ALL ON t TO clerk").await?;
@@ -184,13 +186,13 @@ async fn more_sessions_than_a_node_takes_get_their_turns_and_ask_for_nodes() -> 
         client.batch_execute(&format!("SET app.number = {number}")).await?;
         for _ in 0..3 {
             client.batch_execute("BEGIN").await?;
-            client.batch_execute("INSERT INTO t SELECT current_setting('app.number')::int FROM pg_sleep(0.1)").await?;
+            client.batch_execute("INSERT INTO t SELECT current_setting('app.number')::int FROM pg_sleep(0.2)").await?;
             client.batch_execute("COMMIT").await?;
         }
         anyhow::Ok(())
     });
     try_join_all(work).await?;
-    cluster.proxy(0).logs_after(0, "wanted 3").await?;
+    cluster.proxy(0).logs_after(0, "wanted enough").await?;
     // A superuser gets in while transactions hold all places.
     try_join_all(clients[..4].iter().map(|client| client.batch_execute("BEGIN; SELECT count(*) FROM t"))).await?;
     ensure!(lines(&connect(&address).await?, "SELECT count(*), count(DISTINCT a) FROM t").await? == ["36|12"]);
