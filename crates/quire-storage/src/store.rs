@@ -169,6 +169,8 @@ const OWN_FILE_BYTES_MAX: usize = 4 << 20;
 const BACKGROUND_PIECE_BYTES: u64 = 1 << 20;
 /// The size from which a value goes into a blob file, which compactions do not rewrite.
 const BLOB_BYTES_MIN: u64 = 256 << 10;
+/// The size of the block cache that all families share. Most blocks are read once, by a seal, a checkpoint or a follower that catches up.
+const BLOCK_CACHE_BYTES: usize = 16 << 20;
 
 /// The size at which buffered writes are passed to RocksDB: some hundred small commits, which take a millisecond or two.
 const BEHIND_BYTES_MAX: usize = 128 << 10;
@@ -319,8 +321,11 @@ fn options() -> Options {
 }
 
 fn families() -> [ColumnFamilyDescriptor; 5] {
+    let mut tables = rocksdb::BlockBasedOptions::default();
+    tables.set_block_cache(&rocksdb::Cache::new_lru_cache(BLOCK_CACHE_BYTES));
     FAMILIES.map(|family| {
         let mut options = Options::default();
+        options.set_block_based_table_factory(&tables);
         options.set_write_buffer_size(64 << 20);
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
         // Entries and delta rows are all deleted soon, so their blob files need no garbage collection.
