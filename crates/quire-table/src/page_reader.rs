@@ -149,6 +149,7 @@ impl PageColumns {
         self.cache.retain_segments(&live);
         self.deltas.forget_sealed(&view);
         self.accesses.release(|table| view.tables.contains_key(table));
+        self.statistics.retain_tables(|table| view.tables.contains_key(table));
         self.footers.lock().retain(|segment, _| live.contains(segment));
     }
 

@@ -48,6 +48,12 @@ struct Summary {
 }
 
 impl ManifestStatistics {
+    /// Evicts the summaries of dropped tables, which would keep the metadata of their segments in memory.
+    pub(crate) fn retain_tables(&self, exists: impl Fn(&TableId) -> bool) {
+        self.tables.lock().retain(|table, _| exists(table));
+        self.small.lock().retain(|table, _| exists(table));
+    }
+
     /// Returns a table's statistics as one transaction sees it, with a column for each field of `schema`, which may include the row id.
     ///
     /// The row count is exact unless the transaction deleted rows. Null counts and bounds are exact if all rows are in segments and none is
