@@ -117,6 +117,16 @@ async fn a_held_cursor_keeps_zones_composite_values_and_the_names_of_objects() -
 }
 
 #[tokio::test]
+async fn a_temporary_sequence_repeats_no_value_of_a_held_cursor() -> Result<()> {
+    let (mut cluster, client) = behind_a_proxy().await?;
+    client.batch_execute("CREATE TEMP SEQUENCE s").await?;
+    client.batch_execute("DECLARE drawn CURSOR WITH HOLD FOR SELECT nextval('s') FROM generate_series(1, 50000)").await?;
+    move_on(&mut cluster, &client).await?;
+    ensure!(lines(&client, "SELECT currval('s'); SELECT nextval('s')").await? == ["50000", "50001"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn a_session_with_too_many_rows_stays_whole_until_it_can_move() -> Result<()> {
     let (mut cluster, client) = behind_a_proxy().await?;
     let (listener, mut heard) = listener_at(&cluster.proxy_address(0)).await?;

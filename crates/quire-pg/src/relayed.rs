@@ -246,14 +246,15 @@ pub(crate) struct RelayedState {
 impl Connection {
     /// Answers [`HAND_OVER`], and waits for the proxy's decision. Returns whether the session has left.
     pub(crate) async fn hand_over(&mut self) -> Result<bool, WireError> {
-        let is_whole = self.relayed.as_ref().is_some_and(|relayed| !relayed.state.withholds());
         let mut entries = None;
-        if is_whole && self.session.transaction_status() == TransactionStatus::Idle {
+        if self.has_sent_whole_state() && self.session.transaction_status() == TransactionStatus::Idle {
             let handover = self.guarded(RunOn::StatementThreads, |session| session.hand_over()).await?;
             // An error means that the session has lost its locks or notifications.
             if let Some(handover) = handover.map_err(WireError::Protocol)? {
                 self.send_these_notifications(handover.notifications);
-                entries = Some(handover.entries).filter(|entries| State::can_hold(entries));
+                // The queries of held cursors have run to their ends, and may have changed the state, such as a sequence's current value.
+                self.send_state_to_proxy();
+                entries = Some(handover.entries).filter(|entries| self.has_sent_whole_state() && State::can_hold(entries));
             }
         }
         for (key, value) in entries.iter().flatten() {
@@ -271,6 +272,10 @@ impl Connection {
             self.session.complete_handover().await;
         }
         Ok(has_left)
+    }
+
+    fn has_sent_whole_state(&self) -> bool {
+        self.relayed.as_ref().is_some_and(|relayed| !relayed.state.withholds())
     }
 
     /// If a proxy relays the session, sends that proxy any changes to the session's state and to the reason why the session cannot move to

@@ -122,10 +122,15 @@ async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -
     let message = answer.await.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     match (message[0], message.get(HEADER_BYTES)) {
         (CONTROL, Some(&ACCEPTED)) => Ok(Upstream { pipe, seat: None, hands_over: message.len() > HEADER_BYTES + 1 }),
-        (b'E', _) => Err(OpenError {
-            is_of_node: matches!(field(&message, b'C').as_deref(), Some(sqlstate::CANNOT_CONNECT_NOW | sqlstate::TOO_MANY_CONNECTIONS)),
-            message,
-        }),
+        (b'E', _) => {
+            let is_of_node = match field(&message, b'C').as_deref() {
+                Some(sqlstate::CANNOT_CONNECT_NOW | sqlstate::TOO_MANY_CONNECTIONS) => true,
+                // The node lacks the memory for the session's rows, or cannot reach storage for its locks. Another node may take both.
+                Some(sqlstate::OUT_OF_MEMORY | sqlstate::IO_ERROR) => !state.pinned.is_empty(),
+                _ => false,
+            };
+            Err(OpenError { is_of_node, message })
+        }
         _ => Err(unreachable_node(node, "it speaks another protocol").into()),
     }
 }

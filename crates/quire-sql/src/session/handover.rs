@@ -171,12 +171,13 @@ impl Session {
     /// Collects what pins the session, which must be in no transaction. Returns `None` if that is too large to move.
     pub fn hand_over(&mut self) -> BoxFuture<'_, Result<Option<Handover>, SqlError>> {
         async move {
+            // Cursors come first: their queries run to the end here, and may draw from temporary sequences.
+            let Some(cursors) = self.cursor_states().await else { return Ok(None) };
             let mut entries = vec![];
             if self.temp.schema.is_some() {
                 let Some(state) = self.temporary_state()? else { return Ok(None) };
                 entries.push(encoded(TEMPORARY, &state));
             }
-            let Some(cursors) = self.cursor_states().await else { return Ok(None) };
             entries.extend((!cursors.is_empty()).then(|| encoded(CURSORS, &cursors)));
             let locks = self.advisory_locks.of_session()?.into_iter();
             let locks: Vec<_> = locks.map(|(lock, count)| (lock.database, lock.key, lock.is_pair, lock.is_shared, count)).collect();
