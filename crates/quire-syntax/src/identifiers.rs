@@ -1,7 +1,7 @@
 //! Identifiers as PostgreSQL folds them, and errors that name a relation.
 
 use quire_error::{SqlError, sqlstate};
-use quire_types::FIRST_DATABASE;
+use quire_types::{Catalog, FIRST_DATABASE};
 use sqlparser::ast::{Expr, Ident, ObjectName};
 use sqlparser::parser::Parser;
 
@@ -14,6 +14,7 @@ pub fn fold(ident: &Ident) -> String {
 }
 
 /// Splits `schema.name` or `name` into its case-folded parts. The name of the session's database has already been removed from the tokens.
+/// The name of the first database is accepted in every database, because earlier releases may have stored it in definitions.
 pub fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
     let parts = name.0.iter().map(|part| part.as_ident().map(fold).ok_or_else(|| syntax_error(part)));
     let mut parts = parts.collect::<Result<Vec<_>, SqlError>>()?;
@@ -28,6 +29,19 @@ pub fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
 pub fn object_name(text: &str) -> Result<ObjectName, SqlError> {
     let parsed = Parser::new(&PgDialect).try_with_sql(text).and_then(|mut p| p.parse_object_name(false));
     parsed.map_err(|_| SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax"))
+}
+
+/// Parses the name of an object from a string, for a session that sees this catalog. The session's database may qualify the schema, and
+/// any other database is an error.
+pub fn object_name_in(text: &str, catalog: &Catalog) -> Result<ObjectName, SqlError> {
+    let mut name = object_name(text)?;
+    if name.0.len() == 3 {
+        if name.0[0].as_ident().map(fold) != Some(catalog.own_name()) {
+            return Err(in_other_database(&name));
+        }
+        name.0.remove(0);
+    }
+    Ok(name)
 }
 
 /// Returns the error 0A000 for a name that refers to another database.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::SqlError;
+use quire_types::Catalog;
 use sqlparser::ast::Statement;
 use sqlparser::dialect::Dialect;
 use sqlparser::keywords::Keyword;
@@ -79,7 +80,12 @@ pub fn split_in(source: &SourceText, own: Option<&OwnDatabase>) -> Result<Vec<Pa
     split_text(source, own, TextSource::User)
 }
 
-/// Parses a text of the given origin, such as a function's body, into statements.
+/// Parses a function's body, or a text that a function runs, into statements. The catalog's database may qualify names.
+pub fn split_body(source: &SourceText, catalog: &Catalog, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
+    split_text(source, Some(&OwnDatabase::current(catalog)), from)
+}
+
+/// Parses a text of the given origin into statements.
 pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     split_text(source, None, from)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quire_syntax::identifiers::{missing_relation, not_a, object_name};
+use quire_syntax::identifiers::{missing_relation, not_a, object_name_in};
 use quire_types::{Catalog, SequenceDef, TableId};
 use sqlparser::ast::ObjectName;
 
@@ -12,7 +12,7 @@ use crate::names::resolver::Resolver;
 /// Finds the sequence that a name in a string stands for. Fails with 42P01 if there is none, and with 42809 for another kind of relation.
 pub(crate) fn sequence_named(name: &str, catalog: &Catalog, path: &[String]) -> Result<Arc<SequenceDef>, SqlError> {
     let resolver = Resolver { catalog, search_path: path };
-    let parsed = object_name(name)?;
+    let parsed = object_name_in(name, catalog)?;
     if let Some(sequence) = resolver.find_sequence(&parsed)? {
         return Ok(sequence);
     }

@@ -6,7 +6,7 @@ use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_error::sqlstate;
 use quire_syntax::parse;
 use quire_syntax::parse::{ParsedStatement, TextSource};
-use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType};
+use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType};
 use sqlparser::ast;
 
 use crate::SqlError;
@@ -15,12 +15,12 @@ use crate::names::functions::{is_polymorphic, shown_type};
 use crate::planner::statement_context::StatementContext;
 
 /// Parses a function's body into statements. A BEGIN ATOMIC body is always parsed as stored text, since Quire wrote it.
-pub(crate) fn statements_of(function: &FunctionDef, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
+pub(crate) fn statements_of(function: &FunctionDef, catalog: &Catalog, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     let (sql, from) = match &function.body {
         FunctionBody::Text(sql) => (sql, from),
         FunctionBody::Parsed { sql, .. } => (sql, TextSource::Stored),
     };
-    parse::split_from(&Arc::<str>::from(sql.as_str()).into(), from).map_err(SqlError::without_place)
+    parse::split_body(&Arc::<str>::from(sql.as_str()).into(), catalog, from).map_err(SqlError::without_place)
 }
 
 impl StatementContext {
@@ -31,7 +31,7 @@ impl StatementContext {
             return Ok(());
         }
         let (env, mut returned, mut has_utility) = (SessionEnvironment::new(&self.cell), None, false);
-        for parsed in statements_of(function, TextSource::User)? {
+        for parsed in statements_of(function, &self.cell.catalog(), TextSource::User)? {
             let Some(statement @ (Query(_) | Insert(_) | Update(_) | Delete(_) | Merge(_))) = parsed.command.sql() else {
                 (returned, has_utility) = (None, true);
                 continue;

@@ -1,7 +1,10 @@
 //! Removes the session's database from qualified names, as dbt writes them: `shop.public.orders` becomes `public.orders`.
 
 use quire_types::{Catalog, DatabaseId};
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+use crate::dialect::PgDialect;
 
 /// The name of the session's database, used to strip it from three-part names.
 pub struct OwnDatabase {
@@ -19,6 +22,23 @@ impl OwnDatabase {
             None => vec![],
         };
         OwnDatabase { name, schemas }
+    }
+
+    /// Returns the database whose sessions see this catalog.
+    pub fn current(catalog: &Catalog) -> OwnDatabase {
+        OwnDatabase::of(catalog, catalog.database)
+    }
+
+    /// Removes the database's name from a type or a function's signature that is given as a string. A text that cannot be tokenized is
+    /// returned unchanged, for its parser to refuse.
+    pub fn leave_out_of(&self, text: &str) -> String {
+        let Ok(tokens) = Tokenizer::new(&PgDialect, text).tokenize_with_location() else { return text.into() };
+        let (count, kept) = (tokens.len(), self.leave_out(tokens));
+        let written = |token: TokenWithSpan| match token.token {
+            Token::Word(word) => Ident { value: word.value, quote_style: word.quote_style, span: token.span }.to_string(),
+            other => other.to_string(),
+        };
+        if kept.len() == count { text.into() } else { kept.into_iter().map(written).collect() }
     }
 
     /// Removes the database's name, and the dot after it, wherever it qualifies a schema.
