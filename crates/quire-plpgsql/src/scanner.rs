@@ -219,7 +219,12 @@ impl Scanner<'_> {
     }
 
     fn number(&mut self) -> Kind {
-        let is_digit = |c: char| c.is_ascii_digit();
+        let is_digit = |c: char| c.is_ascii_digit() || c == '_';
+        // The SQL parser checks the digits and the underscores.
+        if self.rest().strip_prefix('0').is_some_and(|rest| rest.starts_with(['x', 'X', 'o', 'O', 'b', 'B'])) {
+            self.take(continues_word);
+            return Kind::Number;
+        }
         self.take(is_digit);
         let mut kind = Kind::Integer;
         // `1..3` are two numbers.

@@ -1,6 +1,7 @@
 //! Tokenizes a query string and splits it into statements.
 
 pub mod long_names;
+mod numbers;
 pub mod own_database;
 pub(crate) mod schema_elements;
 pub(crate) mod string_constants;
@@ -98,6 +99,10 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
     for next in 0..tokens.len() {
         let (before, after) = tokens.split_at_mut(next);
         let token = &mut after[0];
+        if after_number && before[..kept].last_mut().is_some_and(|number| numbers::continue_number(number, token)) {
+            continue;
+        }
+        numbers::read_hexadecimal(token)?;
         let follows_number = std::mem::replace(&mut after_number, matches!(token.token, Token::Number(..)));
         if let Token::EscapedStringLiteral(text) = &mut token.token
             && can_be_plain(text)
