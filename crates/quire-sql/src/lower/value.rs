@@ -84,6 +84,12 @@ impl Value {
         self.as_literal().is_some_and(ScalarValue::is_null)
     }
 
+    /// Whether the value is a constant empty array of `record`. Like NULL, it says nothing about the fields of the records.
+    pub(crate) fn has_no_records(&self) -> bool {
+        let is_empty = matches!(self.as_literal(), Some(ScalarValue::List(list)) if list.value_length(0) == 0);
+        self.ty.is(Type::RECORD_ARRAY) && is_empty && !self.is_null()
+    }
+
     /// Whether the value is a table's column, unchanged.
     pub(crate) fn is_stored(&self) -> bool {
         matches!(self.expr, Expr::Column(_)) && self.field.metadata().contains_key(FIELD_COLUMN_ID)

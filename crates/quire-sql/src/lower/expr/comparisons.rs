@@ -113,7 +113,13 @@ impl Lowering<'_> {
                 }
             }
             _ => {
-                let field = if left.is_null() { right.field.clone() } else { self.merged(&left.field, &right.field)? };
+                let field = if left.is_null() || left.has_no_records() {
+                    right.field.clone()
+                } else if right.has_no_records() {
+                    left.field.clone()
+                } else {
+                    self.merged(&left.field, &right.field)?
+                };
                 [self.represent(left, &field)?, self.represent(right, &field)?]
             }
         })

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{REPRESENT, element_field};
@@ -21,6 +23,10 @@ impl Lowering<'_> {
     /// Converts a value to the Arrow representation `field`, which must be able to hold it.
     pub(crate) fn represent(&self, value: Value, field: &FieldRef) -> Result<Value> {
         let ty = value.ty;
+        if let (true, DataType::List(item)) = (value.has_no_records(), field.data_type()) {
+            let empty = ScalarValue::List(ScalarValue::new_list_nullable(&[], item.data_type()));
+            return Ok(Value::new(Expr::Literal(empty, None), ty, field.clone()));
+        }
         let keeps_blanks = match has_blanks(field) {
             true => !matches!(scalar_of(value.sql_type()), SqlType::Char(_)),
             false => !has_blanks(&value.field),
@@ -72,7 +78,7 @@ impl Lowering<'_> {
     }
 
     fn common_field(&self, values: &[Value], ty: Type) -> Result<FieldRef> {
-        let mut others = values.iter().filter(|value| !value.is_null());
+        let mut others = values.iter().filter(|value| !value.is_null() && !value.has_no_records());
         let Some(first) = others.next() else { return self.field_of(ty) };
         if self.innermost(ty).is(Type::RECORD) {
             return others.try_fold(first.field.clone(), |field, other| self.merged(&field, &other.field));
