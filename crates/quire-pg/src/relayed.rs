@@ -187,6 +187,7 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         encryption,
         offers_tls,
         connections_max: shared.options.connections_max,
+        postgres_version: shared.options.postgres_version,
         keepalive: wire.keepalive,
         backend_pid: pid,
         cancel_secret: secret.clone(),

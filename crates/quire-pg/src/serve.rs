@@ -35,6 +35,8 @@ pub(crate) const SUPERUSER_CONNECTIONS: usize = 3;
 pub struct PgOptions {
     /// The most concurrent sessions; further clients get 53300. The same limit applies to connections in startup.
     pub connections_max: usize,
+    /// The version of the sessions for which no database, role or client chooses one.
+    pub postgres_version: quire_sql::PostgresVersion,
     /// The time within which a new connection must finish startup.
     pub startup_timeout: Duration,
     /// The address at which this process reaches its own peer port.
@@ -142,6 +144,7 @@ impl ServerState {
             cancel_secret,
             offers_tls: self.access.tls().is_some(),
             connections_max: self.options.connections_max,
+            postgres_version: self.options.postgres_version,
             ..SessionOptions::default()
         }
     }

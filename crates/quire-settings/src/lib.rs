@@ -13,6 +13,7 @@ pub mod options;
 pub mod parameter;
 pub mod parameters;
 mod postgres_parameters;
+pub mod postgres_version;
 pub mod settings;
 pub mod stored_settings;
 mod time_zone;

@@ -9,6 +9,7 @@ use quire_link::Trust;
 use quire_types::{Access, FIRST_ROLE, RoleDef, StoredPassword};
 
 use crate::keepalive::Keepalive;
+use crate::postgres_version::PostgresVersion;
 
 /// The name of the default group of compute nodes, for the nodes and clients that do not name a group.
 pub const DEFAULT_GROUP: &str = "default";
@@ -135,6 +136,8 @@ pub struct SessionOptions {
     pub offers_tls: bool,
     /// How many connections the node serves at once.
     pub connections_max: usize,
+    /// The version of the session if neither its database, its role nor its client chooses one.
+    pub postgres_version: PostgresVersion,
     /// The operating system's default keep-alive settings for the client's socket.
     pub keepalive: Keepalive,
     /// The connection's process id as told to the client in BackendKeyData (`pg_backend_pid()`).

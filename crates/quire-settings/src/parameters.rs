@@ -1,15 +1,16 @@
 //! The run-time parameters that exist: those that Quire implements, and all others of PostgreSQL 15.
 
 use quire_error::{SqlError, sqlstate};
-use quire_functions::functions::SERVER_VERSION;
 
 use crate::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
 use crate::postgres_parameters;
+use crate::postgres_version::{POSTGRES_VERSION, PostgresVersion};
 
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 const MESSAGE_LEVELS: &[&str] = &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 const SHARE: Kind = Kind::Real(0.0, 1.0, Unit::None);
 const TIMEOUT: Kind = Kind::Int(0, INT_MAX, Unit::Milliseconds);
+const VERSIONS: &[&str] = &[PostgresVersion::V15.name(), PostgresVersion::V18.name()];
 
 /// The parameters that Quire implements, or that differ from PostgreSQL's in their default, context or description. Sorted by name.
 pub(crate) const PARAMETERS: &[Parameter] = &[
@@ -127,6 +128,15 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Bool,
         "Sequences with CACHE 1 give values in order across compute nodes, at a commit for each call.",
     ),
+    Parameter {
+        context: Context::Backend,
+        ..p(
+            POSTGRES_VERSION,
+            PostgresVersion::V15.name(),
+            Kind::OneOf(VERSIONS),
+            "The PostgreSQL whose version number and catalogs the session shows; chosen when it connects, by default --postgres-version.",
+        )
+    },
     p("quire.pushdown", "auto", Kind::OneOf(&["auto", "off", "always"]), "When storage filters rows in place of sending their pages."),
     p("quire.row_programs", "on", Kind::Bool, "Statements that touch few rows run as programs over rows, without a plan."),
     p("quire.semi_join_pushdown", "on", Kind::Bool, "IN and EXISTS filter a relation before it is joined."),
@@ -148,8 +158,8 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         "Schemas searched for names without one; new objects go into the first that exists.",
     ),
     reported("server_encoding", "UTF8", Kind::ReadOnly, "Encoding of stored text."),
-    reported("server_version", SERVER_VERSION, Kind::ReadOnly, "PostgreSQL version that Quire reports."),
-    p("server_version_num", "150000", Kind::ReadOnly, "The same as one number."),
+    reported("server_version", PostgresVersion::V15.release(), Kind::ReadOnly, "PostgreSQL version that Quire reports."),
+    p("server_version_num", PostgresVersion::V15.number(), Kind::ReadOnly, "The same as one number."),
     reported("session_authorization", "quire", Kind::Role, "The session's user; a superuser may become another."),
     for_superusers(
         "session_replication_role",

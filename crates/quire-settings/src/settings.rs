@@ -27,6 +27,7 @@ use crate::named_role::{NamedRole, add_id, split_value};
 use crate::options::SessionOptions;
 use crate::parameter::{Kind, Parameter, Support, names_in};
 use crate::parameters::{PARAMETERS, all, parameter, unknown};
+use crate::postgres_version::{POSTGRES_VERSION, PostgresVersion};
 use crate::time_zone;
 use crate::transaction_modes::Modes;
 
@@ -130,6 +131,8 @@ pub struct PlanSettings {
     /// When storage filters rows instead of sending pages (`quire.pushdown`).
     pub pushdown: Pushdown,
     pub trigram_thresholds: TrigramThresholds,
+    /// The version that decides the system relations and their columns (`quire.postgres_version`).
+    pub postgres_version: PostgresVersion,
 }
 
 /// When a query runs on all compute nodes of its group: the values of `quire.distribute`.
@@ -220,8 +223,18 @@ impl Settings {
         (self.renamed, self.in_force) = (Some(role), OnceLock::new());
     }
 
+    /// Returns the release of PostgreSQL that the session presents.
+    pub fn postgres_version(&self) -> PostgresVersion {
+        self.values.get(POSTGRES_VERSION).and_then(|name| PostgresVersion::named(name)).unwrap_or_default()
+    }
+
+    /// Returns the value of a parameter that describes the server and that no statement changes.
     fn fixed(&self, name: &str) -> Option<String> {
-        self.fixed.as_ref()?.iter().find(|(fixed, _)| *fixed == name).map(|(_, value)| value.clone())
+        match name {
+            "server_version" => Some(self.postgres_version().release().to_string()),
+            "server_version_num" => Some(self.postgres_version().number().to_string()),
+            _ => self.fixed.as_ref()?.iter().find(|(fixed, _)| *fixed == name).map(|(_, value)| value.clone()),
+        }
     }
 
     /// Returns a parameter's value, with numbers in the parameter's unit. Fails with 42704 for an unknown name.
@@ -278,6 +291,7 @@ impl Settings {
                 trigram_thresholds: TrigramThresholds::new(|name| {
                     self.get(name).ok().and_then(|value| value.parse().ok()).unwrap_or_default()
                 }),
+                postgres_version: self.postgres_version(),
             };
             Arc::new(EffectiveSettings {
                 distribute: match self.get("quire.distribute").as_deref() {

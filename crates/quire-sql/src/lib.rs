@@ -47,6 +47,7 @@ pub use quire_node::work::Work;
 pub use quire_settings::keepalive::Keepalive;
 pub use quire_settings::options::{DEFAULT_GROUP, Encryption, EngineOptions, Login, SessionOptions};
 pub use quire_settings::parameter::{Parameter, Support};
+pub use quire_settings::postgres_version::PostgresVersion;
 pub use quire_syntax::depth_limit::STACK_BYTES;
 pub use quire_syntax::outline::{StatementKind, statement_kinds};
 pub use quire_syntax::parse::ParsedStatement;

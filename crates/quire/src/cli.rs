@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use quire_link::{Trust, TrustFiles};
+use quire_sql::PostgresVersion;
 use quire_types::NodeId;
 
 /// A SQL database whose compute and storage scale apart
@@ -292,6 +293,14 @@ pub(crate) struct Serving {
     /// Serve the Iceberg REST catalog on the HTTP port; by default as --console
     #[arg(long, env = "QUIRE_ICEBERG_CATALOG")]
     pub(crate) iceberg_catalog: Option<Switch>,
+    /// The PostgreSQL, 15 or 18, whose version number and catalogs sessions show unless they set quire.postgres_version
+    #[arg(long, env = "QUIRE_POSTGRES_VERSION", value_name = "N", default_value = "15", value_parser = postgres_version)]
+    pub(crate) postgres_version: PostgresVersion,
+}
+
+fn postgres_version(text: &str) -> Result<PostgresVersion, String> {
+    PostgresVersion::named(text)
+        .ok_or_else(|| format!("the versions are {}", PostgresVersion::ALL.map(PostgresVersion::name).join(" and ")))
 }
 
 /// The certificate files with which nodes authenticate each other: all three or none. `quire admin certs` creates them.

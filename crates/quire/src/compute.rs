@@ -132,7 +132,13 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let answer = Box::new(move |question: &[u8]| answering.answer(question));
     let relayed = quire_client::serve_peers(peer_listener, trust, node.token, answer, engine.task_port());
     let connections_max = memory.max_connections as usize;
-    let pg = PgOptions { connections_max, startup_timeout: STARTUP_TIMEOUT, own_address: reachable(peer_address), proxy };
+    let pg = PgOptions {
+        connections_max,
+        postgres_version: serving.postgres_version,
+        startup_timeout: STARTUP_TIMEOUT,
+        own_address: reachable(peer_address),
+        proxy,
+    };
     let stop = Stop::default();
     let server = Server::new(engine.clone(), pg, access.clone(), stop.clone());
     let pages = (serving.console == Switch::On).then(|| console::routes(server.clone(), access.clone()));

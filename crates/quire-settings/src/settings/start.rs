@@ -11,6 +11,7 @@ use crate::locale;
 use crate::options::SessionOptions;
 use crate::parameter::{Context, Parameter, Support};
 use crate::parameters::{PARAMETERS, parameter, superusers_parameter};
+use crate::postgres_version::{POSTGRES_VERSION, PostgresVersion};
 use crate::stored_settings::{Entry, entries};
 
 impl Settings {
@@ -27,6 +28,11 @@ impl Settings {
     /// the client sets a parameter without the privilege.
     pub fn at_login(options: &SessionOptions, database: Option<&DatabaseDef>, catalog: &Catalog) -> Result<Settings, SqlError> {
         let mut settings = Settings { user: options.user.clone(), ..Settings::default() };
+        // The version is among the values so that it moves with the session. The default is left out, because nodes of earlier releases
+        // refuse a session that has the parameter.
+        if options.postgres_version != PostgresVersion::default() {
+            settings.values.insert(POSTGRES_VERSION, options.postgres_version.name().to_string());
+        }
         let is_superuser = options.is_superuser();
         if let Some(database) = database {
             let is_superusers = catalog.access.is_superuser(catalog.owner_of(RightsTarget::Database(database.id)));
@@ -176,7 +182,7 @@ fn startup_options(options: &str) -> Vec<(String, String)> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::{Settings, SettingsState};
-    use super::Entry;
+    use super::{Catalog, Entry, POSTGRES_VERSION, PostgresVersion, SessionOptions};
 
     fn entry(name: &str, value: &str) -> Entry {
         (name.to_string(), value.to_string())
@@ -198,6 +204,26 @@ mod tests {
         assert_eq!(login(&[replica()], true), (true, 0));
         assert_eq!(login(&[replica(), replica()], false), (true, 0));
         assert_eq!(login(&[entry("pg_trgm.similarity_threshold", "7")], false), (false, 1));
+    }
+
+    #[test]
+    fn a_session_keeps_its_version_on_a_node_with_another_default() {
+        let start = |postgres_version, parameters| {
+            let options = SessionOptions { postgres_version, parameters, ..SessionOptions::default() };
+            Settings::at_login(&options, None, &Catalog::initial()).unwrap()
+        };
+        let chosen = start(PostgresVersion::V18, vec![entry("options", "-c quire.postgres_version=15")]);
+        assert_eq!(chosen.get("server_version").unwrap(), "15.0");
+        for (first, second, number) in
+            [(PostgresVersion::V15, PostgresVersion::V18, "150000"), (PostgresVersion::V18, PostgresVersion::V15, "180000")]
+        {
+            let mut moved = start(second, vec![]);
+            moved.adopt(&start(first, vec![]).state(), false).unwrap();
+            moved.reset(None).unwrap();
+            assert_eq!(moved.set(POSTGRES_VERSION, second.name()).unwrap_err().code, "55P02");
+            assert_eq!(moved.get("server_version_num").unwrap(), number);
+            assert_eq!(moved.in_force().planning.postgres_version, first);
+        }
     }
 
     #[test]
