@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Writes the tables of what PostgreSQL has built in, from the catalogs of a running PostgreSQL 15 with an empty database:
+# Writes the tables of what PostgreSQL has built in, from the catalogs of a running PostgreSQL 15 and 18, each with an empty database:
 #
-#     scripts/builtins.sh postgres://USER@HOST:PORT/DATABASE
+#     scripts/builtins.sh postgres://USER@HOST:PORT/DATABASE postgres://USER@HOST:PORT_OF_18/DATABASE
 #
 # quire-binder gets the types, casts, operators and functions, quire-sql the system relations and their fixed rows.
 set -euo pipefail
 
 url=${1:?the URL of a PostgreSQL 15}
+url_of_18=${2:?the URL of a PostgreSQL 18}
 cd "$(dirname "${BASH_SOURCE[0]}")/../crates"
 credit="# From the catalogs of PostgreSQL 15 (PostgreSQL License), written by scripts/builtins.sh."
 extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements ltree fuzzystrmatch tablefunc moddatetime)
@@ -84,14 +85,12 @@ rows pg_proc "pronamespace = 'pg_catalog'::regnamespace"
 rows pg_type "typnamespace = 'pg_catalog'::regnamespace AND oid < 12000"
 write quire-sql/src/postgres/rows/keywords.tsv "SELECT * FROM pg_get_keywords()"
 
-out=quire-sql/src/postgres/relations.txt
-head=$(grep '^#' "$out")
-{
-    echo "$head"
-    psql -X -q -At "$url" <<'SQL'
-SELECT n.nspname || '.' || c.relname || ' ' || c.oid || ' ' || c.relkind::text || E'\n' ||
-       string_agg('  ' || a.attname || ' ' || coalesce(b.typname, t.typname) || CASE WHEN a.attnotnull THEN ' !' ELSE '' END,
-                  E'\n' ORDER BY a.attnum)
+# relations URL: one line for each system relation, with its columns after semicolons.
+relations() {
+    psql -X -q -At -v ON_ERROR_STOP=1 "$1" <<'SQL'
+SELECT n.nspname || '.' || c.relname || ' ' || c.oid || ' ' || c.relkind::text ||
+       string_agg(';  ' || a.attname || ' ' || coalesce(b.typname, t.typname) || CASE WHEN a.attnotnull THEN ' !' ELSE '' END,
+                  '' ORDER BY a.attnum)
 FROM pg_class c
 JOIN pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
@@ -101,5 +100,19 @@ WHERE n.nspname IN ('pg_catalog', 'information_schema') AND c.relkind IN ('r', '
 GROUP BY n.nspname, c.relname, c.oid, c.relkind
 ORDER BY n.nspname DESC, c.relname
 SQL
-} >"$out.new"
-mv "$out.new" "$out"
+}
+
+# write_relations FILE LINES: keeps the file's comment, and gives each column a line.
+write_relations() {
+    local out=quire-sql/src/postgres/$1 head
+    head=$(grep '^#' "$out")
+    printf '%s\n%s\n' "$head" "${2//;/$'\n'}" >"$out"
+}
+
+of_15=$(relations "$url")
+of_18=$(relations "$url_of_18")
+write_relations relations.txt "$of_15"
+# A relation keeps its oid of 15. New ones are numbered from 13951, because PostgreSQL 18 gives them the oids of others in 15.
+changed=$(awk 'NR == FNR { oid[$1] = $2; line[$1] = $0; next }
+    { sub(/ [0-9]+ /, " " ($1 in oid ? oid[$1] : 13950 + ++added) " "); if ($0 != line[$1]) print }' <(echo "$of_15") <(echo "$of_18"))
+write_relations relations_18.txt "$changed"

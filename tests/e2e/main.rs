@@ -65,6 +65,7 @@ mod peers;
 mod pg_dump;
 mod pgbench;
 mod plans;
+mod postgres_version;
 mod proxy;
 mod psql;
 mod psql_golden;

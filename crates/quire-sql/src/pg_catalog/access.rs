@@ -23,7 +23,7 @@ use crate::pg_catalog::functions::udf::{Body, argument, oids, register_all, text
 use crate::pg_catalog::rows::{Row, int, oid, oids as oid_list, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::database_oid;
-use crate::postgres::oids::{database_of_oid, schema_name};
+use crate::postgres::oids::{database_of_oid, membership_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
 /// The oid and name of `pg_database_owner`, whose only member is the database's owner. The log treats the role as that owner, and no other
@@ -150,10 +150,13 @@ pub(super) fn groups(catalog: &Catalog) -> Vec<Row> {
 pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
     let members = catalog.access.members.iter().map(|((group, member), membership)| {
         Row::from([
+            ("oid", oid(membership_oid(*group, *member))),
             ("roleid", oid(group.0)),
             ("member", oid(member.0)),
             ("grantor", oid(membership.grantor.0)),
             ("admin_option", truth(membership.admin)),
+            ("inherit_option", truth(catalog.access.roles.get(member).is_some_and(|role| role.inherits))),
+            ("set_option", truth(true)),
         ])
     });
     members.collect()

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::updatable::has_instead;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{
     Catalog, ColumnDef, ConstraintKind, Deferrable, Generated, PolicyCommand, ReferentialAction, RightsTarget, RoleId, SchemaId, SqlType,
     TableDef, ViewCheck, ViewDef,
 };
 
 use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
-use crate::names::materialized_views::{plain_tables, plain_views};
+use crate::names::materialized_views::plain_views;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::objects::text_objects;
-use crate::pg_catalog::objects::{domains, routines, sequences, triggers, types};
+use crate::pg_catalog::objects::{domains, not_nulls, routines, sequences, triggers, types};
 use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, information_usage};
@@ -48,8 +49,8 @@ pub(super) fn rows(seen: &VisibleCatalog<'_>, name: &str, role: RoleId) -> Vec<R
         "collations" | "collation_character_set_applicability" => text_objects::standard_collations(catalog),
         "views" => views(seen),
         "sequences" => sequences::information_sequences(catalog),
-        "table_constraints" => constraints(catalog),
-        "key_column_usage" => key_columns(catalog),
+        "table_constraints" => constraints(seen),
+        "key_column_usage" => key_columns(seen),
         "referential_constraints" => references(catalog),
         "constraint_column_usage" => used_columns(seen),
         "constraint_table_usage" => used_tables(catalog),
@@ -88,9 +89,9 @@ pub(super) fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
 fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let kind = |schema: SchemaId| if schema == TEMP_SCHEMA { "LOCAL TEMPORARY" } else { "BASE TABLE" };
-    let tables = plain_tables(catalog).map(|t| (t.schema, t.name.as_str(), kind(t.schema), "YES"));
+    let tables = seen.listed_tables().into_iter().map(|t| (t.schema, t.name.as_str(), kind(t.schema), "YES"));
     let inserts = |view: &Arc<ViewDef>| yes_or_no(view_events(view, false, seen.cell) & INSERT != 0);
-    let views = plain_views(catalog).map(|v| (v.schema, v.name.as_str(), "VIEW", inserts(v)));
+    let views = plain_views(seen.listed).map(|v| (v.schema, v.name.as_str(), "VIEW", inserts(v)));
     let rows = tables.chain(views).map(|(schema, name, kind, insertable)| {
         let mut row = relation(catalog, schema, name);
         row.insert("table_type", text(kind));
@@ -104,7 +105,7 @@ fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
 fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
-    for table in plain_tables(catalog) {
+    for table in seen.listed_tables() {
         for (i, c) in table.columns.iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, table.schema, &table.name), i + 1, c);
             if let Some(shown) = definitions::default(seen.cell, table, c, false).filter(|_| !domains::gives_default(catalog, c)) {
@@ -123,7 +124,7 @@ fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.push(row);
         }
     }
-    for view in plain_views(catalog) {
+    for view in plain_views(seen.listed) {
         for (i, c) in definitions::view_columns(seen, view).iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, view.schema, &view.name), i + 1, c);
             row.insert("is_updatable", text(yes_or_no(is_updatable_column(view, i, false, seen.cell))));
@@ -207,7 +208,7 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
 }
 
 fn views(seen: &VisibleCatalog<'_>) -> Vec<Row> {
-    let rows = plain_views(seen.catalog).map(|view| {
+    let rows = plain_views(seen.listed).map(|view| {
         let mut row = relation(seen.catalog, view.schema, &view.name);
         row.insert("view_definition", text(definitions::view(seen, view, false, None)));
         let check = match view.options.check {
@@ -246,9 +247,10 @@ fn constraint_row(catalog: &Catalog, table: &TableDef, name: &str) -> Row {
     row
 }
 
-fn constraints(catalog: &Catalog) -> Vec<Row> {
+fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         for constraint in &table.constraints {
             let mut row = constraint_row(catalog, table, &constraint.name);
             let kind = match constraint.kind {
@@ -270,7 +272,7 @@ fn constraints(catalog: &Catalog) -> Vec<Row> {
             }
             rows.push(row);
         }
-        for (name, _) in not_null_checks(table) {
+        for (name, _) in not_null_checks(seen, table) {
             let mut row = constraint_row(catalog, table, &name);
             row.extend(Row::from([("constraint_type", text("CHECK")), ("enforced", text("YES"))]));
             row.extend(Row::from([("is_deferrable", text("NO")), ("initially_deferred", text("NO"))]));
@@ -281,9 +283,12 @@ fn constraints(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// Lists a table's NOT NULL columns, each with the name that PostgreSQL generates for it, since the standard treats NOT NULL as a CHECK.
-fn not_null_checks(table: &TableDef) -> impl Iterator<Item = (String, &ColumnDef)> {
+fn not_null_checks<'t>(seen: &VisibleCatalog<'_>, table: &'t TableDef) -> Vec<(String, &'t ColumnDef)> {
+    if seen.version == PostgresVersion::V18 {
+        return not_nulls::of_table(seen.catalog, table).into_iter().map(|own| (own.name, &table.columns[own.place])).collect();
+    }
     let columns = (1..).zip(&table.columns).filter(|(_, column)| !column.nullable);
-    columns.map(|(number, column): (usize, _)| (format!("{}_{}_{number}_not_null", table.schema.0, table.id.0), column))
+    columns.map(|(number, column): (usize, _)| (format!("{}_{}_{number}_not_null", table.schema.0, table.id.0), column)).collect()
 }
 
 /// Whether an index backs a UNIQUE constraint with NULLS NOT DISTINCT.
@@ -291,9 +296,10 @@ fn is_unique_constraint(kind: &ConstraintKind) -> bool {
     kind.is_unique() && kind.index_form().is_some_and(|form| form.constraint)
 }
 
-fn key_columns(catalog: &Catalog) -> Vec<Row> {
+fn key_columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
     let mut rows = vec![];
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         for constraint in &table.constraints {
             let columns = match &constraint.kind {
                 ConstraintKind::PrimaryKey(columns) | ConstraintKind::Unique(columns) | ConstraintKind::ForeignKey { columns, .. } => {
@@ -415,7 +421,7 @@ fn checks(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             row.insert("check_clause", text(format!("({})", definitions::condition(seen.cell, table, sql, false))));
             rows.push(row);
         }
-        for (name, column) in not_null_checks(table) {
+        for (name, column) in not_null_checks(seen, table) {
             let mut row = constraint_name(catalog, table, &name);
             row.insert("check_clause", text(format!("{} IS NOT NULL", column.name)));
             rows.push(row);

@@ -12,6 +12,7 @@ pub(crate) mod functions;
 mod information;
 mod information_usage;
 mod monitoring;
+mod narrowing;
 pub(crate) mod objects;
 mod row_cache;
 mod rows;
@@ -32,6 +33,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_client::StorageClient;
 use quire_functions::functions::sql_error;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::PUBLIC;
 
 use self::functions::{
@@ -39,8 +41,8 @@ use self::functions::{
 };
 use self::monitoring::{branches, cluster_views, holds, iceberg, locks, statements, usage};
 use self::objects::{
-    classes, comments, constraints, dependencies, domains, extensions, indexes, partitions, policies, ranges, routines, sequences,
-    text_objects, triggers, types,
+    classes, comments, constraints, dependencies, domains, extensions, indexes, not_nulls, partitions, policies, ranges, routines, rules,
+    sequences, text_objects, triggers, types,
 };
 use crate::SqlError;
 
@@ -91,7 +93,7 @@ impl fmt::Debug for SystemSchema {
 impl SystemRelations for SystemSchema {
     fn open<'a>(&'a self, name: &'a str, sought: Option<&'a Sought>) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>> {
         async move {
-            let Some(relation) = relations::find(self.schema, name) else { return Ok(None) };
+            let Some(relation) = relations::find_in(self.version(), self.schema, name) else { return Ok(None) };
             let schema = relation.arrow();
             if let Some(refusal) = secrets_refusal(name).filter(|_| !self.cell.permits.has_secrets()) {
                 return Ok(Some(Arc::new(RefusedRelation { schema, refusal }) as Arc<dyn TableProvider>));
@@ -124,8 +126,8 @@ impl SystemRelations for SystemSchema {
                 scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
             }
             let seen = VisibleCatalog::of(&self.cell, &scope, &path);
-            let few = sought.and_then(|sought| seen.only(sought));
-            let seen = VisibleCatalog { listed: few.as_ref().unwrap_or(seen.catalog), ..seen };
+            let few = sought.and_then(|sought| narrowing::listed(&seen, name, sought));
+            let seen = seen.listing(few.as_ref().unwrap_or(seen.catalog));
             let make = || {
                 let rows = self.rows(&seen, name);
                 // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
@@ -154,11 +156,11 @@ impl SystemRelations for SystemSchema {
 
 impl SchemaProvider for SystemSchema {
     fn table_names(&self) -> Vec<String> {
-        relations::all().iter().filter(|r| r.schema == self.schema).map(|r| r.name.to_string()).collect()
+        relations::all(self.version()).iter().filter(|r| r.schema == self.schema).map(|r| r.name.to_string()).collect()
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        relations::find(self.schema, name).is_some()
+        relations::find_in(self.version(), self.schema, name).is_some()
     }
 
     fn table<'s, 'n, 'f>(&'s self, name: &'n str) -> BoxFuture<'f, Result<Option<Arc<dyn TableProvider>>>>
@@ -171,6 +173,10 @@ impl SchemaProvider for SystemSchema {
 }
 
 impl SystemSchema {
+    fn version(&self) -> PostgresVersion {
+        self.cell.settings().lock().postgres_version()
+    }
+
     fn rows(&self, seen: &VisibleCatalog<'_>, name: &str) -> Vec<Row> {
         if self.schema == "information_schema" {
             let role = self.cell.identity().map_or(PUBLIC, |identity| identity.current);
@@ -180,7 +186,7 @@ impl SystemSchema {
             "pg_class" => classes::classes(seen),
             "pg_attribute" => classes::attributes(seen),
             "pg_attrdef" => classes::defaults(seen),
-            "pg_type" => classes::row_types(seen.catalog).into_iter().chain(types::rows(seen)).collect(),
+            "pg_type" => classes::row_types(seen).into_iter().chain(types::rows(seen)).collect(),
             "pg_collation" => text_objects::collations(seen.catalog),
             "pg_ts_config" => text_objects::configurations(seen.catalog),
             "pg_ts_config_map" => text_objects::mappings(seen.catalog),
@@ -193,10 +199,12 @@ impl SystemSchema {
             "pg_aggregate" => routines::aggregates(seen),
             "pg_namespace" => classes::namespaces(seen.catalog),
             "pg_depend" => dependencies::rows(seen),
-            "pg_rewrite" => dependencies::rules(seen.catalog),
+            "pg_rewrite" => rules::rows(seen),
             "pg_index" => indexes::indexes(seen.listed),
-            "pg_constraint" => constraints::constraints(seen).into_iter().chain(domains::checks(seen.catalog)).collect(),
-            "pg_description" => comments::descriptions(seen.catalog),
+            "pg_constraint" => {
+                constraints::constraints(seen).into_iter().chain(domains::checks(seen.catalog)).chain(not_nulls::rows(seen)).collect()
+            }
+            "pg_description" => comments::descriptions(seen),
             "pg_shdescription" => comments::shared(seen.catalog),
             "pg_extension" => extensions::rows(seen.catalog),
             "pg_am" => extensions::access_methods(seen.catalog),
@@ -243,16 +251,16 @@ impl SystemSchema {
 
 /// Returns the cached rows of `pg_class` or `pg_attribute` that describe the system relations themselves, or `None` for any other relation.
 fn system_batch(relation: &'static Relation) -> Result<Option<RecordBatch>> {
-    static MADE: LazyLock<Mutex<HashMap<&'static str, RecordBatch>>> = LazyLock::new(Mutex::default);
-    let rows: fn() -> Vec<Row> = match (relation.schema, relation.name) {
+    static MADE: LazyLock<Mutex<HashMap<(i64, PostgresVersion), RecordBatch>>> = LazyLock::new(Mutex::default);
+    let rows: fn(PostgresVersion) -> Vec<Row> = match (relation.schema, relation.name) {
         ("pg_catalog", "pg_class") => classes::system_classes,
         ("pg_catalog", "pg_attribute") => classes::system_attributes,
         _ => return Ok(None),
     };
-    if let Some(made) = MADE.lock().get(relation.name) {
+    if let Some(made) = MADE.lock().get(&(relation.oid, relation.version)) {
         return Ok(Some(made.clone()));
     }
-    let made = rows::batch(relation, &relation.arrow(), &rows())?;
-    MADE.lock().insert(relation.name, made.clone());
+    let made = rows::batch(relation, &relation.arrow(), &rows(relation.version))?;
+    MADE.lock().insert((relation.oid, relation.version), made.clone());
     Ok(Some(made))
 }

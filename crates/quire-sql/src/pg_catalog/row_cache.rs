@@ -9,11 +9,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use parking_lot::Mutex;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{Catalog, ConstraintKind, SchemaId, TableDef, TableId, TypeId, TypeKind};
 use quire_values::Style;
 
 use crate::names::materialized_views::owner;
-use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid, is_derived};
+use crate::postgres::oids::{composite_class_oid, constraint_oid, index_oid, is_derived, table_of_constraint, table_of_index};
 use crate::postgres::relations::{self, Relation};
 
 /// The number of catalog versions that are cached: the committed one, its predecessor, and those of two transactions that run DDL.
@@ -21,6 +22,9 @@ const VERSIONS_MAX: usize = 4;
 /// The size limit for the cached rows of one catalog version. The rows for some thousands of tables fit; rows beyond the limit are rebuilt
 /// for each query.
 const KEPT_BYTES_MAX: usize = 64 << 20;
+/// The number of a table's first constraints and indexes that are found from their oids alone. Later ones need the [`OidIndex`], which is
+/// built over all tables after each DDL statement. Few tables have more, and each guess costs a lookup.
+const GUESSES_MAX: usize = 64;
 
 pub(crate) struct CatalogCache {
     catalog: Weak<Catalog>,
@@ -31,10 +35,10 @@ pub(crate) struct CatalogCache {
 /// The settings by which definitions are printed: search path, time zone and style.
 type Display = (Vec<String>, String, Style);
 
-/// The cached rows of system relations by relation oid, each with the display settings that they were built for.
+/// The cached rows of system relations by relation oid and PostgreSQL version, each with the display settings that they were built for.
 #[derive(Default)]
 struct Rows {
-    kept: HashMap<i64, (Display, RecordBatch)>,
+    kept: HashMap<(i64, PostgresVersion), (Display, RecordBatch)>,
     bytes: usize,
 }
 
@@ -75,18 +79,19 @@ impl CatalogCache {
 
     /// Returns the cached rows of a system relation, or builds them with `make` and caches them.
     pub(super) fn rows(&self, relation: &Relation, display: Display, make: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
-        if let Some((_, rows)) = self.rows.lock().kept.get(&relation.oid).filter(|(of, _)| *of == display) {
+        let key = (relation.oid, relation.version);
+        if let Some((_, rows)) = self.rows.lock().kept.get(&key).filter(|(of, _)| *of == display) {
             return Ok(rows.clone());
         }
         let rows = make()?;
         let bytes = rows.get_array_memory_size();
         let mut kept = self.rows.lock();
-        if let Some((_, old)) = kept.kept.remove(&relation.oid) {
+        if let Some((_, old)) = kept.kept.remove(&key) {
             kept.bytes -= old.get_array_memory_size();
         }
         if kept.bytes + bytes <= KEPT_BYTES_MAX {
             kept.bytes += bytes;
-            kept.kept.insert(relation.oid, (display, rows.clone()));
+            kept.kept.insert(key, (display, rows.clone()));
         }
         Ok(rows)
     }
@@ -101,14 +106,31 @@ impl CatalogCache {
         let table = catalog.tables.contains_key(&id).then_some(RelationRef::Table(id));
         let view = catalog.views.get(&id).filter(|view| owner(view).is_none()).map(|_| RelationRef::View(id));
         let sequence = catalog.sequences.contains_key(&id).then_some(RelationRef::Sequence(id));
-        let derived = || if is_derived(oid) { self.places(catalog).relations.get(&oid).copied() } else { None };
-        table.or(view).or(sequence).or_else(derived)
+        table.or(view).or(sequence).or_else(|| self.derived_relation(catalog, oid))
+    }
+
+    /// Looks up an index or a composite type by its oid in `pg_class`.
+    fn derived_relation(&self, catalog: &Catalog, oid: i64) -> Option<RelationRef> {
+        if !is_derived(oid) {
+            return None;
+        }
+        let guess = |ordinal: usize| {
+            let table = catalog.tables.get(&table_of_index(oid, ordinal))?;
+            table.indexes().any(|(own, ..)| own as usize == ordinal).then_some(RelationRef::Index(table.id, ordinal))
+        };
+        (0..GUESSES_MAX).find_map(guess).or_else(|| self.places(catalog).relations.get(&oid).copied())
     }
 
     /// Looks up a constraint by oid, and returns its table and its ordinal in that table.
     pub(super) fn constraint<'a>(&self, catalog: &'a Catalog, oid: i64) -> Option<(&'a Arc<TableDef>, usize)> {
-        let (table, ordinal) = self.places(catalog).constraints.get(&oid)?;
-        Some((catalog.tables.get(table)?, *ordinal))
+        let guess = |ordinal: usize| {
+            let table = catalog.tables.get(&table_of_constraint(oid, ordinal))?;
+            (ordinal < table.constraints.len() && constraint_oid(table, ordinal) == oid).then_some((table, ordinal))
+        };
+        (0..GUESSES_MAX).find_map(guess).or_else(|| {
+            let (table, ordinal) = self.places(catalog).constraints.get(&oid)?;
+            Some((catalog.tables.get(table)?, *ordinal))
+        })
     }
 }
 
@@ -167,10 +189,10 @@ impl RelationRef {
     }
 }
 
-/// Returns the system relation with this oid, if there is one.
+/// Returns the system relation with this oid as the latest version has it, if there is one.
 pub(super) fn system_relation(oid: i64) -> Option<&'static Relation> {
     static BY_OID: OnceLock<HashMap<i64, &'static Relation>> = OnceLock::new();
-    BY_OID.get_or_init(|| relations::all().iter().map(|relation| (relation.oid, relation)).collect()).get(&oid).copied()
+    BY_OID.get_or_init(|| relations::all(PostgresVersion::V18).iter().map(|relation| (relation.oid, relation)).collect()).get(&oid).copied()
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
             ("dattablespace", oid(1663)),
         ]);
         if let Some(locale) = database.setting(quire_types::ICU_LOCALE_SETTING) {
-            row.extend(Row::from([("datlocprovider", text("i")), ("daticulocale", text(locale))]));
+            row.extend(Row::from([("datlocprovider", text("i")), ("daticulocale", text(locale)), ("datlocale", text(locale))]));
         }
         access::rights_on(catalog, on).into_iter().for_each(|rights| row.insert("datacl", rights));
         row

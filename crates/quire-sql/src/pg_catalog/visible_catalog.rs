@@ -5,56 +5,63 @@ use std::sync::Arc;
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_error::quoted;
-use quire_syntax::identifiers::{object_name, split};
-use quire_types::{Catalog, Lookup, SchemaId};
+use quire_settings::postgres_version::PostgresVersion;
+use quire_syntax::identifiers::split;
+use quire_types::{Catalog, SchemaId, TableDef, TableId, ViewDef};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
-use crate::lower::query::sought_relations::Sought;
-use crate::pg_catalog::row_cache::{CatalogCache, RelationRef, relation_named, system_relation};
-use crate::postgres::oids::{schema_name, system_class_oid};
-use crate::postgres::relations;
+use crate::names::materialized_views::relation_of;
+use crate::pg_catalog::row_cache::{CatalogCache, relation_named, system_relation};
+use crate::postgres::oids::schema_name;
+use crate::postgres::relations::{self, Relation};
 use crate::transaction::scope::{Scope, ScopeCell};
 
 pub(crate) struct VisibleCatalog<'a> {
     pub(crate) cell: &'a ScopeCell,
     pub(crate) catalog: &'a Catalog,
-    /// The tables, views and sequences for which rows are built, in the catalogs that a query can ask about one relation.
+    /// The relations, types and functions for which rows are built, in the catalogs that a query can ask about one object.
     pub(super) listed: &'a Catalog,
     pub(crate) view: &'a View,
     pub(crate) path: &'a [String],
+    pub(super) version: PostgresVersion,
     pub(super) known: Arc<CatalogCache>,
 }
 
 impl<'a> VisibleCatalog<'a> {
+    /// Locks the session's settings for a moment, so the caller must not hold them.
     pub(crate) fn of(cell: &'a ScopeCell, scope: &'a Scope, path: &'a [String]) -> VisibleCatalog<'a> {
         let known = CatalogCache::of(&scope.catalog);
-        VisibleCatalog { cell, catalog: &scope.catalog, listed: &scope.catalog, view: &scope.view, path, known }
+        let version = cell.settings().lock().postgres_version();
+        VisibleCatalog { cell, catalog: &scope.catalog, listed: &scope.catalog, view: &scope.view, path, version, known }
     }
 
-    /// Returns a catalog with nothing but the sought relations; an index brings its table. Returns `None` for a text that is no name.
-    pub(super) fn only(&self, sought: &Sought) -> Option<Catalog> {
-        let (all, mut few) = (self.catalog, Catalog::default());
-        let oid = match sought {
-            Sought::Oid(oid) => Some(*oid),
-            Sought::Regclass(text) => self.class_oid(&object_name(text).ok()?).ok()?,
-            Sought::Name(name) => {
-                let names = || all.schemas.keys().copied().chain([TEMP_SCHEMA]).map(|schema| Lookup::Name(schema, name.clone()));
-                few.tables.extend(all.tables.candidates(names()).into_iter().map(|table| (table.id, table.clone())));
-                few.views.extend(all.views.candidates(names()).into_iter().map(|view| (view.id, view.clone())));
-                few.sequences.extend(all.sequences.candidates(names()).into_iter().map(|sequence| (sequence.id, sequence.clone())));
-                return Some(few);
-            }
-        };
-        match oid.and_then(|oid| self.known.relation(all, oid)) {
-            Some(RelationRef::Table(id) | RelationRef::Index(id, _)) => few.tables.set(id, all.tables.get(&id).cloned()),
-            Some(RelationRef::View(id)) => few.views.set(id, all.views.get(&id).cloned()),
-            Some(RelationRef::Sequence(id)) => few.sequences.set(id, all.sequences.get(&id).cloned()),
-            // The rows of composite types and of system relations are never left out.
-            Some(RelationRef::Composite(_)) | None => {}
-        }
-        Some(few)
+    /// Returns the same definitions, with rows to be built only for those in `listed`.
+    pub(super) fn listing<'b>(&'b self, listed: &'b Catalog) -> VisibleCatalog<'b> {
+        VisibleCatalog { listed, known: self.known.clone(), ..*self }
+    }
+
+    /// Returns the listed views, and the hidden views that hold the queries of the listed materialized views.
+    pub(super) fn listed_queries(&self) -> Vec<&'a Arc<ViewDef>> {
+        let (catalog, listed) = (self.catalog, self.listed);
+        let is_listed = |id: TableId| listed.views.contains_key(&id) || listed.tables.contains_key(&id);
+        catalog.views.values().filter(|view| is_listed(relation_of(view))).collect()
+    }
+
+    /// Returns the listed tables that are not materialized views.
+    pub(super) fn listed_tables(&self) -> Vec<&'a Arc<TableDef>> {
+        let (catalog, listed) = (self.catalog, self.listed);
+        let materialized: Vec<TableId> = catalog.views.values().filter_map(|view| view.rows_in()).collect();
+        listed.tables.values().filter(|table| !materialized.contains(&table.id)).collect()
+    }
+
+    fn system_oid(&self, schema: &str, name: &str) -> Option<i64> {
+        relations::find_in(self.version, schema, name).map(|relation| relation.oid)
+    }
+
+    fn system_relation(&self, oid: i64) -> Option<&'static Relation> {
+        system_relation(oid).and_then(|relation| relations::find_in(self.version, relation.schema, relation.name))
     }
 
     fn schema_named(&self, name: &str) -> Option<SchemaId> {
@@ -69,8 +76,7 @@ impl<'a> VisibleCatalog<'a> {
         let (schema, name) = split(name)?;
         Ok(match schema.as_deref() {
             None => self.visible(&name),
-            Some("pg_catalog") => system_class_oid(&name),
-            Some(schema @ "information_schema") => relations::find(schema, &name).map(|relation| relation.oid),
+            Some(schema @ ("pg_catalog" | "information_schema")) => self.system_oid(schema, &name),
             Some(schema) => self.schema_named(schema).and_then(|schema| relation_named(self.catalog, schema, &name)),
         })
     }
@@ -79,12 +85,12 @@ impl<'a> VisibleCatalog<'a> {
     fn visible(&self, name: &str) -> Option<i64> {
         let schemas = [TEMP_SCHEMA].into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
         let mut found = schemas.filter_map(|schema| relation_named(self.catalog, schema, name));
-        system_class_oid(name).or_else(|| found.next())
+        self.system_oid("pg_catalog", name).or_else(|| found.next())
     }
 
     /// Whether the search path finds a relation by its unqualified name. Returns `None` if no relation has this oid.
     pub(super) fn is_visible(&self, oid: i64) -> Option<bool> {
-        if let Some(relation) = system_relation(oid) {
+        if let Some(relation) = self.system_relation(oid) {
             return Some(relation.schema == "pg_catalog" || self.path.iter().any(|schema| schema == relation.schema));
         }
         let (_, name) = self.known.relation(self.catalog, oid)?.named(self.catalog)?;
@@ -93,7 +99,7 @@ impl<'a> VisibleCatalog<'a> {
 
     /// The name of a relation as `regclass` shows it: with its schema when the search path does not find it.
     pub(crate) fn class_name(&self, oid: i64) -> String {
-        let (schema, name) = match system_relation(oid) {
+        let (schema, name) = match self.system_relation(oid) {
             Some(relation) => (relation.schema.to_string(), relation.name),
             None => match self.known.relation(self.catalog, oid).and_then(|place| place.named(self.catalog)) {
                 Some((schema, name)) => (schema_name(self.catalog, schema), name),

@@ -9,6 +9,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
 use parking_lot::Mutex;
 use quire_functions::functions::sql_error;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 
@@ -44,8 +45,8 @@ pub(crate) fn by_oid(table: &str, column: &str) -> impl Iterator<Item = (i64, &'
 
 /// Returns a system relation's fixed rows as a cached batch, if it has any.
 pub(crate) fn batch(relation: &'static Relation) -> Result<Option<RecordBatch>> {
-    static CACHE: LazyLock<Mutex<HashMap<&'static str, RecordBatch>>> = LazyLock::new(Mutex::default);
-    if let Some(batch) = CACHE.lock().get(relation.name) {
+    static CACHE: LazyLock<Mutex<HashMap<(i64, PostgresVersion), RecordBatch>>> = LazyLock::new(Mutex::default);
+    if let Some(batch) = CACHE.lock().get(&(relation.oid, relation.version)) {
         return Ok(Some(batch.clone()));
     }
     let lines: Vec<Vec<&str>> = lines(relation.name).map(Iterator::collect).collect();
@@ -57,7 +58,7 @@ pub(crate) fn batch(relation: &'static Relation) -> Result<Option<RecordBatch>> 
             None => Ok(new_null_array(field.data_type(), rows.len())),
         });
     let batch = RecordBatch::try_new(schema.clone(), columns.collect::<Result<_>>()?)?;
-    CACHE.lock().insert(relation.name, batch.clone());
+    CACHE.lock().insert((relation.oid, relation.version), batch.clone());
     Ok(Some(batch))
 }
 
@@ -76,8 +77,10 @@ mod tests {
 
     #[test]
     fn every_table_is_read() -> Result<()> {
-        let batches = crate::postgres::relations::all().iter().map(batch).collect::<Result<Vec<_>>>()?;
-        assert_eq!(batches.iter().flatten().count(), TABLES.len() - 1, "all but the keywords are relations");
+        for version in PostgresVersion::ALL {
+            let batches = crate::postgres::relations::all(version).iter().map(batch).collect::<Result<Vec<_>>>()?;
+            assert_eq!(batches.iter().flatten().count(), TABLES.len() - 1, "all but the keywords are relations");
+        }
         Ok(())
     }
 }

@@ -1,10 +1,9 @@
 //! Oids of objects, and objects by their oids.
 
 use quire_error::quoted;
-use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, SchemaId, TableDef, TableId, TypeId};
+use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, RoleId, SchemaId, TableDef, TableId, TypeId};
 
 use crate::base::builtin::SYSTEM_SCHEMAS;
-use crate::postgres::relations;
 
 /// Returns the oid of a database.
 pub(crate) fn database_oid(id: DatabaseId) -> i64 {
@@ -57,6 +56,21 @@ pub(crate) fn extension_oid(place: usize) -> i64 {
     derived(0, place, 8)
 }
 
+/// Returns the oid of the NOT NULL constraint of the column at this place.
+pub(crate) fn not_null_oid(table: &TableDef, column: usize) -> i64 {
+    derived(table.id.0, column, 11)
+}
+
+/// Returns the oid of a domain's NOT NULL constraint.
+pub(crate) fn domain_not_null_oid(ty: TypeId) -> i64 {
+    derived(ty.0, 0, 12)
+}
+
+/// Returns the oid of a role's membership in a group.
+pub(crate) fn membership_oid(group: RoleId, member: RoleId) -> i64 {
+    derived(group.0, member.0 as usize, 13)
+}
+
 /// Returns the oid of a relation's row type (`pg_class.reltype`).
 pub(crate) fn row_type_oid(relation: u32) -> i64 {
     TypeId::of_rows(TableId(relation)).0.into()
@@ -77,9 +91,24 @@ fn derived(relation: u32, ordinal: usize, kind: u32) -> i64 {
     i64::from(mixed | ABOVE_IDS)
 }
 
-/// Returns the oid of the relation of `pg_catalog` with this unqualified name.
-pub(crate) fn system_class_oid(name: &str) -> Option<i64> {
-    relations::find("pg_catalog", name).map(|r| r.oid)
+/// Returns the table or type from which an oid of this kind is derived, supposing that the object has this ordinal in it.
+fn derived_from(oid: i64, ordinal: usize, kind: u32) -> u32 {
+    (oid ^ derived(0, ordinal, kind)) as u32
+}
+
+/// Returns the table that an oid is derived from, if it is that of an index with this ordinal.
+pub(crate) fn table_of_index(oid: i64, ordinal: usize) -> TableId {
+    TableId(derived_from(oid, ordinal, 1))
+}
+
+/// Returns the table that an oid is derived from, if it is that of a constraint with this ordinal.
+pub(crate) fn table_of_constraint(oid: i64, ordinal: usize) -> TableId {
+    TableId(derived_from(oid, ordinal, 2))
+}
+
+/// Returns the table that an oid is derived from, if it is that of the NOT NULL constraint of the column at this place.
+pub(crate) fn table_of_not_null(oid: i64, column: usize) -> TableId {
+    TableId(derived_from(oid, column, 11))
 }
 
 pub(crate) fn namespace_by_oid(catalog: &Catalog, oid: i64) -> Option<String> {

@@ -1,23 +1,30 @@
-//! The system relations and their columns, all that PostgreSQL 15 has and in its order: tools read catalogs by `*` and by position.
+//! The system relations and their columns, all that PostgreSQL 15 or 18 has and in its order: tools read catalogs by `*` and by position.
+//!
+//! At 18 a relation also has the columns that PostgreSQL has dropped since 15, after the others: older clients and stored views read them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{Schema, SchemaRef};
 use quire_binder::{Type, builtins};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{Catalog, FIELD_CATALOG_TYPE};
 
 /// A relation of `pg_catalog` or `information_schema`.
+#[derive(Clone)]
 pub(crate) struct Relation {
     pub(crate) schema: &'static str,
     pub(crate) name: &'static str,
     pub(crate) oid: i64,
     /// The relation's kind as in `pg_class.relkind`: `r` or `v`.
     pub(crate) kind: &'static str,
+    /// The version whose catalogs this relation belongs to.
+    pub(crate) version: PostgresVersion,
     pub(crate) columns: Vec<Column>,
 }
 
 /// A column of a system relation.
+#[derive(Clone, Copy)]
 pub(crate) struct Column {
     pub(crate) name: &'static str,
     /// The name of the column's type in `pg_type`.
@@ -56,6 +63,21 @@ static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| {
     parse(include_str!("relations.txt")).into_iter().chain(of_extensions).chain(own).collect()
 });
 
+static RELATIONS_18: LazyLock<Vec<Relation>> = LazyLock::new(|| {
+    let mut relations = RELATIONS.clone();
+    for mut changed in parse(include_str!("relations_18.txt")) {
+        let Some(place) = relations.iter().position(|old| (old.schema, old.name) == (changed.schema, changed.name)) else {
+            relations.push(changed);
+            continue;
+        };
+        let mut dropped = relations[place].columns.clone();
+        dropped.retain(|old| changed.columns.iter().all(|column| column.name != old.name));
+        changed.columns.extend(dropped);
+        relations[place] = changed;
+    }
+    relations.into_iter().map(|relation| Relation { version: PostgresVersion::V18, ..relation }).collect()
+});
+
 fn parse(text: &'static str) -> Vec<Relation> {
     let mut relations: Vec<Relation> = vec![];
     for line in text.lines().filter(|l| !l.starts_with('#')) {
@@ -67,20 +89,31 @@ fn parse(text: &'static str) -> Vec<Relation> {
                 relation.columns.push(column);
             }
         } else if let (Some((schema, name)), Ok(oid), Some(kind)) = (name.split_once('.'), second.parse(), words.next()) {
-            relations.push(Relation { schema, name, oid, kind, columns: vec![] });
+            relations.push(Relation { schema, name, oid, kind, version: PostgresVersion::V15, columns: vec![] });
         }
     }
     relations
 }
 
-pub(crate) fn all() -> &'static [Relation] {
-    &RELATIONS
+/// Returns the system relations of a version.
+pub(crate) fn all(version: PostgresVersion) -> &'static [Relation] {
+    match version {
+        PostgresVersion::V15 => RELATIONS.as_slice(),
+        PostgresVersion::V18 => RELATIONS_18.as_slice(),
+    }
 }
 
+/// Looks up a system relation as a version has it.
+pub(crate) fn find_in(version: PostgresVersion, schema: &str, name: &str) -> Option<&'static Relation> {
+    type Key = (PostgresVersion, &'static str, &'static str);
+    static BY_NAME: LazyLock<HashMap<Key, &'static Relation>> =
+        LazyLock::new(|| PostgresVersion::ALL.into_iter().flat_map(all).map(|r| ((r.version, r.schema, r.name), r)).collect());
+    BY_NAME.get(&(version, schema, name)).copied()
+}
+
+/// Looks up a system relation as PostgreSQL 15 has it. Every version has its oid and its columns, though perhaps in another order.
 pub(crate) fn find(schema: &str, name: &str) -> Option<&'static Relation> {
-    static BY_NAME: LazyLock<HashMap<(&'static str, &'static str), &'static Relation>> =
-        LazyLock::new(|| all().iter().map(|r| ((r.schema, r.name), r)).collect());
-    BY_NAME.get(&(schema, name)).copied()
+    find_in(PostgresVersion::V15, schema, name)
 }
 
 #[cfg(test)]
@@ -89,10 +122,21 @@ mod tests {
 
     #[test]
     fn every_relation_is_read() {
-        assert_eq!(all().iter().filter(|r| r.schema == "pg_catalog").count(), 151);
+        assert_eq!(all(PostgresVersion::V15).iter().filter(|r| r.schema == "pg_catalog").count(), 151);
         let class = find("pg_catalog", "pg_class").expect("it is there");
         assert_eq!((class.oid, class.kind, class.columns.len()), (1259, "r", 33));
         assert_eq!(class.columns[1].name, "relname");
-        assert!(all().iter().all(|r| !r.columns.is_empty()));
+        assert!(PostgresVersion::ALL.into_iter().flat_map(all).all(|r| !r.arrow().fields().is_empty()));
+    }
+
+    #[test]
+    fn version_18_has_all_that_15_has() {
+        for old in all(PostgresVersion::V15) {
+            let new = find_in(PostgresVersion::V18, old.schema, old.name).expect("no relation is dropped");
+            assert_eq!(new.oid, old.oid);
+            assert!(old.columns.iter().all(|column| new.columns.iter().any(|other| other.name == column.name)), "{}", old.name);
+        }
+        let oids: std::collections::HashSet<i64> = all(PostgresVersion::V18).iter().map(|relation| relation.oid).collect();
+        assert_eq!(oids.len(), all(PostgresVersion::V15).len() + 5);
     }
 }

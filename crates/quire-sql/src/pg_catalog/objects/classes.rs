@@ -9,6 +9,7 @@ use arrow::datatypes::{Float32Type, Int64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use quire_binder::Type;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_table::row_places::BLOCK_ROWS;
 use quire_types::{
     AttributeDef, Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, RightsTarget, SchemaId, SqlType, TableDef, TableId,
@@ -166,7 +167,7 @@ fn view_class(view: &ViewDef) -> Row {
 }
 
 /// Returns the `pg_class` rows of the system relations.
-pub(crate) fn system_classes() -> Vec<Row> {
+pub(crate) fn system_classes(version: PostgresVersion) -> Vec<Row> {
     let of = |relation: &Relation| {
         let mut row = class(relation.oid, relation.name, schema_of(relation), relation.kind, relation.columns.len());
         match relation.kind {
@@ -175,7 +176,7 @@ pub(crate) fn system_classes() -> Vec<Row> {
         };
         row
     };
-    relations::all().iter().map(of).collect()
+    relations::all(version).iter().map(of).collect()
 }
 
 fn schema_of(relation: &Relation) -> SchemaId {
@@ -270,20 +271,30 @@ pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.push(row);
         }
     }
+    in_version(rows, seen.version)
+}
+
+/// Adapts rows of `pg_attribute` to a version: in PostgreSQL 18 the default statistics target is NULL.
+fn in_version(mut rows: Vec<Row>, version: PostgresVersion) -> Vec<Row> {
+    if version == PostgresVersion::V18 {
+        for row in &mut rows {
+            row.insert("attstattarget", ScalarValue::Int64(None));
+        }
+    }
     rows
 }
 
 /// Returns the `pg_attribute` rows of the system relations.
-pub(crate) fn system_attributes() -> Vec<Row> {
+pub(crate) fn system_attributes(version: PostgresVersion) -> Vec<Row> {
     let mut rows = vec![];
-    for relation in relations::all() {
+    for relation in relations::all(version) {
         for (i, column) in relation.columns.iter().enumerate() {
             let mut row = attribute(relation.oid, i + 1, column.name, column.not_null);
             row.extend(of_system_type(column.ty));
             rows.push(row);
         }
     }
-    rows
+    in_version(rows, version)
 }
 
 /// Returns the `pg_attribute` columns that describe a built-in type.
@@ -332,9 +343,10 @@ pub(crate) fn defaults(seen: &VisibleCatalog<'_>) -> Vec<Row> {
 }
 
 /// Returns the `pg_type` rows for each relation's row type and its array type.
-pub(crate) fn row_types(catalog: &Catalog) -> Vec<Row> {
-    let tables = catalog.tables.values().map(|t| (t.id, t.schema, &t.name));
-    let views = plain_views(catalog).map(|v| (v.id, v.schema, &v.name));
+pub(crate) fn row_types(seen: &VisibleCatalog<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
+    let tables = seen.listed.tables.values().map(|t| (t.id, t.schema, &t.name));
+    let views = plain_views(seen.listed).map(|v| (v.id, v.schema, &v.name));
     let rows = |(id, schema, name): (TableId, SchemaId, &String)| {
         let ty = TypeId::of_rows(id);
         let common = |type_oid: u32, name: String| {

@@ -1,20 +1,21 @@
 //! Comments: `pg_description`, `pg_shdescription`, and the functions that look them up. The system objects' are fixed rows; users' come
 //! from the catalog.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
 
-use arrow::array::{ArrayRef, AsArray, BooleanArray, StringArray};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array, StringArray};
 use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
 use arrow::error::ArrowError;
 use arrow::record_batch::RecordBatch;
-use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA};
+use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA, RightsTarget, TypeKind};
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::{argument, text_of, wrong_argument};
 use crate::pg_catalog::objects::{extensions, text_objects};
+use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid};
@@ -82,9 +83,27 @@ fn placed(catalog: &Catalog) -> impl Iterator<Item = (CommentAddress, &str)> {
     catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text)
 }
 
+/// Returns the comments on some objects and on their parts, such as columns and indexes.
+fn placed_on(catalog: &Catalog, objects: BTreeSet<RightsTarget>) -> Vec<(CommentAddress, &str)> {
+    let comments = objects.into_iter().flat_map(|object| catalog.comments.of(Some(object)));
+    comments.filter_map(|(target, text)| Some((place(catalog, target)?, &**text))).collect()
+}
+
+/// Returns the comments on the listed relations and on all composite types, or all comments if every relation is listed.
+fn of_listed<'a>(seen: &VisibleCatalog<'a>) -> Vec<(CommentAddress, &'a str)> {
+    let (catalog, listed) = (seen.catalog, seen.listed);
+    if std::ptr::eq(catalog, listed) {
+        return placed(catalog).collect();
+    }
+    let relations = listed.tables.keys().chain(listed.views.keys()).chain(listed.sequences.keys()).map(|id| RightsTarget::Relation(*id));
+    let composites = catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Composite(_))).map(|ty| RightsTarget::Type(ty.id));
+    placed_on(catalog, relations.chain(composites).collect())
+}
+
 /// Returns the `pg_description` rows for users' comments and installed extensions.
-pub(crate) fn descriptions(catalog: &Catalog) -> Vec<Row> {
-    let said = placed(catalog).filter(|((class, ..), comment)| !is_shared(*class) && !comment.is_empty());
+pub(crate) fn descriptions(seen: &VisibleCatalog<'_>) -> Vec<Row> {
+    let catalog = seen.catalog;
+    let said = of_listed(seen).into_iter().filter(|((class, ..), comment)| !is_shared(*class) && !comment.is_empty());
     let rows = said.map(|((class, object, column), comment)| {
         Row::from([
             ("objoid", oid(object)),
@@ -143,10 +162,23 @@ fn fixed_texts() -> &'static Texts {
     &TEXTS
 }
 
-/// Returns users' comments, except those on databases and roles.
-fn own_texts(catalog: &Catalog) -> Texts {
+/// Returns users' comments on the objects with these oids, except databases and roles. There may be others among them.
+fn own_texts(seen: &VisibleCatalog<'_>, objects: &Int64Array) -> Texts {
+    let catalog = seen.catalog;
+    let owner = |object: i64| {
+        seen.known.relation(catalog, object).map(|relation| match relation {
+            RelationRef::Table(id) | RelationRef::View(id) | RelationRef::Sequence(id) | RelationRef::Index(id, _) => {
+                RightsTarget::Relation(id)
+            }
+            RelationRef::Composite(id) => RightsTarget::Type(id),
+        })
+    };
+    let comments = match objects.iter().flatten().map(owner).collect::<Option<BTreeSet<RightsTarget>>>() {
+        Some(owners) => placed_on(catalog, owners),
+        None => placed(catalog).collect(),
+    };
     let mut texts = Texts::new();
-    for ((class, object, column), comment) in placed(catalog).filter(|((class, ..), _)| !is_shared(*class)) {
+    for ((class, object, column), comment) in comments.into_iter().filter(|((class, ..), _)| !is_shared(*class)) {
         texts.entry((object, column)).or_default().push((class, comment.into()));
     }
     texts
@@ -163,8 +195,9 @@ fn classes(args: &[ArrayRef], position: usize, rows: usize) -> Result<Vec<Option
 pub(crate) fn of_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let objects = udf::oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
-    let (classes, own) = (classes(args, 1, rows)?, own_texts(&scope.catalog));
+    let seen = VisibleCatalog::of(cell, &scope, &path);
+    let objects = udf::oids(&seen, argument(args, 0)?)?;
+    let (classes, own) = (classes(args, 1, rows)?, own_texts(&seen, &objects));
     let texts = objects.iter().zip(classes).map(|(object, class)| {
         let object = object?;
         let found = find(&own, class, object, 0).or_else(|| find(fixed_texts(), class, object, 0));
@@ -191,9 +224,10 @@ pub(crate) fn of_shared_object(cell: &ScopeCell, args: &[ArrayRef], rows: usize)
 pub(crate) fn of_column(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let scope = cell.get();
     let path = cell.settings().lock().search_path();
-    let relations = udf::oids(&VisibleCatalog::of(cell, &scope, &path), argument(args, 0)?)?;
+    let seen = VisibleCatalog::of(cell, &scope, &path);
+    let relations = udf::oids(&seen, argument(args, 0)?)?;
     let numbers = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
-    let own = own_texts(&scope.catalog);
+    let own = own_texts(&seen, &relations);
     let texts = relations.iter().zip(numbers.as_primitive::<Int64Type>()).map(|(relation, number)| {
         let (relation, number) = (relation?, number?);
         find(&own, Some(PG_CLASS), relation, number).or_else(|| find(fixed_texts(), Some(PG_CLASS), relation, number))

@@ -5,7 +5,7 @@ use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey,
 
 use crate::names::inherited::constraints_below;
 use crate::pg_catalog::definitions::{self, Node};
-use crate::pg_catalog::objects::{domains, indexes};
+use crate::pg_catalog::objects::{domains, indexes, not_nulls};
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{constraint_oid, index_oid};
@@ -32,6 +32,7 @@ pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
                 ("connamespace", oid(table.schema.0)),
                 ("conrelid", oid(table.id.0)),
                 ("convalidated", truth(!constraint.not_valid)),
+                ("conenforced", truth(true)),
                 ("conislocal", truth(true)),
                 ("condeferrable", truth(constraint.deferrable != Deferrable::Not)),
                 ("condeferred", truth(constraint.deferrable == Deferrable::InitiallyDeferred)),
@@ -139,7 +140,7 @@ pub(super) fn column_list(table: &TableDef, columns: &[ColumnId]) -> String {
 /// Implements `pg_get_constraintdef`.
 pub(crate) fn constraint_definition(seen: &VisibleCatalog<'_>, oid: i64, pretty: bool) -> Option<String> {
     let Some((table, ordinal)) = seen.known.constraint(seen.catalog, oid) else {
-        return domains::check_definition(seen, oid, pretty);
+        return domains::check_definition(seen, oid, pretty).or_else(|| not_nulls::definition(seen, oid));
     };
     let constraint = table.constraints.get(ordinal)?;
     let (deferrable, not_valid) = attributes(constraint);

@@ -1,9 +1,10 @@
-//! `pg_depend`, which tools use to order definitions, and `pg_rewrite`, which has a rule for each view.
+//! `pg_depend`, which tools use to order definitions.
 
 use std::collections::BTreeSet;
 
 use quire_binder::text_objects::is_named_in;
 use quire_binder::tree::{Body, HiddenColumn, Query, Relation, Source, walk};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
     AttributeDef, Catalog, Collation, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
@@ -20,9 +21,11 @@ use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::objects::extensions;
 use crate::pg_catalog::objects::text_objects;
-use crate::pg_catalog::rows::{Row, count, oid, text, truth};
+use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
-use crate::postgres::oids::{composite_class_oid, constraint_oid, default_oid, extension_oid, index_oid, rule_oid};
+use crate::postgres::oids::{
+    composite_class_oid, constraint_oid, default_oid, domain_not_null_oid, extension_oid, index_oid, not_null_oid, rule_oid,
+};
 use crate::postgres::operator_classes::method_oid;
 
 /// The oid of `pg_class`, which marks an object as a relation in `pg_depend`.
@@ -96,8 +99,9 @@ fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<ObjectAddress> {
 /// operator classes on their extensions, and every definition on what its text names.
 pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
+    let lists_not_null = seen.version == PostgresVersion::V18;
     let mut rows = vec![];
-    for sequence in catalog.sequences.values() {
+    for sequence in seen.listed.sequences.values() {
         let Some((table, column)) = sequence.owner.and_then(|(table, column)| Some((catalog.tables.get(&table)?, column))) else {
             continue;
         };
@@ -106,7 +110,7 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         let kind = if is_identity { "i" } else { "a" };
         rows.push(row((CLASSES, sequence.id.0.into(), 0), (CLASSES, table.id.0.into(), at + 1), kind));
     }
-    for table in catalog.tables.values() {
+    for table in seen.listed.tables.values() {
         // A function that gives a table's rows comes after the table.
         let rows_of = (TYPES, TypeId::of_rows(table.id).0.into(), 0);
         rows.push(row(rows_of, (CLASSES, table.id.0.into(), 0), "i"));
@@ -118,6 +122,9 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         rows.extend(parents.map(|parent| row((CLASSES, table.id.0.into(), 0), (CLASSES, parent.0.into(), 0), kind)));
         for (at, column) in table.columns.iter().enumerate() {
             let own = (CLASSES, table.id.0.into(), at + 1);
+            if !column.nullable && lists_not_null {
+                rows.push(row((CONSTRAINTS, not_null_oid(table, at), 0), own, "a"));
+            }
             rows.extend(user_type(column.ty, column.domain).map(|ty| row(own, ty, "n")));
             rows.extend(user_collation(column.collation.as_ref()).map(|collation| row(own, collation, "n")));
             let generated = if let Some(Generated::Stored(sql)) = &column.generated { Some(sql) } else { None };
@@ -138,8 +145,11 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         let users = (1..).zip(ty.attributes()).filter_map(|(number, attribute)| Some((number, of_user(attribute)?)));
         rows.extend(users.map(|(number, oid)| row((CLASSES, class, number), (TYPES, oid.into(), 0), "n")));
     }
-    for ty in catalog.types.0.values() {
+    for ty in seen.listed.types.0.values() {
         let TypeKind::Domain(domain) = &ty.kind else { continue };
+        if domain.not_null && lists_not_null {
+            rows.push(row((CONSTRAINTS, domain_not_null_oid(ty.id), 0), (TYPES, ty.id.0.into(), 0), "a"));
+        }
         let texts = domain.default.iter().chain(domain.checks.iter().map(|(_, sql)| sql));
         let needed = texts
             .flat_map(|sql| named_in(sql, catalog))
@@ -150,7 +160,7 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     for range in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Range(_))) {
         rows.push(row((TYPES, range.id.multirange().0.into(), 0), (TYPES, range.id.0.into(), 0), "i"));
     }
-    for view in catalog.views.values() {
+    for view in seen.listed_queries() {
         let id = relation_of(view).0;
         let rule = (RULES, rule_oid(id), 0);
         rows.push(row(rule, (CLASSES, id.into(), 0), "i"));
@@ -158,7 +168,7 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         rows.extend(named_in(&view.sql, catalog).into_iter().chain(keys_grouped_by(view, seen)).map(|thing| row(rule, thing, "n")));
         rows.extend(view.rows_in().is_none().then(|| row((CLASSES, id.into(), 0), (SCHEMAS, view.schema.0.into(), 0), "n")));
     }
-    for function in catalog.functions.0.values() {
+    for function in seen.listed.functions.0.values() {
         let thing: ObjectAddress = (FUNCTIONS, function.id.0.into(), 0);
         let of_user = function.types().filter(|ty| ty.of_user().is_some() || ty.relation().is_some());
         rows.extend(of_user.map(|ty| {
@@ -266,19 +276,4 @@ fn of_constraints(table: &TableDef, seen: &VisibleCatalog<'_>) -> Vec<Row> {
         }
     }
     rows
-}
-
-/// Returns the rows of `pg_rewrite`: the `_RETURN` rule of each view.
-pub(crate) fn rules(catalog: &Catalog) -> Vec<Row> {
-    let rule = |view: u32| {
-        Row::from([
-            ("oid", oid(rule_oid(view))),
-            ("rulename", text("_RETURN")),
-            ("ev_class", oid(view)),
-            ("ev_type", text("1")),
-            ("ev_enabled", text("O")),
-            ("is_instead", truth(true)),
-        ])
-    };
-    catalog.views.values().map(|view| rule(relation_of(view).0)).collect()
 }

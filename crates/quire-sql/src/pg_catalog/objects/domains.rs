@@ -68,6 +68,7 @@ pub(crate) fn checks(catalog: &Catalog) -> Vec<Row> {
             ("contype", text("c")),
             ("contypid", oid(ty.id.0)),
             ("convalidated", truth(true)),
+            ("conenforced", truth(true)),
             ("conislocal", truth(true)),
             ("confupdtype", text(" ")),
             ("confdeltype", text(" ")),

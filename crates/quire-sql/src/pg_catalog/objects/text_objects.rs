@@ -52,7 +52,12 @@ fn collation((id, name, schema, owner): Identity<'_>, rules: &Collation, [collat
     let mut row = Row::from([("oid", oid(id)), ("collname", text(name)), ("collnamespace", oid(schema)), ("collowner", oid(owner))]);
     row.insert("collisdeterministic", truth(rules.is_deterministic));
     row.extend(match rules.is_icu {
-        true => Row::from([("collprovider", text("i")), ("collencoding", int(-1)), ("colliculocale", text(collate))]),
+        true => Row::from([
+            ("collprovider", text("i")),
+            ("collencoding", int(-1)),
+            ("colliculocale", text(collate)),
+            ("colllocale", text(collate)),
+        ]),
         false => Row::from([
             ("collprovider", text("c")),
             ("collencoding", int(UTF8)),
