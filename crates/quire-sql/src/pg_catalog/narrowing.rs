@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quire_syntax::identifiers::object_name;
+use quire_syntax::identifiers::object_name_in;
 use quire_types::{Catalog, ConstraintKind, FunctionBody, Generated, Lookup, TableDef, TableId, TypeId};
 
 use crate::base::builtin::TEMP_SCHEMA;
@@ -43,7 +43,7 @@ fn sought_relations(seen: &VisibleCatalog<'_>, sought: &Sought) -> Option<Catalo
     let (all, mut few) = (seen.catalog, Catalog::default());
     let oid = match sought {
         Sought::Oid(oid) => Some(*oid),
-        Sought::Regclass(text) => seen.class_oid(&object_name(text).ok()?).ok()?,
+        Sought::Regclass(text) => seen.class_oid(&object_name_in(text, all).ok()?).ok()?,
         Sought::Name(name) => {
             add_named(&mut few, all, name);
             None
