@@ -6,6 +6,7 @@ use quire_syntax::parse;
 use quire_types::{FunctionBody, FunctionDef, FunctionKind, FunctionType, FunctionVolatility};
 use sqlparser::ast;
 
+use crate::builtin_bodies::body_of;
 use crate::tree::walk::{Node, NodeMut};
 use crate::tree::{Call, CastContext, Expr, ExprKind, Function, Position, Statement, Volatility};
 use crate::{Binder, Environment, Findings, Options, Result, Type, VariableConflict, Variables, stored};
@@ -121,7 +122,9 @@ impl Binder<'_> {
             Volatility::Stable => function.volatility != FunctionVolatility::Immutable,
             Volatility::Volatile => false,
         };
-        (!has_record && !body.calls_user_function() && keeps_promise).then(|| body.clone())
+        // The session runs a built-in function that has a body like a user's function.
+        let calls_body = body.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if body_of(&call.function).is_some()));
+        (!has_record && !body.calls_user_function() && !calls_body && keeps_promise).then(|| body.clone())
     }
 }
 

@@ -21,9 +21,10 @@ use selection::Mismatch;
 use sqlparser::ast;
 pub use tablefunc::TABLEFUNC;
 
+use crate::builtin_bodies::body_of;
 use crate::builtins::{self, FunctionKind, Signature};
 use crate::coerce::{Conversion, conversion};
-use crate::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Position};
+use crate::tree::{Call, CastContext, Constant, DefinitionRef, Expr, ExprKind, Function, Position};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
 /// What a call's name resolves to for its arguments: a function, a cast or a field selection.
@@ -242,6 +243,11 @@ impl Binder<'_> {
             && let Some(body) = self.inline(&mut call, ty)?
         {
             return Ok(body.at(at));
+        }
+        if self.options.expands
+            && let Some(def) = body_of(&call.function)
+        {
+            call.function = Function::User(DefinitionRef(def.clone()));
         }
         Ok(Expr { kind: ExprKind::Call(Box::new(call)), ty, at })
     }

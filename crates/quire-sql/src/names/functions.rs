@@ -16,27 +16,13 @@ use crate::SqlError;
 use crate::names::function_calls;
 use crate::names::resolver::Resolver;
 
-/// The types that function declarations store by oid, although columns can have them too.
-const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];
-
 /// Resolves a type in a function's declaration. Fails with 42704 for an unknown type.
 pub(crate) fn function_type(syntax: &TypeSyntax, resolver: &Resolver<'_>) -> Result<FunctionType, SqlError> {
     let ty = match &syntax.ty {
         NamedType::OfColumn(name) => type_of_column(name, resolver)?,
         NamedType::Type(ty) => Type::named(ty, resolver.catalog, resolver.search_path)?,
     };
-    Ok(declared_as(ty, resolver.catalog))
-}
-
-/// Converts a type to the form in which the catalog stores it for a function, without modifiers.
-fn declared_as(ty: Type, catalog: &Catalog) -> FunctionType {
-    let Some(held) = ty.base(catalog).plain().sql_type(catalog) else { return FunctionType::System(ty.oid) };
-    let is_held_as_itself = Type::of(held).is(ty) || !ty.is_builtin() || ty.is(Type::BPCHAR_ARRAY);
-    match ty.is_domain(catalog) {
-        true => FunctionType::Value(held, Some(TypeId(ty.oid))),
-        false if is_held_as_itself && !BY_OID.contains(&ty) && !matches!(held, SqlType::Reg(_)) => FunctionType::Value(held, None),
-        false => FunctionType::System(ty.oid),
-    }
+    Ok(ty.in_declaration(resolver.catalog))
 }
 
 /// Whether a function is a constructor that was created with a range type, for the range or its multirange.
@@ -128,7 +114,7 @@ pub(crate) fn instantiated(
         return if collation.is_some() { Arc::new(copy()) } else { function.clone() };
     }
     let (mut instance, mut args, mut columns) = (copy(), args.iter(), columns.iter());
-    let actual = |declared, ty: &Type| if is_open(declared) { declared_as(*ty, catalog) } else { declared };
+    let actual = |declared, ty: &Type| if is_open(declared) { ty.in_declaration(catalog) } else { declared };
     for argument in &mut instance.arguments {
         let given = if argument.mode.is_given() { args.next() } else { None };
         let returned = if argument.mode.is_result() { columns.next() } else { None };

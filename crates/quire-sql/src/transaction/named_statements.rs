@@ -11,7 +11,9 @@ use crate::transaction::cursor_places::CursorPosition;
 
 #[derive(Default)]
 pub(crate) struct StatementsAndCursors {
-    pub(crate) statements: Mutex<BTreeMap<String, ListedStatement>>,
+    pub(crate) statements: Arc<Mutex<BTreeMap<String, ListedStatement>>>,
+    /// In a function's nested session, the prepared statements of the client's session, which `pg_prepared_statements` lists there too.
+    pub(crate) statements_of_client: Option<Arc<Mutex<BTreeMap<String, ListedStatement>>>>,
     /// The session's open cursors by name, including those opened by its functions.
     pub(crate) cursors: Arc<Mutex<BTreeMap<String, ListedCursor>>>,
 }

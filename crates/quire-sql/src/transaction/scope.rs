@@ -261,12 +261,14 @@ impl ScopeCell {
     pub(crate) fn called_from(self, caller: &ScopeCell) -> ScopeCell {
         let begins_restricted = self.is_in_restricted_operation() && !caller.is_in_restricted_operation();
         let cursors = if begins_restricted { Arc::default() } else { caller.listed.cursors.clone() };
+        let of_client = caller.listed.statements_of_client.as_ref().unwrap_or(&caller.listed.statements);
+        let statements_of_client = Some(if begins_restricted { Arc::default() } else { of_client.clone() });
         ScopeCell {
             moments: caller.moments.clone(),
             own_sequences: caller.own_sequences.clone(),
             advisory_locks: caller.advisory_locks.for_callee(),
             inbox: caller.inbox.clone(),
-            listed: StatementsAndCursors { cursors, ..StatementsAndCursors::default() },
+            listed: StatementsAndCursors { statements: Arc::default(), statements_of_client, cursors },
             imported: caller.imported.clone(),
             trigger_depth: caller.trigger_depth.clone(),
             ..self

@@ -72,13 +72,19 @@ impl Lowering<'_> {
             Kernel::JsonRecords => self.json_records(signature, args, columns, ty),
             Kernel::Cast => self.cast(args.remove(0), ty, CastContext::Explicit),
             Kernel::Operation(operator) => self.operator(operator, args, ty),
-            Kernel::Missing if is_refused_late(signature) => {
+            Kernel::Missing | Kernel::Served if is_refused_late(signature) => {
                 let row = if columns.len() > 1 { self.record_field(columns, ty)? } else { self.field_of(ty)? };
                 let field = if signature.returns_set { list_field(&row) } else { row };
-                Ok(pinned("quire_missing", vec![Value::text(described(signature, &self.catalog))], ty, field))
+                Ok(pinned("quire_missing", vec![Value::text(self.refused(record))], ty, field))
             }
-            Kernel::Missing | Kernel::Aggregate(_) | Kernel::Window => Err(SqlError::unsupported(described(signature, &self.catalog))),
+            Kernel::Missing | Kernel::Served | Kernel::Aggregate(_) | Kernel::Window => Err(SqlError::unsupported(self.refused(record))),
         }
+    }
+
+    /// Describes a call that cannot be computed, for a "not supported" error.
+    fn refused(&self, record: &Builtin) -> String {
+        let place = if matches!(record.kernel, Kernel::Served) { " in this place" } else { "" };
+        described(record.signature, &self.catalog) + place
     }
 
     fn named(&self, name: &str, returns_set: bool, args: Vec<Value>, ty: Type) -> Result<Value> {

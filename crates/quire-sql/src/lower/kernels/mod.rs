@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod calls;
+mod described_values;
 mod foreign;
 mod missing;
 mod record;

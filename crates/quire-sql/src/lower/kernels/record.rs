@@ -56,9 +56,9 @@ mod tests {
 
     /// The names of the functions that each session registers for itself, so that the shared registry lacks them, and that the table of
     /// kernels does not mark as [`Kernel::Session`].
-    const SESSION_KERNELS: &str = "current_user pg_sleep quire_ordinals quire_option_name quire_option_value quire_acl_grantor \
-        quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors quire_partition_tables \
-        quire_partition_parents quire_partition_leaves quire_partition_levels";
+    const SESSION_KERNELS: &str = "current_user pg_sleep txid_current quire_ordinals quire_option_name quire_option_value \
+        quire_acl_grantor quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors \
+        quire_partition_tables quire_partition_parents quire_partition_leaves quire_partition_levels";
 
     /// Functions whose [`Kernel::Rust`] passes the arguments on to the kernel of the same name.
     const FORWARDING: &str = "abs ceil ceiling floor round sign trunc extract array_append array_prepend array_cat array_remove \

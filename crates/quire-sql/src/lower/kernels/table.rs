@@ -1,16 +1,17 @@
 //! The table from a signature, of a function or of an operator's function, to its kernel.
 //!
-//! A signature needs no row if quire-functions has a function of its name, if it is a cast, or if [`crate::lower::expr`] computes its operator.
+//! A signature needs no row if quire-functions has a function of its name, if quire-binder has a body for it, if it is a cast, or if
+//! [`crate::lower::expr`] computes its operator.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use quire_binder::builtins::{self, FunctionKind, Operator, Signature};
-use quire_binder::{Result, Type};
+use quire_binder::{Result, Type, builtin_body};
 use quire_functions::functions::scalar_function;
 
 use super::aggregates::Aggregation as A;
-use super::special;
+use super::{described_values, special};
 use crate::lower::{Lowering, Value};
 use Kernel::*;
 
@@ -38,6 +39,9 @@ pub(super) enum Kernel {
     Columns(&'static [&'static str]),
     /// The function builds a record, or a set of records, from JSON objects.
     JsonRecords,
+    /// The function has a body in SQL, so the binder turns its calls into calls that the session serves, wherever a statement may run
+    /// queries.
+    Served,
     Cast,
     Operation(&'static Operator),
     Aggregate(A),
@@ -276,6 +280,8 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_is_in_recovery pg_postmaster_start_time", Session),
     ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current",
      Session),
+    // A transaction has its number from the start.
+    ("pg_current_xact_id_if_assigned txid_current_if_assigned", Named("txid_current")),
     ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
      Session),
     ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Session),
@@ -299,7 +305,31 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_get_statisticsobjdef_expressions pg_get_triggerdef pg_get_viewdef pg_partition_root shobj_description", Session),
     ("to_regclass to_regnamespace to_regproc to_regprocedure to_regrole to_regtype pg_my_temp_schema pg_is_other_temp_schema", Session),
     ("getdatabaseencoding pg_char_to_encoding pg_encoding_to_char pg_tablespace_location", Session),
-    ("pg_index_column_has_property pg_relation_is_publishable", Session),
+    ("pg_relation_is_publishable", Session),
+    ("pg_column_size", Rust(described_values::column_size)),
+    // Quire compresses pages and not single values, compiles no query, keeps no copy of its statistics, and is never in recovery.
+    ("pg_column_compression", Sql("NULL::text")),
+    ("pg_jit_available", Sql("false")),
+    ("pg_last_xact_replay_timestamp pg_stat_get_snapshot_timestamp", Sql("NULL::timestamptz")),
+    ("pg_encoding_max_length",
+     Sql("CASE WHEN $1 IN (4, 6, 7, 39) THEN 4 WHEN $1 IN (1, 2, 3, 5, 40) THEN 3 WHEN $1 IN (35, 36, 37, 38, 41) THEN 2 \
+          WHEN $1 >= 0 AND $1 < 35 THEN 1 END")),
+    // The helpers of information_schema, most of which take a type's oid and its modifier
+    ("_pg_truetypid _pg_truetypmod", Rust(described_values::type_below_domain)),
+    ("_pg_char_max_length", Sql("CASE WHEN $2 = -1 THEN NULL WHEN $1 IN (1042, 1043) THEN $2 - 4 WHEN $1 IN (1560, 1562) THEN $2 END")),
+    ("_pg_char_octet_length",
+     Sql("CASE WHEN $2 = -1 AND $1 IN (25, 1042, 1043) THEN 1073741824 WHEN $1 IN (1042, 1043) THEN 4 * ($2 - 4) END")),
+    ("_pg_numeric_precision",
+     Sql("CASE WHEN $2 IS NULL THEN NULL WHEN $1 = 21 THEN 16 WHEN $1 = 23 THEN 32 WHEN $1 = 20 THEN 64 WHEN $1 = 700 THEN 24 \
+          WHEN $1 = 701 THEN 53 WHEN $1 = 1700 AND $2 <> -1 THEN (($2 - 4) >> 16) & 65535 END")),
+    ("_pg_numeric_precision_radix",
+     Sql("CASE WHEN $2 IS NULL THEN NULL WHEN $1 IN (20, 21, 23, 700, 701) THEN 2 WHEN $1 = 1700 THEN 10 END")),
+    ("_pg_numeric_scale",
+     Sql("CASE WHEN $2 IS NULL THEN NULL WHEN $1 IN (20, 21, 23) THEN 0 WHEN $1 = 1700 AND $2 <> -1 THEN ($2 - 4) & 65535 END")),
+    ("_pg_datetime_precision",
+     Sql("CASE WHEN $2 IS NULL THEN NULL WHEN $1 = 1082 THEN 0 WHEN $1 IN (1083, 1114, 1184, 1186, 1266) \
+          THEN CASE WHEN $2 < 0 OR ($2 & 65535) = 65535 THEN 6 ELSE $2 & 65535 END END")),
+    ("_pg_interval_type", Sql("CASE WHEN $1 = 1186 THEN upper(substring(format_type($1, $2), '^interval (.+)')) END")),
     ("oidvectortypes", Sql("array_to_string($1::oid[]::regtype[], ', ')")),
     ("pg_partition_ancestors", Named("quire_partition_ancestors")),
     ("pg_partition_tree",
@@ -337,6 +367,9 @@ pub(super) fn find_kernel(signature: &'static Signature) -> Kernel {
     let name = signature.name;
     if let Some(kernel) = BY_ENTRY.get(spelled(signature).as_str()).or_else(|| BY_ENTRY.get(name)) {
         return *kernel;
+    }
+    if builtin_body(signature).is_some() {
+        return Served;
     }
     let own = if signature.returns_set { scalar_function(&format!("quire_rows_of_{name}")) } else { scalar_function(name) };
     match own {

@@ -1,6 +1,6 @@
 //! SQL functions that read the system catalogs.
 //!
-//! The definition of an object kind that Quire lacks, such as a rule, is NULL, as in PostgreSQL for an unknown oid.
+//! The definition of an object kind that Quire lacks, such as a statistics object, is NULL, as in PostgreSQL for an unknown oid.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Arra
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Int32Type, Int64Type};
 use datafusion::prelude::SessionContext;
+use quire_error::quoted;
 use quire_types::{SqlType, TableId, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 
-use crate::names::materialized_views::query_of;
+use crate::names::materialized_views::{query_of, relation_of};
 
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::udf::{
@@ -22,8 +23,10 @@ use crate::pg_catalog::functions::udf::{
 };
 use crate::pg_catalog::functions::{sizes, updatable};
 use crate::pg_catalog::objects::{comments, constraints, indexes, partitions, policies, procs, routines, text_objects, triggers, types};
+use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_types;
+use crate::postgres::oids::{rule_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
@@ -47,6 +50,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("quire_partition_leaves", partitions::of_ids(&DataType::Boolean), partitions::tree_leaves),
         ("quire_partition_levels", partitions::of_ids(&DataType::Int32), partitions::tree_levels),
         ("pg_get_viewdef", DataType::Utf8, |cell, args, _| described(cell, args, view_definition)),
+        ("pg_get_ruledef", DataType::Utf8, |cell, args, _| described(cell, args, rule_definition)),
         ("pg_get_function_result", DataType::Utf8, |cell, args, _| {
             described(cell, args, |seen, oid, _| procs::result(seen.catalog, oid).or_else(|| routines::result(seen, oid)))
         }),
@@ -82,10 +86,8 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_type_is_visible", DataType::Boolean, types::is_visible),
         ("pg_relation_is_updatable", DataType::Int32, relation_is_updatable),
         ("pg_column_is_updatable", DataType::Boolean, column_is_updatable),
-        ("pg_database_size", DataType::Int64, |cell, _, n| {
-            let scope = cell.get();
-            Ok(Arc::new(Int64Array::from(vec![sizes::database_bytes(&scope.catalog, &scope.view); n])))
-        }),
+        ("pg_database_size", DataType::Int64, sizes::database_sizes),
+        ("pg_relation_is_publishable", DataType::Boolean, relation_is_publishable),
         ("pg_total_relation_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::total_bytes)),
         ("pg_indexes_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::indexes_bytes)),
         ("pg_table_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::relation_bytes)),
@@ -114,17 +116,12 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     register_all(context, cell, functions);
 }
 
-/// The functions that always return NULL, because they describe objects that Quire does not have.
-const NOTHING: [&str; 5] = [
-    "pg_get_ruledef",
-    "pg_get_statisticsobjdef",
-    "pg_get_statisticsobjdef_columns",
-    "pg_get_statisticsobjdef_expressions",
-    "pg_relation_filepath",
-];
+/// The functions that always return NULL, because they describe what Quire does not have: statistics objects, and a file for each relation.
+const NOTHING: [&str; 4] =
+    ["pg_get_statisticsobjdef", "pg_get_statisticsobjdef_columns", "pg_get_statisticsobjdef_expressions", "pg_relation_filepath"];
 
 /// The functions that always return true: their objects are built in, so they are visible in `pg_catalog` and open to every role.
-const ALWAYS: [&str; 15] = [
+const ALWAYS: [&str; 13] = [
     "pg_operator_is_visible",
     "pg_opclass_is_visible",
     "pg_opfamily_is_visible",
@@ -132,14 +129,12 @@ const ALWAYS: [&str; 15] = [
     "pg_statistics_obj_is_visible",
     "pg_ts_parser_is_visible",
     "pg_ts_template_is_visible",
-    "pg_relation_is_publishable",
     "has_foreign_data_wrapper_privilege",
     "has_language_privilege",
     "has_parameter_privilege",
     "has_server_privilege",
     "has_tablespace_privilege",
     "has_type_privilege",
-    "pg_index_column_has_property",
 ];
 
 /// The optional arguments of a `pg_get_…` function after the oid: a number, such as a column or a wrap width, and the pretty flag.
@@ -180,6 +175,27 @@ fn view_definition(seen: &VisibleCatalog<'_>, oid: i64, asked: DefinitionOptions
     let view = seen.catalog.views.get(&id).or_else(|| query_of(seen.catalog, id))?;
     // A number is the width to wrap at, which asks for the pretty form too.
     Some(definitions::view(seen, view, asked.pretty || asked.number.is_some(), asked.number))
+}
+
+/// Implements `pg_get_ruledef`. The only rules are those that define views.
+fn rule_definition(seen: &VisibleCatalog<'_>, oid: i64, asked: DefinitionOptions) -> Option<String> {
+    let view = seen.catalog.views.values().find(|view| rule_oid(relation_of(view).0) == oid)?;
+    let id = i64::from(relation_of(view).0);
+    let (schema, name) = seen.known.relation(seen.catalog, id)?.named(seen.catalog)?;
+    let name = if asked.pretty { seen.class_name(id) } else { format!("{}.{}", quoted(&schema_name(seen.catalog, schema)), quoted(name)) };
+    Some(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {}", definitions::view(seen, view, asked.pretty, None)))
+}
+
+/// Implements `pg_relation_is_publishable`: whether a relation is a user's permanent table.
+fn relation_is_publishable(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
+    let scope = cell.get();
+    let seen = VisibleCatalog::of(cell, &scope, &[]);
+    let is_publishable = |oid: i64| match seen.known.relation(seen.catalog, oid) {
+        Some(RelationRef::Table(id)) => Some(query_of(seen.catalog, id).is_none() && seen.catalog.schema_of(id) != Some(TEMP_SCHEMA)),
+        Some(_) => Some(false),
+        None => system_relation(oid).map(|_| false),
+    };
+    Ok(Arc::new(oids(&seen, argument(args, 0)?)?.iter().map(|oid| is_publishable(oid?)).collect::<BooleanArray>()))
 }
 
 fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {

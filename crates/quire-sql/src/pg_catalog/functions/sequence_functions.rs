@@ -6,15 +6,19 @@ use arrow::array::{Array, ArrayRef, AsArray, Int64Array, StringArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::prelude::SessionContext;
+use quire_binder::Type;
 use quire_error::{quoted, sqlstate};
 use quire_kit::task;
-use quire_syntax::identifiers::object_name;
+use quire_syntax::identifiers::{object_name, split};
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
 use crate::SqlError;
 use crate::names::resolver::Resolver;
 use crate::names::sequence_defaults::sequence_named;
 use crate::pg_catalog::functions::udf::{argument, read_as, register_function, text_of};
+use crate::pg_catalog::row_cache::{RelationRef, system_relation};
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
+use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
@@ -100,27 +104,39 @@ fn each(ids: Vec<Option<TableId>>, of: impl Fn(TableId, usize) -> Result<i64, Sq
     Ok(Arc::new(Int64Array::from(values.collect::<Result<Vec<_>, _>>()?)))
 }
 
-/// Implements `pg_get_serial_sequence(table, column)`: the name of the sequence that the column owns.
+/// Implements `pg_get_serial_sequence(relation, column)`: the name of the sequence that the column owns.
 fn serial_sequence(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let (tables, columns) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
-    let (catalog, path) = (cell.get().catalog, cell.settings().lock().search_path());
-    let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let (relations, columns) = (text_of(argument(args, 0)?)?, text_of(argument(args, 1)?)?);
+    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
+    let seen = VisibleCatalog::of(cell, &scope, &path);
     let mut out: Vec<Option<String>> = vec![];
-    for (table, column) in tables.as_string::<i32>().iter().zip(columns.as_string::<i32>()) {
-        let (Some(table), Some(column)) = (table, column) else {
-            out.push(None);
-            continue;
-        };
-        let table = resolver.table(&object_name(table)?)?;
-        let found = table.columns.iter().find(|c| c.name == column);
-        let missing =
-            || SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", table.name));
-        let column = found.ok_or_else(missing)?;
-        let sequence = catalog.sequences.values().find(|s| s.owner == Some((table.id, column.id)));
-        out.push(sequence.map(|s| {
-            let schema = catalog.schemas.get(&s.schema).map(|s| s.name.clone()).unwrap_or_default();
-            format!("{}.{}", quoted(&schema), quoted(&s.name))
-        }));
+    for (relation, column) in relations.as_string::<i32>().iter().zip(columns.as_string::<i32>()) {
+        out.push(match (relation, column) {
+            (Some(relation), Some(column)) => owned_sequence(&seen, relation, column)?,
+            _ => None,
+        });
     }
     Ok(Arc::new(StringArray::from(out)))
+}
+
+/// Returns the qualified name of the sequence that a column owns. The relation may be of any kind, but only a table's column can own one.
+fn owned_sequence(seen: &VisibleCatalog<'_>, relation: &str, column: &str) -> Result<Option<String>, SqlError> {
+    let (catalog, name) = (seen.catalog, object_name(relation)?);
+    let oid = seen.class_oid(&name)?.ok_or_else(|| Resolver { catalog, search_path: seen.path }.missing(&name))?;
+    let id_in = |table: TableId| catalog.tables.get(&table)?.columns.iter().find(|known| known.name == column).map(|known| known.id);
+    let has_column = match seen.known.relation(catalog, oid) {
+        Some(RelationRef::Table(table)) if let Some(id) = id_in(table) => {
+            let sequence = catalog.sequences.values().find(|sequence| sequence.owner == Some((table, id)));
+            return Ok(sequence.map(|sequence| format!("{}.{}", quoted(&schema_name(catalog, sequence.schema)), quoted(&sequence.name))));
+        }
+        Some(RelationRef::Table(table) | RelationRef::Index(table, _)) => id_in(table).is_some(),
+        Some(RelationRef::View(id)) => catalog.views.get(&id).is_some_and(|view| view.columns.iter().any(|(known, _)| known == column)),
+        Some(RelationRef::Sequence(_)) => matches!(column, "last_value" | "log_cnt" | "is_called"),
+        Some(RelationRef::Composite(id)) => Type::new(id.0).attributes(catalog).into_iter().flatten().any(|(known, _)| known == column),
+        None => system_relation(oid).is_some_and(|system| system.columns.iter().any(|known| known.name == column)),
+    };
+    if has_column {
+        return Ok(None);
+    }
+    Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", split(&name)?.1)))
 }

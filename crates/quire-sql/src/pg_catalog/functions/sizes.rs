@@ -1,17 +1,26 @@
 //! The size functions, which count a table's bytes in the log and in segments.
 
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, Int64Array};
+use arrow::datatypes::Int64Type;
 use datafusion::common::DataFusionError;
 use quire_client::View;
+use quire_error::sqlstate;
 use quire_segment::{Footer, RUN_ROWS_MIN, RunId};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_table::permits::Permit;
-use quire_types::{Catalog, Manifest, SegmentMeta, TableDef};
+use quire_types::{Catalog, DatabaseId, Manifest, RequiredPrivilege, Rights, RightsTarget, SegmentMeta, TableDef};
 
 use crate::SqlError;
+use crate::pg_catalog::functions::udf::{argument, text_of};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
+use crate::pg_catalog::server::may_read_all_stats;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::planner::indexes::index_forms::run_forms;
+use crate::postgres::oids::database_of_oid;
+use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
@@ -88,7 +97,31 @@ fn each_footer(seen: &VisibleCatalog<'_>, table: &TableDef, visit: &mut dyn FnMu
     Ok(())
 }
 
-/// Implements `pg_database_size`.
-pub(super) fn database_bytes(catalog: &Catalog, view: &View) -> i64 {
+/// Implements `pg_database_size`, of names or oids. The size of another database is NULL for a role that may neither connect to it nor read
+/// all statistics.
+pub(super) fn database_sizes(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
+    let (scope, role, given) = (cell.get(), cell.identity()?.current, argument(args, 0)?);
+    let catalog: &Catalog = &scope.catalog;
+    let size = |id: DatabaseId| {
+        if id == catalog.database {
+            return Some(database_bytes(catalog, &scope.view));
+        }
+        let need = RequiredPrivilege { role, on: RightsTarget::Database(id), any_of: Rights::CONNECT };
+        let is_shown = catalog.databases.contains_key(&id) && (catalog.allows(&need) || may_read_all_stats(cell, catalog));
+        is_shown.then(|| database_bytes(&scope.view.catalog.of_database(id), &scope.view))
+    };
+    if let Some(oids) = given.as_primitive_opt::<Int64Type>() {
+        return Ok(Arc::new(oids.iter().map(|oid| size(database_of_oid(oid?)?)).collect::<Int64Array>()));
+    }
+    let (names, mut sizes) = (text_of(given)?, Vec::<Option<i64>>::new());
+    for name in names.as_string::<i32>() {
+        let missing = |name: &str| SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"));
+        let database = name.map(|name| catalog.database_named(name).ok_or_else(|| missing(name))).transpose()?;
+        sizes.push(database.and_then(|database| size(database.id)));
+    }
+    Ok(Arc::new(Int64Array::from(sizes)))
+}
+
+fn database_bytes(catalog: &Catalog, view: &View) -> i64 {
     catalog.tables.values().map(|table| i64::try_from(table_bytes(view, table)).unwrap_or(i64::MAX)).fold(0, i64::saturating_add)
 }
