@@ -8,6 +8,9 @@
 Without --url it starts a server of its own in a temporary directory and needs PostgreSQL 15 and psycopg 3:
 `apt-get install postgresql python3-psycopg`, or psycopg from PyPI. As root the server runs as the user postgres.
 
+Files named pg18_* need PostgreSQL 18, and all others 15. A file is skipped if the server has the other version, so run the script once
+with each; `--bin DIRECTORY` names the programs of the server that it starts.
+
 With --write a block need not have a header: bare SQL between empty lines becomes a `query`, a `statement ok` or a
 `statement error (SQLSTATE)`, whichever PostgreSQL answers with. Read what it wrote before you commit it.
 
@@ -40,9 +43,9 @@ OK = (pq.ExecStatus.COMMAND_OK, pq.ExecStatus.TUPLES_OK, pq.ExecStatus.EMPTY_QUE
 class Server:
     """A PostgreSQL of our own, gone at the end."""
 
-    def __init__(self):
+    def __init__(self, programs):
         bins = sorted(glob.glob("/usr/lib/postgresql/*/bin")) or [os.path.dirname(shutil.which("postgres") or "")]
-        self.bin = bins[-1]
+        self.bin = programs or bins[-1]
         self.dir = tempfile.mkdtemp(prefix="quire-slt-")
         self.run_as = []
         if os.getuid() == 0:
@@ -75,6 +78,17 @@ def connect(url):
         if time.monotonic() > deadline:
             sys.exit(conn.error_message.decode())
         time.sleep(0.1)
+
+
+def fitting(files, url):
+    """The files that are meant for the server's version."""
+    admin = connect(url.rsplit("/", 1)[0] + "/postgres")
+    version = admin.server_version // 10000
+    admin.finish()
+    kept = [path for path in files if os.path.basename(path).startswith("pg18_") == (version >= 18)]
+    if len(kept) < len(files):
+        print(f"{len(files) - len(kept)} files skipped: they are not for PostgreSQL {version}")
+    return kept
 
 
 def fresh_database(url):
@@ -271,11 +285,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true")
     parser.add_argument("--url")
+    parser.add_argument("--bin")
     parser.add_argument("files", nargs="*")
     args = parser.parse_args()
-    server = None if args.url else Server()
+    server = None if args.url else Server(args.bin)
     try:
-        files = args.files or sorted(glob.glob(os.path.join(HERE, "*.slt")))
+        files = fitting(args.files or sorted(glob.glob(os.path.join(HERE, "*.slt"))), args.url or server.url)
         differences = sum(run(path, args.url or server.url, args.write) for path in files)
     finally:
         if server:
