@@ -86,7 +86,8 @@ const TABLE: &[(&str, &[Property])] = &[
     ("currval lastval", &[Varies, ReadsSequence, SelfContained, Cheap]),
     // Random values. `uuid` is also the name of DataFusion's generator.
     ("random gen_random_bytes uuid_generate_v1 uuid_generate_v1mc", &[Varies, SelfContained]),
-    ("gen_random_uuid uuid_generate_v4", &[Varies, Unique, SelfContained]),
+    ("array_sample array_shuffle quire_random_between random_normal", &[Varies, SelfContained]),
+    ("gen_random_uuid uuid_generate_v4 uuidv4 uuidv7", &[Varies, Unique, SelfContained]),
     ("setseed gen_salt uuid", &[Varies]),
     // The current time
     ("clock_timestamp", &[Varies, ReadsClock, ReadsRoleOrTime, SelfContained]),
@@ -121,7 +122,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("quire_negative quire_exact_add quire_exact_subtract quire_exact_multiply quire_with_scale", &[Strict]),
     ("quire_divide quire_exact_divide", &[Strict, FailsOnLastArgument]),
     ("mod div quire_exact_modulo quire_interval_divide quire_money_divide", &[FailsOnLastArgument]),
-    ("ln log log10 sqrt power pow asin acos to_number", &[FailsOnAnyArgument]),
+    ("ln log log10 sqrt power pow asin acos gamma lgamma to_number", &[FailsOnAnyArgument]),
     // Text
     ("lower upper btrim ltrim rtrim quire_collation_key", &[NeverFails, Cheap]),
     ("left right md5", &[NeverFails]),

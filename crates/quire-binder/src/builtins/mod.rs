@@ -1,6 +1,7 @@
 //! The types, casts, operators and functions of PostgreSQL 15 and of the extensions that Quire has.
 //!
-//! `scripts/builtins.sh` writes the tables from a server's catalogs. Only `own_functions.tsv` is written by hand.
+//! `scripts/builtins.sh` writes the tables from a server's catalogs. Only `own_functions.tsv` and `later_functions.tsv`, which has
+//! functions of PostgreSQL 16 to 18, are written by hand.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -70,8 +71,10 @@ pub struct Signature {
     /// The names and types of the function's OUT arguments.
     pub columns: Vec<(&'static str, Type)>,
     pub extension: Option<&'static str>,
-    /// The function's oid in PostgreSQL, or 0 for the functions of extensions and Quire's own.
+    /// The function's oid in PostgreSQL, or 0 for the functions of extensions and Quire's own, and for later ones.
     pub oid: u32,
+    /// Whether the function came with PostgreSQL 16 or later. Any function of a user that takes a call's arguments wins over it.
+    pub is_later: bool,
 }
 
 /// One overload of a built-in operator, as a row of `pg_operator` describes it.
@@ -139,6 +142,7 @@ pub fn functions() -> &'static [Signature] {
     static ALL: LazyLock<Vec<Signature>> = LazyLock::new(|| {
         let mut all: Vec<_> =
             rows(include_str!("functions.tsv")).chain(rows(include_str!("own_functions.tsv"))).map(read_function).collect();
+        all.extend(rows(include_str!("later_functions.tsv")).map(|row| Signature { is_later: true, ..read_function(row) }));
         all.sort_by_key(|function| function.name);
         all
     });
@@ -250,6 +254,7 @@ fn read_function([name, arguments, result, flags, variadic, names, defaults, col
         columns: listed(columns).filter_map(|column| column.split_once(':')).map(|(name, ty)| (name, known_type(ty))).collect(),
         extension: listed(extension).next(),
         oid: oid.parse().unwrap_or(0),
+        is_later: false,
     }
 }
 

@@ -7,7 +7,7 @@ use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId};
 use super::{Arguments, QualifiedName};
 use crate::builtins::{self, Signature};
 use crate::names::schemas;
-use crate::tree::{DefinitionRef, Function};
+use crate::tree::{Constant, DefinitionRef, Expr, Function};
 use crate::{Binder, Type};
 
 /// A candidate in overload resolution: a function with a parameter for each argument of the call, and a default for each other parameter.
@@ -32,7 +32,7 @@ pub(super) struct Candidate {
 pub(super) enum FunctionSet {
     /// The functions that PostgreSQL would have in this database. They are tried first, so that a call means what it means in PostgreSQL.
     Defined,
-    /// All functions, including Quire's own and those of extensions that the database has not created.
+    /// All functions, including Quire's own, those of PostgreSQL 16 and later, and those of extensions that the database has not created.
     All,
 }
 
@@ -88,6 +88,9 @@ impl Binder<'_> {
             if is_extra && among == FunctionSet::Defined || is_shared && self.lacks_types(signature, &given) {
                 continue;
             }
+            if signature.is_later && self.is_datafusion_form(name, args) {
+                continue;
+            }
             // Quire's own `min` and `max` of `record` take only anonymous rows.
             if is_extra
                 && signature.extension.is_none()
@@ -110,6 +113,21 @@ impl Binder<'_> {
             }
         }
         visible
+    }
+
+    /// Whether a call keeps the meaning that it had in the releases in which only DataFusion had a function of this name. That is so in the
+    /// definitions that they stored, which lack the schema, and for arguments that PostgreSQL's function refuses.
+    fn is_datafusion_form(&self, name: &QualifiedName, args: &Arguments) -> bool {
+        let is_direction = |value: &Expr| match value.as_constant() {
+            Some(Constant::Text(word)) if value.ty == Type::UNKNOWN => {
+                word.eq_ignore_ascii_case("asc") || word.eq_ignore_ascii_case("desc")
+            }
+            _ => value.ty.category(self.catalog) == b'S',
+        };
+        name.is_shared_with_datafusion()
+            && (self.options.is_stored && name.schema.is_none()
+                || args.values.first().is_some_and(|value| value.ty == Type::UNKNOWN)
+                || args.values.get(1).is_some_and(is_direction))
     }
 
     /// Whether a name refers only to user-defined functions that return sets of non-array values.
@@ -174,6 +192,11 @@ impl Binder<'_> {
 }
 
 impl QualifiedName {
+    /// Whether both DataFusion and a PostgreSQL after 15 have a function of this name.
+    pub(super) fn is_shared_with_datafusion(&self) -> bool {
+        matches!(self.name.as_str(), "any_value" | "array_reverse" | "array_sort")
+    }
+
     /// Returns the id in the name `"function:id"."name"`, by which a stored definition calls a user-defined function.
     pub(super) fn function_id(&self) -> Option<FunctionId> {
         let id = self.schema.as_ref().unwrap_or(&self.name).strip_prefix("function:")?;

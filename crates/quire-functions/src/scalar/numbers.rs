@@ -72,7 +72,7 @@ fn of_numerics(name: &str) -> Option<ScalarForm> {
 
 /// The numeric functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
-    ("random", |_| lenient(|_| Some(random()))),
+    ("random", |call| if call.arguments.is_empty() { lenient(|_| Some(random())) } else { None }),
     ("mod", |call| operator("%", call.arguments, call.result)),
     ("power pow", |call| operator("^", call.arguments, call.result)),
     ("abs", absolute),

@@ -7,6 +7,7 @@ pub(crate) mod items;
 pub(crate) mod joining;
 pub(crate) mod making;
 pub(crate) mod measures;
+mod ordering;
 pub(crate) mod pairs;
 
 pub(crate) mod assignment;
@@ -29,6 +30,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(printing::udfs());
     all.extend(making::udfs());
     all.extend(joining::udfs());
+    all.extend(ordering::udfs());
     all.extend(assignment::udfs());
     all
 }

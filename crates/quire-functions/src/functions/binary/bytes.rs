@@ -94,6 +94,12 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
                 }),
             ],
         ),
+        Function::udf(
+            "quire_bytea_reverse",
+            vec![form(&[Bytea], ResultType::Is(Bytea), |call| {
+                call.blobs(each1(call.bytes(0), |bytes| Ok(Some(bytes.iter().rev().copied().collect()))))
+            })],
+        ),
         Function::of(
             "gen_random_bytes",
             Volatility::Volatile,

@@ -5,6 +5,7 @@ use datafusion::logical_expr::ScalarUDF;
 pub(crate) mod bits;
 mod byte_strings;
 pub(crate) mod bytes;
+mod checksums;
 pub(crate) mod hashes;
 pub(crate) mod passwords;
 pub(crate) mod uuids;
@@ -19,6 +20,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(byte_strings::udfs());
     all.extend(passwords::udfs());
     all.extend(hashes::udfs());
+    all.extend(checksums::udfs());
     all.extend(uuids::udfs());
     all.extend(bits::udfs());
     all

@@ -1,18 +1,28 @@
-//! UUIDs: `gen_random_uuid`, and the functions of uuid-ossp.
+//! UUIDs: `gen_random_uuid`, `uuidv7`, the fields of a UUID, and the functions of uuid-ossp.
+
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::{Digest, Md5};
 use quire_error::{SqlError, sqlstate};
+use quire_values::datetime::Offsets;
 use sha1::Sha1;
-use uuid::{Builder, Bytes, Uuid};
+use uuid::{Builder, Bytes, Uuid, Variant};
 
+use crate::functions::base::column_builders::{Row, int2s, timestamptzs};
 use crate::functions::base::native::Call;
-use crate::functions::base::overloads::{Function, Kind, ResultType, each2, form};
+use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
+use crate::functions::datetime::calendar::add_interval_in;
 
 /// From the first day of the Gregorian calendar to 1970, in steps of 100 ns.
 const STEPS_TO_1970: u64 = 0x01B2_1DD2_1381_4000;
+
+/// The ticks of a millisecond in a version 7 UUID, which has them in the 12 bits after its version.
+const TICKS_PER_MS: i128 = 1 << 12;
+/// The first tick that the 48 bits of milliseconds in a version 7 UUID cannot hold.
+const TICKS_END: i128 = TICKS_PER_MS << 48;
 
 type Run = fn(&Call) -> Result<ArrayRef>;
 
@@ -22,6 +32,27 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
         function("gen_random_uuid", Volatility::Volatile, |call| each(call, random)),
         function("uuid_generate_v4", Volatility::Volatile, |call| each(call, random)),
+        function("uuidv4", Volatility::Volatile, |call| each(call, random)),
+        Function::of(
+            "uuidv7",
+            Volatility::Volatile,
+            vec![
+                form(&[], ResultType::Is(Kind::Uuid), |call| each(call, || of_tick(next_tick()))),
+                form(&[Kind::Interval], ResultType::Is(Kind::Uuid), shifted),
+            ],
+        ),
+        Function::udf(
+            "uuid_extract_version",
+            vec![form(&[Kind::Uuid], ResultType::Is(Kind::Int2), |call| {
+                int2s(each1(call.text(0), |text| Ok(standard(text)?.map(|uuid| uuid.get_version_num() as i16))))
+            })],
+        ),
+        Function::udf(
+            "uuid_extract_timestamp",
+            vec![form(&[Kind::Uuid], ResultType::Is(Kind::Timestamptz), |call| {
+                timestamptzs(each1(call.text(0), |text| Ok(standard(text)?.and_then(micros_of))))
+            })],
+        ),
         function("uuid_generate_v1", Volatility::Volatile, |call| each(call, of_now)),
         function("uuid_generate_v1mc", Volatility::Volatile, |call| each(call, of_now)),
         named("uuid_generate_v3", |call| in_space(call, |bytes| Builder::from_md5_bytes(start(&Md5::digest(bytes))))),
@@ -50,11 +81,62 @@ fn of_now() -> Uuid {
     Builder::from_gregorian_timestamp(STEPS_TO_1970 + since_1970 as u64, u16::from_be_bytes([high, low]), &maker).into_uuid()
 }
 
+/// Returns the current time in ticks since 1970. Each call in this process returns a later tick, so that its version 7 UUIDs ascend.
+fn next_tick() -> i128 {
+    static LAST: AtomicI64 = AtomicI64::new(0);
+    let now = (quire_kit::clock::wall().as_nanos() as i128 * TICKS_PER_MS / 1_000_000) as i64;
+    LAST.fetch_max(now, Ordering::Relaxed);
+    LAST.fetch_add(1, Ordering::Relaxed).into()
+}
+
+/// Generates a version 7 UUID for a tick below [`TICKS_END`], by method 3 of RFC 9562, section 6.2.
+fn of_tick(tick: i128) -> Uuid {
+    let (millis, fraction) = ((tick / TICKS_PER_MS) as u64, (tick % TICKS_PER_MS) as u64);
+    let variant_and_random = (0b10 << 62) | (quire_kit::random::u64() >> 2);
+    Uuid::from_u64_pair((millis << 16) | (7 << 12) | fraction, variant_and_random)
+}
+
+/// Generates version 7 UUIDs for the current time plus an interval.
+fn shifted(call: &Call) -> Result<ArrayRef> {
+    let mut zone = Offsets::of(call.zone);
+    call.texts(call.strict(|row| {
+        let tick = next_tick();
+        let micros = (tick * 1000 / TICKS_PER_MS) as i64;
+        let shift = i128::from(add_interval_in(micros, call.interval(0).value(row), &mut zone)?) - i128::from(micros);
+        let tick = tick + shift * TICKS_PER_MS / 1000;
+        if !(0..TICKS_END).contains(&tick) {
+            return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range for UUID version 7")
+                .with_detail("UUID version 7 supports timestamps from 1970-01-01 to approximately year 10889."));
+        }
+        Ok(Some(of_tick(tick).hyphenated().to_string()))
+    }))
+}
+
+fn parsed(text: &str) -> Result<Uuid, SqlError> {
+    Uuid::try_parse(text)
+        .map_err(|e| SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type uuid: {e}")))
+}
+
+/// Parses a UUID; `None` unless it has the variant of RFC 9562, the only one with a version.
+fn standard(text: &str) -> Row<Uuid> {
+    Ok(Some(parsed(text)?).filter(|uuid| uuid.get_variant() == Variant::RFC4122))
+}
+
+/// Returns the time in a UUID of version 1 or 7, in microseconds since 1970.
+fn micros_of(uuid: Uuid) -> Option<i64> {
+    let (low, middle, high, _) = uuid.as_fields();
+    let (low, middle, high) = (i64::from(low), i64::from(middle), i64::from(high & 0xFFF));
+    match uuid.get_version_num() {
+        1 => Some(((high << 48) | (middle << 32) | low) / 10 - STEPS_TO_1970 as i64 / 10),
+        7 => Some(((low << 16) | middle) * 1000),
+        _ => None,
+    }
+}
+
 /// Generates name-based UUIDs, by hashing a namespace UUID and a name.
 fn in_space(call: &Call, hashed: fn(&[u8]) -> Builder) -> Result<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |space, name| {
-        let space = Uuid::try_parse(space)
-            .map_err(|e| SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type uuid: {e}")))?;
+        let space = parsed(space)?;
         Ok(Some(hashed(&[space.as_bytes(), name.as_bytes()].concat()).into_uuid().hyphenated().to_string()))
     }))
 }

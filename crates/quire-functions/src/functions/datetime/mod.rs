@@ -10,6 +10,7 @@ pub(crate) mod intervals;
 pub(crate) mod series;
 pub(crate) mod timestamps;
 pub(crate) mod to_char;
+mod zoned_addition;
 pub(crate) mod zoned_times;
 
 pub use clock::register_time_functions;
@@ -26,6 +27,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend([zoned_times::plus(), series::udf()]);
     all.extend(clock::udfs());
     all.extend(timestamps::udfs());
+    all.extend(zoned_addition::udfs());
     all.extend(extract::udfs());
     all.extend(to_char::udfs());
     all

@@ -1,18 +1,17 @@
 //! `normal_rand` of `tablefunc`. The extension's other functions run queries, and so are in quire-sql.
 
-use std::f64::consts::TAU;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Builder, ListBuilder};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
-use quire_kit::random;
 
 use crate::functions::base::column_builders::check_cancelled;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, ResultType, each3, form};
 use crate::functions::base::result_limits::requested;
+use crate::functions::numbers::random::standard_normal;
 
 pub(super) fn udf() -> ScalarUDF {
     let forms = vec![form(&[Kind::Int4, Kind::Float8, Kind::Float8], ResultType::List(Kind::Float8), samples)];
@@ -38,11 +37,4 @@ fn samples(call: &Call) -> Result<ArrayRef> {
         lists.append(true);
     }
     Ok(Arc::new(lists.finish()))
-}
-
-/// Returns a standard normal random number, by the Box-Muller transform of two uniform numbers in (0, 1].
-fn standard_normal() -> f64 {
-    const STEPS: u64 = 1 << f64::MANTISSA_DIGITS;
-    let uniform = || (random::below(STEPS) + 1) as f64 / STEPS as f64;
-    (-2.0 * uniform().ln()).sqrt() * (TAU * uniform()).cos()
 }

@@ -10,6 +10,8 @@ pub(crate) mod exact_sum;
 pub(crate) mod math;
 pub(crate) mod money;
 pub(crate) mod precise;
+pub(crate) mod random;
+mod special_functions;
 pub(crate) mod trigonometry;
 pub(crate) mod unary_signs;
 
@@ -28,6 +30,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(math::udfs());
     all.extend(precise::udfs());
     all.extend(trigonometry::udfs());
+    all.extend(special_functions::udfs());
+    all.extend(random::udfs());
     all.extend(money::operators());
     all.extend(decimals::udfs());
     all

@@ -250,6 +250,20 @@ fn quotes() -> Vec<ScalarUDF> {
             ],
         ),
         Function::udf(
+            "to_oct",
+            vec![
+                form(&[Int4], ResultType::Is(Text), |call| call.texts(each1(call.int4(0), |number| Ok(Some(format!("{number:o}")))))),
+                form(&[Int8], ResultType::Is(Text), |call| call.texts(each1(call.int8(0), |number| Ok(Some(format!("{number:o}")))))),
+            ],
+        ),
+        Function::udf(
+            "to_bin",
+            vec![
+                form(&[Int4], ResultType::Is(Text), |call| call.texts(each1(call.int4(0), |number| Ok(Some(format!("{number:b}")))))),
+                form(&[Int8], ResultType::Is(Text), |call| call.texts(each1(call.int8(0), |number| Ok(Some(format!("{number:b}")))))),
+            ],
+        ),
+        Function::udf(
             "quote_ident",
             vec![form(&[Text], ResultType::Is(Text), |call| call.texts(each1(call.text(0), |t| Ok(Some(quoted(t))))))],
         ),

@@ -17,7 +17,7 @@ use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
 use crate::functions::base::overloads::{Function, ResultType, costly, form, variadic};
 use crate::functions::casts::representations::PINNED;
 
-pub(super) fn udfs() -> [ScalarUDF; 7] {
+pub(super) fn udfs() -> [ScalarUDF; 8] {
     let lower = |call: &Call| recased(call, |text, language| CaseMapper::new().lowercase_to_string(text, language).into_owned());
     let upper = |call: &Call| recased(call, |text, language| CaseMapper::new().uppercase_to_string(text, language).into_owned());
     [
@@ -31,6 +31,7 @@ pub(super) fn udfs() -> [ScalarUDF; 7] {
         ),
         Function::udf("quire_collated_lower", vec![form(&[Text, Text], ResultType::Is(Text), lower)]),
         Function::udf("quire_collated_upper", vec![form(&[Text, Text], ResultType::Is(Text), upper)]),
+        Function::udf("quire_collated_casefold", vec![form(&[Text, Text], ResultType::Is(Text), |call| recased(call, folded))]),
         Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], ResultType::Is(Text), chosen)]),
         Function::udf("quire_collation_keys", vec![form(&[Kind::Array, Text], ResultType::List(Bytea), nested_collations::element_keys)]),
         Function::udf("quire_collated_greatest", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
@@ -51,6 +52,12 @@ fn element_keys(call: &Call) -> Result<ArrayRef> {
     let rows = call.strict(|row| collator(call, row)?.keys(&call.arrays[0].slice(row, 1)).map(Some));
     let rows = rows.map(|keys| Ok(keys.map_err(sql_error)?.unwrap_or_else(|| nulls(1)))).collect::<Result<Vec<_>>>()?;
     if rows.is_empty() { Ok(nulls(0)) } else { Ok(concatenated(&rows)?) }
+}
+
+fn folded(text: &str, language: &LanguageIdentifier) -> String {
+    let is_turkic = matches!(language.language.as_str(), "tr" | "az");
+    let folded = if is_turkic { CaseMapper::new().fold_turkic_string(text) } else { CaseMapper::new().fold_string(text) };
+    folded.into_owned()
 }
 
 fn recased(call: &Call, change: fn(&str, &LanguageIdentifier) -> String) -> Result<ArrayRef> {
