@@ -1,4 +1,4 @@
-//! The functions of the extensions `ltree`, `fuzzystrmatch` and `tablefunc`.
+//! The functions of the extensions `ltree`, `fuzzystrmatch` and `tablefunc`, and the ciphers of `pgcrypto`.
 
 use datafusion::logical_expr::ScalarUDF;
 
@@ -6,8 +6,9 @@ mod fuzzystrmatch;
 mod ltree;
 mod metaphone;
 mod normal_rand;
+mod pgcrypto;
 
-/// Returns the scalar functions of `ltree`, `fuzzystrmatch` and `tablefunc`.
+/// Returns the scalar functions of `ltree`, `fuzzystrmatch` and `tablefunc`, and the ciphers of `pgcrypto`.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    [ltree::udfs(), fuzzystrmatch::udfs(), vec![normal_rand::udf()]].concat()
+    [ltree::udfs(), fuzzystrmatch::udfs(), pgcrypto::udfs(), vec![normal_rand::udf()]].concat()
 }
