@@ -25,7 +25,7 @@ pub use change::{Change, at_path, concatenated, delete_at, delete_keys, delete_p
 
 mod path;
 pub(crate) use path::path_text;
-pub use path::{Head, Method, Node, Path, Step};
+pub use path::{Head, Method, MomentType, Node, Path, Step};
 
 pub mod terms;
 

@@ -107,7 +107,7 @@ fn reached(node: &Node, current: Option<ParentKey>) -> (RequiredTerms, Option<Pa
             Step::AnyKey | Step::Depths(..) => under = None,
             Step::Filter(filter) => wanted.push(holding(filter, under)),
             // Later steps apply to computed values, which need not occur in the document.
-            Step::Method(_) | Step::Datetime(_) => return (RequiredTerms::All(wanted), None),
+            Step::Method(_) | Step::Datetime(_) | Step::Moment(..) | Step::Decimal(_) => return (RequiredTerms::All(wanted), None),
         }
     }
     (RequiredTerms::All(wanted), under)

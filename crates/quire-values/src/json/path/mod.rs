@@ -71,6 +71,35 @@ pub enum Step {
     Method(Method),
     /// The method `.datetime()`, with its optional format pattern.
     Datetime(Option<String>),
+    /// A method such as `.date()` or `.time(3)`, with its optional number of fractional digits.
+    Moment(MomentType, Option<i64>),
+    /// The method `.decimal()`, with no argument, a precision, or a precision and a scale.
+    Decimal(Vec<i64>),
+}
+
+/// The date or time type to which a `jsonpath` method converts a string.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum MomentType {
+    Date,
+    Time,
+    Timetz,
+    Timestamp,
+    Timestamptz,
+}
+
+impl MomentType {
+    const ALL: [MomentType; 5] = [MomentType::Date, MomentType::Time, MomentType::Timetz, MomentType::Timestamp, MomentType::Timestamptz];
+
+    /// Returns the name of the method that converts to this type.
+    pub fn method(self) -> &'static str {
+        match self {
+            MomentType::Date => "date",
+            MomentType::Time => "time",
+            MomentType::Timetz => "time_tz",
+            MomentType::Timestamp => "timestamp",
+            MomentType::Timestamptz => "timestamp_tz",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -82,10 +111,28 @@ pub enum Method {
     Double,
     Ceiling,
     Keyvalue,
+    Bigint,
+    Boolean,
+    Integer,
+    Number,
+    String,
 }
 
 impl Method {
-    const ALL: [Method; 7] = [Method::Abs, Method::Size, Method::Type, Method::Floor, Method::Double, Method::Ceiling, Method::Keyvalue];
+    const ALL: [Method; 12] = [
+        Method::Abs,
+        Method::Size,
+        Method::Type,
+        Method::Floor,
+        Method::Double,
+        Method::Ceiling,
+        Method::Keyvalue,
+        Method::Bigint,
+        Method::Boolean,
+        Method::Integer,
+        Method::Number,
+        Method::String,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -96,6 +143,11 @@ impl Method {
             Method::Double => "double",
             Method::Ceiling => "ceiling",
             Method::Keyvalue => "keyvalue",
+            Method::Bigint => "bigint",
+            Method::Boolean => "boolean",
+            Method::Integer => "integer",
+            Method::Number => "number",
+            Method::String => "string",
         }
     }
 }

@@ -4,7 +4,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{Arithmetic, Comparison};
 
 use super::lex::{Lexer, Token};
-use super::{Head, Method, Node, Path, Step};
+use super::{Head, Method, MomentType, Node, Path, Step};
 use crate::json::{canonical, quoted};
 
 /// The maximum nesting depth of a `jsonpath`. Each level takes about a dozen stack frames.
@@ -339,18 +339,51 @@ impl Parser<'_> {
         }
         let is_called = |method: &&Method| name.eq_ignore_ascii_case(method.name());
         let method = Method::ALL.iter().find(is_called).copied();
+        let moment = MomentType::ALL.into_iter().find(|ty| name.eq_ignore_ascii_case(ty.method()));
+        let is_decimal = name.eq_ignore_ascii_case("decimal");
         self.advance()?;
-        if method.is_none() && !name.eq_ignore_ascii_case("datetime") {
+        if method.is_none() && moment.is_none() && !is_decimal && !name.eq_ignore_ascii_case("datetime") {
             return Err(self.unexpected());
         }
         self.expect("(")?;
         let step = match (method, &self.token) {
             (Some(method), _) => Step::Method(method),
+            (None, Token::Number(..)) if let Some(ty) = moment.filter(|ty| *ty != MomentType::Date) => {
+                Step::Moment(ty, Some(self.method_argument()?))
+            }
+            (None, _) if let Some(ty) = moment => Step::Moment(ty, None),
+            (None, _) if is_decimal => Step::Decimal(self.decimal_limits()?),
             (None, Token::String(_)) => Step::Datetime(Some(self.text()?)),
             (None, _) => Step::Datetime(None),
         };
         self.expect(")")?;
         Ok(step)
+    }
+
+    /// Parses the precision and the scale of `.decimal()`, both of which are optional and may have a sign.
+    fn decimal_limits(&mut self) -> Result<Vec<i64>, SqlError> {
+        let mut limits = vec![];
+        let mut has_more = self.token != Token::Symbol(")");
+        while has_more {
+            let is_negative = !self.takes("+")? && self.takes("-")?;
+            let number = self.method_argument()?;
+            limits.push(if is_negative { -number } else { number });
+            has_more = self.takes(",")?;
+        }
+        if limits.len() > 2 {
+            return Err(SqlError::new(sqlstate::SYNTAX_ERROR, "invalid input syntax for type jsonpath")
+                .with_detail(".decimal() can only have an optional precision[,scale]."));
+        }
+        Ok(limits)
+    }
+
+    fn method_argument(&mut self) -> Result<i64, SqlError> {
+        let Token::Number(number, true) = &self.token else { return Err(self.unexpected()) };
+        let number = number.parse::<i64>().map_err(|_| {
+            SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{number}\" is out of range for type bigint"))
+        })?;
+        self.advance()?;
+        Ok(number)
     }
 
     fn depths(&mut self) -> Result<Step, SqlError> {

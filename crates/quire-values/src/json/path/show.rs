@@ -107,6 +107,8 @@ fn write_step(step: &Step, f: &mut Formatter<'_>) -> Result {
             f.write_str(")")
         }
         Step::Method(method) => write!(f, ".{}()", Method::name(*method)),
+        Step::Moment(ty, digits) => write!(f, ".{}({})", ty.method(), digits.map(|digits| digits.to_string()).unwrap_or_default()),
+        Step::Decimal(limits) => write!(f, ".decimal({})", limits.iter().map(i64::to_string).collect::<Vec<_>>().join(",")),
         Step::Datetime(None) => f.write_str(".datetime()"),
         Step::Datetime(Some(pattern)) => write!(f, ".datetime({})", quoted(pattern)),
     }

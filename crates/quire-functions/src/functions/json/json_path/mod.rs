@@ -1,5 +1,6 @@
 //! `jsonb_path_query` and related functions: SQL/JSON paths over `jsonb` values.
 
+mod conversions;
 mod moment;
 mod number;
 mod object_ids;

@@ -4,9 +4,10 @@ use std::cmp::Ordering;
 
 use quire_error::SqlError;
 use quire_values::datetime::{days_from_civil, local_to_utc, write_date, write_time};
+use quire_values::json::MomentType;
 use quire_values::{Style, TimeContext};
 
-use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month};
+use crate::functions::datetime::calendar::{DAY, SECOND, days_in_month, to_local, to_utc};
 use crate::functions::datetime::to_char::read_moment;
 
 /// A date or time value in a JSON path: local microseconds since 1970 or midnight, with the offset in seconds east of UTC for zoned types.
@@ -21,6 +22,9 @@ pub(super) enum Moment {
 
 use Moment::{Date, Time, Timestamp, Timestamptz, Timetz};
 use quire_error::sqlstate;
+
+/// The most fractional digits of a second that a time has.
+const FRACTION_DIGITS: u32 = 6;
 
 impl Moment {
     /// Parses a date or time in the ISO 8601 forms that PostgreSQL tries: a date, a time, or both joined by a blank or `T`, with an
@@ -66,6 +70,56 @@ impl Moment {
         })
     }
 
+    /// Converts the value to another date or time type; `None` if it lacks a part of that type. Fails if that needs the session's time
+    /// zone and `uses_zone` is false.
+    pub(super) fn converted(self, to: MomentType, uses_zone: bool, time_context: &TimeContext<'_>) -> Result<Option<Moment>, SqlError> {
+        let zone = time_context.zone();
+        let needs_zone = |from: &str, to: &str| require_zone(uses_zone, from, to);
+        let in_session = |micros: i64, east: i64| to_local(micros.saturating_sub(east * SECOND), zone);
+        let east_at = |local: i64| to_utc(local, zone).map(|utc| (local - utc) / SECOND);
+        let midnight = |micros: i64| micros - micros.rem_euclid(DAY);
+        Ok(Some(match (to, self) {
+            (MomentType::Date, Date(micros) | Timestamp(micros)) => Date(midnight(micros)),
+            (MomentType::Date, Timestamptz(micros, east)) => {
+                needs_zone("timestamptz", "date")?;
+                Date(midnight(in_session(micros, east)?))
+            }
+            (MomentType::Time, Time(micros) | Timestamp(micros)) => Time(micros.rem_euclid(DAY)),
+            (MomentType::Time, Timetz(micros, _)) => needs_zone("timetz", "time").map(|()| Time(micros))?,
+            (MomentType::Time, Timestamptz(micros, east)) => {
+                needs_zone("timestamptz", "time")?;
+                Time(in_session(micros, east)?.rem_euclid(DAY))
+            }
+            (MomentType::Timetz, Time(micros)) => {
+                needs_zone("time", "timetz")?;
+                Timetz(micros, east_at(time_context.today() * DAY + micros)?)
+            }
+            (MomentType::Timetz, Timestamptz(micros, east)) => {
+                let local = in_session(micros, east)?;
+                Timetz(local.rem_euclid(DAY), east + (local - micros) / SECOND)
+            }
+            (MomentType::Timestamp, Date(micros) | Timestamp(micros)) => Timestamp(micros),
+            (MomentType::Timestamp, Timestamptz(micros, east)) => {
+                needs_zone("timestamptz", "timestamp")?;
+                Timestamp(in_session(micros, east)?)
+            }
+            (MomentType::Timestamptz, Date(micros) | Timestamp(micros)) => {
+                needs_zone(if matches!(self, Date(_)) { "date" } else { "timestamp" }, "timestamptz")?;
+                Timestamptz(micros, east_at(micros)?)
+            }
+            (MomentType::Timetz, Timetz(..)) | (MomentType::Timestamptz, Timestamptz(..)) => self,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Rounds the seconds to a number of fractional digits.
+    pub(super) fn rounded(mut self, digits: u32) -> Moment {
+        let step = SECOND / 10i64.pow(digits.min(FRACTION_DIGITS));
+        let (Date(micros) | Time(micros) | Timetz(micros, _) | Timestamp(micros) | Timestamptz(micros, _)) = &mut self;
+        *micros = micros.saturating_add(step / 2).div_euclid(step) * step;
+        self
+    }
+
     pub(super) fn type_name(self) -> &'static str {
         match self {
             Date(_) => "date",
@@ -101,11 +155,7 @@ impl Moment {
     /// `uses_zone` is false.
     pub(super) fn compare(self, other: Moment, uses_zone: bool, time_context: &TimeContext<'_>) -> Result<Option<Ordering>, SqlError> {
         let zoned = |micros: i64, from: &str, to: &str| {
-            if !uses_zone {
-                let message = format!("cannot convert value from {from} to {to} without time zone usage");
-                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Use *_tz() function for time zone support."));
-            }
-            Ok(local_to_utc(micros, time_context.zone()).unwrap_or(micros))
+            require_zone(uses_zone, from, to).map(|()| local_to_utc(micros, time_context.zone()).unwrap_or(micros))
         };
         let utc = |micros: i64, east: i64| micros - east * SECOND;
         Ok(match (self, other) {
@@ -125,6 +175,14 @@ impl Moment {
     }
 }
 
+fn require_zone(uses_zone: bool, from: &str, to: &str) -> Result<(), SqlError> {
+    if uses_zone {
+        return Ok(());
+    }
+    let message = format!("cannot convert value from {from} to {to} without time zone usage");
+    Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Use *_tz() function for time zone support."))
+}
+
 fn number(text: &str, digits: std::ops::RangeInclusive<usize>) -> Option<i64> {
     (digits.contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())).then(|| text.parse().ok())?
 }
@@ -139,8 +197,10 @@ fn read_date(text: &str) -> Option<i64> {
 fn read_time(text: &str) -> Option<(i64, Option<i64>)> {
     let (clock, zone) = match text.find(['+', '-']) {
         Some(sign) => (text[..sign].trim_end(), Some(&text[sign..])),
-        None => (text, None),
+        None => text.strip_suffix(['Z', 'z']).map_or((text, None), |clock| (clock.trim_end(), Some("+0"))),
     };
+    let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
+    let micros = number(fraction, 1..=FRACTION_DIGITS as usize)? * 10i64.pow(FRACTION_DIGITS - fraction.len() as u32);
     let mut parts = clock.split(':');
     let (hour, minute, second) = (number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?, number(parts.next()?, 1..=2)?);
     if hour > 23 || minute > 59 || second > 59 || parts.next().is_some() {
@@ -154,5 +214,5 @@ fn read_time(text: &str) -> Option<(i64, Option<i64>)> {
         }
         None => None,
     };
-    Some(((hour * 3600 + minute * 60 + second) * SECOND, east))
+    Some(((hour * 3600 + minute * 60 + second) * SECOND + micros, east))
 }

@@ -8,13 +8,15 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use quire_error::{SqlError, sqlstate};
-use quire_types::Comparison;
+use quire_types::{Comparison, SqlType};
 use quire_values::TimeContext;
-use quire_values::json::{Head, Key, Kind, Method, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key};
+use quire_values::json::{
+    Head, Key, Kind, Method, MomentType, Node, Path, Step, items, kind, member, members, object, plain, quoted, sort_key,
+};
 use quire_values::regexp::{Expression as RegularExpression, path_pattern};
 
 use super::moment::Moment;
-use super::number;
+use super::{conversions, number};
 
 /// A value that a JSON path has selected or computed.
 #[derive(Clone, Debug)]
@@ -87,6 +89,10 @@ fn fault<T>(code: &'static str, message: impl Into<String>) -> Result<T, PathErr
     Err(PathError { error: SqlError::new(code, message), is_fatal: false })
 }
 
+fn suppressible(error: SqlError) -> PathError {
+    PathError { error, is_fatal: false }
+}
+
 fn fatal(error: SqlError) -> PathError {
     PathError { error, is_fatal: true }
 }
@@ -157,7 +163,7 @@ impl<'a> Run<'a> {
             Head::Arithmetic(op, left, right) => {
                 let operand = |side, operand| self.operand(operand, place, side, op.symbol());
                 let (left, right) = (operand("left", left)?, operand("right", right)?);
-                Item::own(number::compute(*op, &left, &right).map_err(|error| PathError { error, is_fatal: false })?)
+                Item::own(number::compute(*op, &left, &right).map_err(suppressible)?)
             }
             Head::Sign(sign, operand) => return self.signed(*sign, operand, place, steps, into),
             _ => match self.truth(node, place)? {
@@ -236,7 +242,7 @@ impl<'a> Run<'a> {
         let is_array = value.is(Kind::Array);
         let takes_items = match step {
             Step::Key(_) | Step::AnyKey => !value.is(Kind::Object),
-            Step::Filter(_) | Step::Datetime(_) => true,
+            Step::Filter(_) | Step::Datetime(_) | Step::Moment(..) | Step::Decimal(_) => true,
             Step::Method(method) => !matches!(method, Method::Size | Method::Type),
             Step::AnyItem | Step::Items(_) | Step::Depths(..) => false,
         };
@@ -281,6 +287,11 @@ impl<'a> Run<'a> {
             Step::Datetime(pattern) => {
                 let moment = moment(value, pattern.as_deref())?;
                 self.next(rest, &Item::Moment(moment), place, into)
+            }
+            Step::Moment(ty, digits) => self.next(rest, &Item::Moment(self.typed_moment(value, *ty, *digits)?), place, into),
+            Step::Decimal(limits) => {
+                let number = conversions::numeric(value.json(), "decimal", limits).map_err(suppressible)?;
+                self.next(rest, &Item::own(number), place, into)
             }
         }
     }
@@ -388,6 +399,11 @@ impl<'a> Run<'a> {
             }
             Method::Keyvalue => return self.key_values(rest, value, place, into),
             Method::Double => double(value)?,
+            Method::Bigint => conversions::integer(value.json(), SqlType::Int8).map_err(suppressible)?,
+            Method::Integer => conversions::integer(value.json(), SqlType::Int4).map_err(suppressible)?,
+            Method::Number => conversions::numeric(value.json(), name, &[]).map_err(suppressible)?,
+            Method::Boolean => conversions::boolean(value.json()).map_err(suppressible)?,
+            Method::String => string(value)?,
             Method::Abs | Method::Floor | Method::Ceiling => {
                 let Some(number) = value.number() else {
                     return fault(
@@ -403,6 +419,22 @@ impl<'a> Run<'a> {
             }
         };
         self.next(rest, &Item::own(changed), place, into)
+    }
+
+    /// Computes a method such as `.date()` or `.time(3)`.
+    fn typed_moment(&self, value: &Item<'a>, ty: MomentType, digits: Option<i64>) -> Result<Moment, PathError> {
+        let (code, name) = (sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, ty.method());
+        let Some(text) = text_of(value) else {
+            return fault(code, format!("jsonpath item method .{name}() can only be applied to a string"));
+        };
+        let Ok(digits) = digits.map(i32::try_from).transpose() else {
+            return fault(code, format!("time precision of jsonpath item method .{name}() is out of range for type integer"));
+        };
+        let converted = Moment::read(&text).map(|moment| moment.converted(ty, self.uses_zone, self.time_context));
+        match converted.transpose().map_err(fatal)?.flatten() {
+            Some(moment) => Ok(digits.map_or(moment, |digits| moment.rounded(digits.unsigned_abs()))),
+            None => fault(code, format!("{name} format is not recognized: \"{text}\"")),
+        }
     }
 
     fn key_values(&self, rest: &[Step], value: &Item<'a>, place: &StepContext<'a>, into: Sink<'_, 'a>) -> MatchResult {
@@ -535,6 +567,20 @@ fn text_of<'t>(item: &'t Item<'_>) -> Option<Cow<'t, str>> {
     item.json().filter(|text| kind(text) == Kind::String).map(plain)
 }
 
+fn string(value: &Item<'_>) -> Result<String, PathError> {
+    match value {
+        Item::Moment(moment) => Ok(quoted(&moment.shown())),
+        Item::Json(text) => match kind(text) {
+            Kind::String => Ok(text.to_string()),
+            Kind::Null | Kind::Array | Kind::Object => fault(
+                sqlstate::NON_NUMERIC_SQL_JSON_ITEM,
+                "jsonpath item method .string() can only be applied to a boolean, string, numeric, or datetime value",
+            ),
+            _ => Ok(quoted(text)),
+        },
+    }
+}
+
 fn double(value: &Item<'_>) -> Result<String, PathError> {
     if let Some(number) = value.number() {
         return match number.parse::<f64>() {
@@ -568,7 +614,7 @@ fn moment(value: &Item<'_>, pattern: Option<&str>) -> Result<Moment, PathError> 
         );
     };
     match pattern {
-        Some(pattern) => Moment::read_by(&text, pattern).map_err(|error| PathError { error, is_fatal: false }),
+        Some(pattern) => Moment::read_by(&text, pattern).map_err(suppressible),
         None => Moment::read(&text).ok_or_else(|| {
             let error = SqlError::new(
                 sqlstate::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
