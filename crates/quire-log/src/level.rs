@@ -44,7 +44,7 @@ impl Level {
     /// column list.
     pub const NINTH: Level = Level(9);
     /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
-    /// Reads and writes may name regions. A table may have a clustered index.
+    /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -181,6 +181,7 @@ impl Level {
 
     fn needed_by_type(ty: SqlType) -> Level {
         match ty {
+            SqlType::Xml => Level::TENTH,
             SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => Level::NINTH,
             SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) => Level::FOURTH,
             SqlType::Timetz | SqlType::Money | SqlType::Macaddr8 | SqlType::Tsvector | SqlType::Tsquery => Level::FOURTH,

@@ -918,7 +918,7 @@ fn tables_with_new_types_wait_for_their_level() {
     let fifth = [point, point.array(), SqlType::Oid, SqlType::Name, SqlType::QuotedChar, of_user].map(|ty| (ty, Level::FIFTH));
     let class = SqlType::Reg(quire_types::Reg::Class);
     let sixth = [class, class.array()].map(|ty| (ty, Level::SIXTH));
-    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth) {
+    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth).chain([(SqlType::Xml, Level::TENTH)]) {
         let mut new = table(T, "t");
         new.columns.push(ColumnDef::new(ColumnId(2), "b", ty));
         for change in [CatalogChange::CreateTable(new.clone()), CatalogChange::ReplaceTable(new)] {

@@ -59,7 +59,7 @@ impl SqlType {
             Range(_) | Multirange(_) => KeyRule::Bounds,
             Array(element) => KeyRule::Elements(element.ty()),
             Composite(id) => KeyRule::Fields(id),
-            Json | Jsonpath | Lquery | Ltxtquery | Figure(_) => KeyRule::Incomparable,
+            Json | Jsonpath | Lquery | Ltxtquery | Xml | Figure(_) => KeyRule::Incomparable,
         }
     }
 

@@ -135,6 +135,8 @@ pub enum SqlType {
     Void,
     /// An oid alias type such as `regclass`, which is parsed and printed as an object name.
     Reg(Reg),
+    /// The SQL type `xml`, stored as the input text.
+    Xml,
 }
 
 impl SqlType {
@@ -175,7 +177,7 @@ impl SqlType {
             SqlType::Composite(_) | SqlType::Figure(_) | SqlType::Name | SqlType::QuotedChar | SqlType::Void => DataType::Utf8View,
             SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Citext | SqlType::Hstore => DataType::Utf8View,
             SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => DataType::Utf8View,
-            SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => DataType::Utf8View,
+            SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => DataType::Utf8View,
             SqlType::Bytea => DataType::BinaryView,
             SqlType::Date => DataType::Date32,
             SqlType::Time => DataType::Time64(TimeUnit::Microsecond),
@@ -237,6 +239,7 @@ impl SqlType {
             SqlType::Composite(id) => format!("{COMPOSITE}{id}"),
             SqlType::Jsonb => "jsonb".into(),
             SqlType::Jsonpath => "jsonpath".into(),
+            SqlType::Xml => "xml".into(),
             SqlType::Inet => "inet".into(),
             SqlType::Cidr => "cidr".into(),
             SqlType::Macaddr => "macaddr".into(),
@@ -301,6 +304,7 @@ impl SqlType {
             ("uuid", None) => SqlType::Uuid,
             ("json", None) => SqlType::Json,
             ("jsonb", None) => SqlType::Jsonb,
+            ("xml", None) => SqlType::Xml,
             ("jsonpath", None) => SqlType::Jsonpath,
             ("inet", None) => SqlType::Inet,
             ("cidr", None) => SqlType::Cidr,
@@ -427,7 +431,7 @@ impl SqlType {
     /// Whether values are stored as text in a type-specific format, but operators and functions do not treat them as text.
     pub fn is_document(self) -> bool {
         matches!(self, SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Tsvector | SqlType::Tsquery)
-            || matches!(self, SqlType::Figure(_) | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery)
+            || matches!(self, SqlType::Figure(_) | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml)
             || self.is_bits()
     }
 
@@ -500,6 +504,7 @@ mod tests {
             SqlType::Composite(TypeId(16_386)),
             SqlType::Jsonb,
             SqlType::Jsonpath,
+            SqlType::Xml,
             SqlType::Inet,
             SqlType::Cidr,
             SqlType::Macaddr,

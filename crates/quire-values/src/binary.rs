@@ -40,7 +40,7 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Json | SqlType::Enum(_) => {
             write_text(array, row, ty, out)
         }
-        SqlType::Name | SqlType::QuotedChar | SqlType::Void => write_text(array, row, ty, out),
+        SqlType::Name | SqlType::QuotedChar | SqlType::Void | SqlType::Xml => write_text(array, row, ty, out),
         SqlType::Figure(figure) => geometry::write_binary(array.as_string_view().value(row), figure, out),
         SqlType::Jsonb | SqlType::Jsonpath | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => {
             // The version.

@@ -17,6 +17,7 @@ use crate::arrays::ArraysBuilder;
 use crate::binary::{exactly, numeric_text, read_date, read_interval, read_time, read_timestamp};
 use crate::datetime::{TimeContext, parse_date, parse_time, parse_timestamp};
 use crate::interval::parse_interval;
+use crate::numeral_forms::in_plain_digits;
 use crate::numeric::{IntegerOverflow, parse_decimal, parse_float, parse_int};
 use crate::ranges::{self, Span};
 use crate::{ValueError, bits, exact, geometry, hstore, json, ltree, money, network, records, text_search, tid, timetz, trimmed};
@@ -88,6 +89,7 @@ impl ColumnBuilder {
             | SqlType::Json
             | SqlType::Jsonb
             | SqlType::Jsonpath
+            | SqlType::Xml
             | SqlType::Citext
             | SqlType::Hstore
             | SqlType::Ltree
@@ -222,7 +224,7 @@ impl ColumnBuilder {
             Inner::Text(b) if ty == SqlType::Uuid => {
                 b.append_value(uuid::Uuid::from_bytes(exactly(bytes)?).hyphenated().to_string());
             }
-            Inner::Text(b) if ty.is_document() && ty != SqlType::Json && !has_version(ty) => {
+            Inner::Text(b) if ty.is_document() && !matches!(ty, SqlType::Json | SqlType::Xml) && !has_version(ty) => {
                 let kept = match ty {
                     SqlType::Hstore => hstore::read_binary(bytes)?,
                     SqlType::Tsvector | SqlType::Tsquery => text_search::read_binary(bytes, ty)?,
@@ -361,6 +363,7 @@ fn stored_text(ty: SqlType, text: &str) -> Result<Cow<'_, str>, ValueError> {
         SqlType::Json => Ok(json::check(text).map(|()| Cow::Borrowed(text))?),
         SqlType::Jsonb => Ok(json::canonical(text).map(Cow::Owned)?),
         SqlType::Jsonpath => Ok(json::path_text(text).map(Cow::Owned)?),
+        SqlType::Xml => crate::xml::check(text, crate::xml::Shape::Content).map(|()| Cow::Borrowed(text)),
         SqlType::Hstore => hstore::canonical(text).map(Cow::Owned),
         SqlType::Ltree => Ok(ltree::check_path(text).map(|()| Cow::Borrowed(text))?),
         SqlType::Lquery => Ok(Cow::Owned(ltree::Pattern::parse(text)?.to_string())),
@@ -428,7 +431,13 @@ fn limited(ty: SqlType, text: &str, n: u32) -> Result<&str, ValueError> {
 }
 
 pub(crate) fn int(ty: SqlType, text: &str) -> Result<i64, ValueError> {
-    match parse_int(text.as_bytes()) {
+    let parsed = match parse_int(text.as_bytes()) {
+        Ok(None) if matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
+            in_plain_digits(text.as_bytes()).map_or(Ok(None), |plain| parse_int(plain.as_bytes()))
+        }
+        parsed => parsed,
+    };
+    match parsed {
         Ok(Some(value)) => Ok(value),
         Ok(None) if !begins_out_of_range(ty, text) => Err(ValueError::invalid(ty, text)),
         Ok(None) | Err(IntegerOverflow) => Err(ValueError::out_of_range(ty, text)),

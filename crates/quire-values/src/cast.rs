@@ -40,6 +40,7 @@ enum Family {
     Enum(TypeId),
     Composite(TypeId),
     Jsonpath,
+    Xml,
     Hstore,
     Ltree,
     Lquery,
@@ -76,6 +77,7 @@ fn family(ty: SqlType) -> Family {
         SqlType::Composite(id) => Family::Composite(id),
         SqlType::Json | SqlType::Jsonb => Family::Json,
         SqlType::Jsonpath => Family::Jsonpath,
+        SqlType::Xml => Family::Xml,
         SqlType::Hstore => Family::Hstore,
         SqlType::Ltree => Family::Ltree,
         SqlType::Lquery => Family::Lquery,
@@ -152,6 +154,8 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
             let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch())?;
             from_text(&text, to, time_context)
         }
+        // This cast keeps the XML declaration as it was written, which the output form does not.
+        (Family::Xml, Family::Text) => limit_text(cast(array, &DataType::Utf8View).map_err(|_| mismatch())?, to),
         (_, Family::Text) => limit_text(text_of(array, ty, time_context)?, to),
         (Family::Json, _) => from_json(array, ty, to, time_context),
         (Family::Hstore, Family::Json) => hstore_as_json(array, to),

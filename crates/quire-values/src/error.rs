@@ -45,6 +45,7 @@ impl ValueError {
             SqlType::Uuid => (sqlstate::INVALID_TEXT_REPRESENTATION, "uuid"),
             SqlType::Json | SqlType::Jsonb => (sqlstate::INVALID_TEXT_REPRESENTATION, "json"),
             SqlType::Jsonpath => (sqlstate::INVALID_TEXT_REPRESENTATION, "jsonpath"),
+            SqlType::Xml => (sqlstate::INVALID_XML_CONTENT, "xml"),
             SqlType::Hstore => (sqlstate::INVALID_TEXT_REPRESENTATION, "hstore"),
             SqlType::Ltree => (sqlstate::SYNTAX_ERROR, "ltree"),
             SqlType::Lquery => (sqlstate::SYNTAX_ERROR, "lquery"),

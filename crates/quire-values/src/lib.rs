@@ -38,6 +38,8 @@ pub mod interval;
 pub use interval::{Field, Fields, interval_within};
 mod interval_text;
 
+mod numeral_forms;
+
 pub mod numeric;
 pub use numeric::with_one_nan;
 
@@ -120,6 +122,7 @@ pub mod keys;
 pub mod regexp;
 pub mod terms;
 pub mod text_search;
+pub mod xml;
 
 mod sqlstates;
 pub use sqlstates::intern_sqlstate;

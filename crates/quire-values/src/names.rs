@@ -26,6 +26,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
         SqlType::Enum(id) | SqlType::Composite(id) => id.0,
         SqlType::Jsonb => 3802,
         SqlType::Jsonpath => 4072,
+        SqlType::Xml => 142,
         SqlType::Cidr => 650,
         SqlType::Macaddr => 829,
         SqlType::Macaddr8 => 774,
@@ -66,7 +67,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
 }
 
 /// The built-in array types as (element OID, array OID, array type name).
-const ARRAYS: [(u32, u32, &str); 66] = [
+const ARRAYS: [(u32, u32, &str); 67] = [
     (16, 1000, "_bool"),
     (17, 1001, "_bytea"),
     (18, 1002, "_char"),
@@ -93,6 +94,7 @@ const ARRAYS: [(u32, u32, &str); 66] = [
     (23, 1007, "_int4"),
     (25, 1009, "_text"),
     (114, 199, "_json"),
+    (142, 143, "_xml"),
     (650, 651, "_cidr"),
     (700, 1021, "_float4"),
     (701, 1022, "_float8"),
@@ -191,6 +193,7 @@ pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
         2950 => SqlType::Uuid,
         3802 => SqlType::Jsonb,
         4072 => SqlType::Jsonpath,
+        142 => SqlType::Xml,
         650 => SqlType::Cidr,
         829 => SqlType::Macaddr,
         774 => SqlType::Macaddr8,
@@ -249,6 +252,7 @@ pub fn type_name(ty: SqlType) -> &'static str {
         SqlType::Composite(_) => "record",
         SqlType::Jsonb => "jsonb",
         SqlType::Jsonpath => "jsonpath",
+        SqlType::Xml => "xml",
         SqlType::Cidr => "cidr",
         SqlType::Macaddr => "macaddr",
         SqlType::Macaddr8 => "macaddr8",
@@ -299,7 +303,7 @@ pub fn typlen(ty: SqlType) -> i16 {
         SqlType::Numeric { .. } | SqlType::Exact(_) | SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bytea => -1,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Composite(_) => -1,
         SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Inet | SqlType::Cidr | SqlType::Array(_) => -1,
-        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => -1,
+        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => -1,
         SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => -1,
         SqlType::QuotedChar => 1,
         SqlType::Oid | SqlType::Reg(_) | SqlType::Void => 4,

@@ -10,6 +10,7 @@ use arrow::error::ArrowError;
 use quire_error::sqlstate;
 use quire_types::SqlType;
 
+use crate::numeral_forms::in_plain_digits;
 use crate::{ValueError, is_blank, trimmed};
 
 /// Removes leading and trailing ASCII white space from bytes.
@@ -106,6 +107,25 @@ const EXACT_POWER_MAX: i32 = 22;
 /// Parses a number into an unscaled decimal, rounded half away from zero to `scale`. An exponent is allowed, but NaN and infinities are
 /// not.
 pub fn parse_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, ValueError> {
+    parse_plain_decimal(text, precision, scale)
+        .or_else(|error| or_in_plain_digits(text, error, |plain| parse_plain_decimal(plain, precision, scale)))
+}
+
+/// Parses a number again in plain digits, after the first attempt failed with `error`. A syntax error still quotes the text as written.
+#[cold]
+pub(crate) fn or_in_plain_digits<T>(
+    text: &[u8],
+    error: ValueError,
+    parse: impl Fn(&[u8]) -> Result<T, ValueError>,
+) -> Result<T, ValueError> {
+    match in_plain_digits(text).map(|plain| parse(plain.as_bytes())) {
+        Some(Err(second)) if second.code == sqlstate::INVALID_TEXT_REPRESENTATION => Err(error),
+        Some(parsed) => parsed,
+        None => Err(error),
+    }
+}
+
+fn parse_plain_decimal(text: &[u8], precision: u8, scale: i8) -> Result<i128, ValueError> {
     let ty = SqlType::Numeric { precision, scale };
     let shown = || String::from_utf8_lossy(text).into_owned();
     let invalid = || ValueError::invalid(ty, &shown());

@@ -50,6 +50,7 @@ impl Style {
                 self.write_float(value, format_args!("{value:e}"), 15, out);
             }
             SqlType::Numeric { scale, .. } => write_decimal(array.as_primitive::<Decimal128Type>().value(row), scale, out),
+            SqlType::Xml => crate::xml::write(array.as_string_view().value(row), out),
             SqlType::Text
             | SqlType::Varchar(_)
             | SqlType::Citext

@@ -71,7 +71,7 @@ static STORAGE_TYPES: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
     ];
     let others = [Date, Interval, Uuid, Json, Jsonb, Jsonpath, Bytea, Oid, Name, Inet, Cidr, Macaddr, Macaddr8, Citext, Hstore]
         .into_iter()
-        .chain([Tsvector, Tsquery, Ltree, Lquery, Ltxtquery, Bit(None), Money, Tid, Void, Composite(TypeId::RECORD)])
+        .chain([Tsvector, Tsquery, Ltree, Lquery, Ltxtquery, Xml, Bit(None), Money, Tid, Void, Composite(TypeId::RECORD)])
         .chain(self::Reg::ALL.map(SqlType::Reg))
         .chain(self::Figure::ALL.map(SqlType::Figure))
         .chain(RangeOver::ALL.into_iter().flat_map(|over| [Range(over), Multirange(over)]));
@@ -158,7 +158,6 @@ impl Type {
             // Some columns of the system catalogs are of type `anyarray`.
             Type::ANYARRAY => SqlType::Text.array(),
             Type::UNKNOWN | Type::CSTRING => SqlType::Text,
-            Type::XML => return None,
             plain if let Some((_, held)) = STORAGE_TYPES.iter().find(|(known, _)| *known == plain) => *held,
             _ if let Some(def) = self.definition(catalog) => def.sql_type(),
             _ if let Some(element) = self.element(catalog) => element.sql_type(catalog)?.array(),

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_types::{Digits, SqlType};
 
 use super::{Decimal, Sign, ValueError, overflow};
-use crate::numeric::{IntegerOverflow, parse_int, trimmed_bytes};
+use crate::numeric::{IntegerOverflow, or_in_plain_digits, parse_int, trimmed_bytes};
 
 /// The limit for an exponent in a numeric literal. No valid numeric needs a larger one.
 const EXPONENT_MAX: i64 = i32::MAX as i64 / 2;
@@ -13,6 +13,10 @@ const LENGTH_MAX: i64 = (super::WHOLE_DIGITS_MAX + super::SCALE_MAX) as i64 + 1;
 
 /// Parses a numeric like PostgreSQL's `numeric_in`, and rounds it to a column's precision and scale if `digits` is given.
 pub fn parse(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError> {
+    parse_plain(text, digits).or_else(|error| or_in_plain_digits(text, error, |plain| parse_plain(plain, digits)))
+}
+
+fn parse_plain(text: &[u8], digits: Option<Digits>) -> Result<Decimal, ValueError> {
     let invalid = || ValueError::invalid(SqlType::NUMERIC, &String::from_utf8_lossy(text));
     let trimmed = trimmed_bytes(text);
     let (sign, unsigned) = match trimmed {

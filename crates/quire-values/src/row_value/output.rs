@@ -45,7 +45,9 @@ impl RowValue {
     /// formatted through an Arrow array.
     pub fn write_text(&self, ty: SqlType, zone: &str, style: Style, out: &mut Vec<u8>) -> bool {
         match (self, ty) {
-            (RowValue::Null | RowValue::List(_) | RowValue::Other(..), _) | (_, SqlType::Composite(_) | SqlType::Reg(_)) => return false,
+            (RowValue::Null | RowValue::List(_) | RowValue::Other(..), _) | (_, SqlType::Composite(_) | SqlType::Reg(_) | SqlType::Xml) => {
+                return false;
+            }
             (RowValue::Bool(truth), _) => out.push(if *truth { b't' } else { b'f' }),
             (RowValue::Int(days), SqlType::Date) => write_date(*days as i32, style, out),
             (RowValue::Int(micros), SqlType::Time) => write_time(*micros, out),

@@ -14,6 +14,7 @@ pub(crate) mod text_search;
 pub(crate) mod trigram_terms;
 pub(crate) mod trigrams;
 pub(crate) mod unicode;
+mod xml;
 
 pub use patterns::{like_pattern, similar_pattern};
 
@@ -28,6 +29,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(trigrams::udfs());
     all.extend(unicode::udfs());
     all.extend(strings::udfs());
+    all.extend(xml::udfs());
     all.extend(text_search::udfs());
     all.extend(collations::udfs());
     all.extend(dictionaries::udfs());
