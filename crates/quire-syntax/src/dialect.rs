@@ -2,13 +2,14 @@
 
 use std::any::TypeId;
 
-use sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, Expr, UnaryOperator, Value};
+use sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, Expr, Ident, UnaryOperator, Value};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use crate::tokens::string_constants::can_be_plain;
+use crate::{marks, sql_json};
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
@@ -68,6 +69,7 @@ macro_rules! dialect {
             fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
                 typed_constant(parser)
                     .or_else(|| constant_or_column(parser))
+                    .or_else(|| sql_json::function(parser))
                     .or_else(|| plain_name(parser))
                     .or_else(|| negated_name(parser))
                     .or_else(|| prefix_operation(parser))
@@ -88,6 +90,7 @@ macro_rules! dialect {
             fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
                 // sqlparser calls this after each operand, so parsing a long text can be cancelled here.
                 match quire_kit::cancel::check() {
+                    Ok(()) if is_at_local(parser) => Some(Ok(POSTGRES.prec_value(Precedence::AtTz))),
                     Ok(()) => POSTGRES.get_next_precedence(parser),
                     Err(cancelled) => Some(Err(ParserError::ParserError(cancelled.to_string()))),
                 }
@@ -96,6 +99,8 @@ macro_rules! dialect {
             fn parse_infix(&self, parser: &mut Parser, expr: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
                 collated(parser, expr)
                     .or_else(|| distinct_from(parser, expr))
+                    .or_else(|| sql_json::predicate(parser, expr))
+                    .or_else(|| at_local(parser, expr))
                     .or_else(|| between_symmetric(parser, expr))
                     .or_else(|| among_subqueries(parser, expr))
                     .or_else(|| quantified_operator(parser, expr))
@@ -361,6 +366,19 @@ fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
     parser.parse_keyword(Keyword::COLLATE).then(|| {
         let collation = parser.parse_object_name(false)?;
         Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
+    })
+}
+
+fn is_at_local(parser: &Parser) -> bool {
+    keyword(&parser.peek_token_ref().token) == Keyword::AT && keyword(&parser.peek_nth_token_ref(1).token) == Keyword::LOCAL
+}
+
+/// Parses AT LOCAL after an expression.
+fn at_local(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    is_at_local(parser).then(|| {
+        let name = Ident::with_span(parser.next_token().span, "timezone");
+        parser.advance_token();
+        Ok(Expr::Function(marks::keyword_call(name, vec![expr.clone()])))
     })
 }
 

@@ -19,6 +19,7 @@ pub mod parse;
 mod rewrite;
 pub mod short_texts;
 pub mod source_text;
+mod sql_json;
 pub mod statements;
 pub mod storage_parameters;
 pub mod tokens;

@@ -5,7 +5,8 @@ use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::{Arguments, QualifiedName, ResolvedCall, arguments};
 use crate::builtins::FunctionKind;
-use crate::tree::{Aggregate, Call, Expr, Function, SortKey};
+use crate::names::position;
+use crate::tree::{Aggregate, Call, Expr, ExprKind, Function, SortKey};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 /// The clauses of a function call other than its name and arguments, such as DISTINCT, FILTER and OVER.
@@ -104,6 +105,16 @@ impl Binder<'_> {
             args.values.push(self.expr(&key.expr)?);
         }
         self.call_with_clauses(&name, args, &clauses)
+    }
+
+    /// Binds a call of the internal function that a construct in keyword syntax stands for, with the clauses of the written call.
+    pub(crate) fn internal_call(&mut self, function: &str, args: Vec<Expr>, written: &ast::Function) -> Result<Expr> {
+        let name = QualifiedName { schema: Some("pg_catalog".into()), name: function.into(), at: position(&written.name) };
+        let mut value = self.call_with_clauses(&name, args.into(), &Clauses::of(written))?;
+        if let ExprKind::Call(call) = &mut value.kind {
+            call.form.has_keywords = true;
+        }
+        Ok(value)
     }
 
     /// Binds a function call that has no aggregate or window clauses.

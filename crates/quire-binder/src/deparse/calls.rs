@@ -3,6 +3,7 @@
 use quire_error::quoted;
 use quire_syntax::marks;
 use quire_types::FunctionDef;
+use quire_types::json::sql_json::JsonFunction;
 
 use super::{Printer, Style, when};
 use crate::Type;
@@ -26,11 +27,15 @@ impl<'a> Printer<'a> {
 
     /// Prints a call in SQL's keyword syntax, such as `EXTRACT(… FROM …)`. Returns `None` if the function has no such syntax.
     fn with_keywords(&mut self, call: &'a Call, expr: &'a Expr) -> Option<String> {
+        if let Some(text) = self.sql_json(call, "") {
+            return Some(text);
+        }
         let word = |value: &Expr| if let Some(Constant::Text(word)) = value.as_constant() { Some(word.to_string()) } else { None };
         let name = call.function.name();
         let (opening, between): (&str, &[&str]) = match (name, call.args.as_slice()) {
             ("current_database", []) => return Some("CURRENT_CATALOG".into()),
             (_, []) => return Some(name.to_uppercase()),
+            ("timezone", [value]) => return Some(format!("({} AT LOCAL)", self.operand(value, false, expr))),
             ("timezone", [zone, value]) => {
                 return Some(format!("({} AT TIME ZONE {})", self.operand(value, false, expr), self.operand(zone, false, expr)));
             }
@@ -130,12 +135,14 @@ impl<'a> Printer<'a> {
         let Aggregate { call, ty: _, distinct, order, filter, ignores_nulls } = aggregate;
         let kind = if let Function::Builtin(signature) = &call.function { signature.kind } else { FunctionKind::Aggregate };
         let star = when(call.args.is_empty() && kind == FunctionKind::Aggregate, "*");
-        let mut text = format!("{}({}{star}{}", self.function_name(&call.function), when(*distinct, "DISTINCT "), self.arguments(call));
-        if !order.is_empty() {
-            text += if matches!(kind, FunctionKind::OrderedSet | FunctionKind::Hypothetical) { ") WITHIN GROUP (" } else { " " };
-            text += &self.order(order);
-        }
-        text += ")";
+        let before = if matches!(kind, FunctionKind::OrderedSet | FunctionKind::Hypothetical) { ") WITHIN GROUP (" } else { " " };
+        let is_json = !*distinct && JsonFunction::computed_by(call.function.name()).is_some();
+        let sorted = |printer: &mut Self| if order.is_empty() { String::new() } else { format!("{before}{}", printer.order(order)) };
+        let json = is_json.then(|| sorted(self)).and_then(|order| self.sql_json(call, &order));
+        let mut text = json.unwrap_or_else(|| {
+            let (name, arguments) = (self.function_name(&call.function), self.arguments(call));
+            format!("{name}({}{star}{arguments}{})", when(*distinct, "DISTINCT "), sorted(self))
+        });
         text += &self.list(filter, "", |printer, filter| format!(" FILTER (WHERE {})", printer.without_implicit_casts(filter)));
         text += when(*ignores_nulls, " IGNORE NULLS");
         match window {

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use quire_syntax::marks;
+use quire_types::json::sql_json::JsonFunction;
 use quire_types::{SchemaId, TableId, ViewRead};
 
 use super::{Printer, Referent, Style, looks_like_call, when};
@@ -189,7 +190,9 @@ impl<'a> Printer<'a> {
             ExprKind::Call(call) if call.function.name() == "unnest" && !function.has_definition_list => call.args.first(),
             _ => None,
         };
+        let is_json_table = |function: &TableFunction| matches!(&function.expr.kind, ExprKind::Call(call) if call.form.has_keywords && call.function.name() == JsonFunction::Table.internal_name());
         match functions {
+            [one] if is_json_table(one) => self.function(one) + &ending,
             [one] if one.has_definition_list && !with_ordinality => format!("{}{alias}{}", self.function(one), self.definition_list(one)),
             [one] if !one.has_definition_list => match self.legacy_function(one, with_ordinality) {
                 Some(query) => format!("{query}{alias}({})", self.names(columns)),

@@ -6,6 +6,7 @@ mod expr;
 mod from;
 mod legacy;
 mod query;
+mod sql_json;
 
 use std::collections::{HashMap, HashSet};
 

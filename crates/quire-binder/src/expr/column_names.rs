@@ -1,6 +1,8 @@
 //! The name of a result column that has no alias.
 
 use quire_syntax::identifiers::fold;
+use quire_syntax::marks;
+use quire_types::json::sql_json::JsonFunction;
 use sqlparser::ast::{self, Expr as E, SelectItem, SetExpr};
 
 use super::keyword_calls::function_of;
@@ -19,6 +21,7 @@ impl Binder<'_> {
         match written {
             E::Identifier(word) => Some(fold(word)),
             E::CompoundIdentifier(words) => words.last().map(fold),
+            E::Function(call) if marks::json_function(&call.name) == Some(JsonFunction::Is) => None,
             E::Function(ast::Function { name, .. }) | E::QualifiedWildcard(name, _) => name.0.last()?.as_ident().map(fold),
             E::CompoundFieldAccess { root, access_chain } => {
                 access_chain.iter().rev().find_map(field_word).map(fold).or_else(|| self.proper_name(root))

@@ -55,7 +55,7 @@ impl Binder<'_> {
         }
     }
 
-    fn keyword_call(&mut self, function: &str, args: Vec<Expr>, at: Position) -> Result<Expr> {
+    pub(super) fn keyword_call(&mut self, function: &str, args: Vec<Expr>, at: Position) -> Result<Expr> {
         let mut value = self.call(function, args, at)?;
         if let ExprKind::Call(call) = &mut value.kind {
             call.form.has_keywords = true;

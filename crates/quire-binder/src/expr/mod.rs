@@ -5,11 +5,13 @@ mod clauses;
 mod column_names;
 mod comparisons;
 mod conditionals;
+mod json_paths;
 mod keyword_calls;
 mod literals;
 mod parts;
 mod positions;
 mod rows;
+mod sql_json;
 mod subqueries;
 
 use std::fmt::Display;
@@ -138,7 +140,7 @@ impl Binder<'_> {
             E::Subquery(query) => self.scalar_subquery(query),
             E::Function(call) if self.is_legacy_row(call) => self.legacy_row(call),
             E::Function(call) => match &call.args {
-                ast::FunctionArguments::List(_) => self.written_call(call),
+                ast::FunctionArguments::List(_) => self.marked_call(call)?.map_or_else(|| self.written_call(call), Ok),
                 ast::FunctionArguments::Subquery(query) => self.array_subquery(query),
                 ast::FunctionArguments::None if let Some(word) = only_word(&call.name) => self.word(word),
                 // The parser takes the column `t.user` for a call.

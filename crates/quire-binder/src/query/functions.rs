@@ -26,6 +26,12 @@ impl Binder<'_> {
         if is_named(name, "unnest") && args.len() > 1 {
             return self.unnest_calls(plain_arguments(args)?);
         }
+        if marks::is_json_table(name)
+            && let [call] = plain_arguments(args)?[..]
+        {
+            let (expr, defined) = self.json_table(call)?;
+            return Ok(vec![TableCall { name: "json_table".into(), expr, defined }]);
+        }
         if !marks::is_rows_from(name) {
             return Ok(vec![TableCall { expr: self.function_call(name, args)?, name: split(name)?.1, defined: vec![] }]);
         }

@@ -2,11 +2,12 @@
 
 use quire_types::Catalog;
 use quire_types::function_properties::Property;
+use quire_types::json::sql_json::JsonFunction;
 
 use crate::Type;
 use crate::builtins::{self, Signature, type_info};
 use crate::tree::walk::Node;
-use crate::tree::{Expr, ExprKind, Function, Volatility};
+use crate::tree::{Constant, Expr, ExprKind, Function, Volatility};
 
 impl Expr {
     /// Returns the greatest volatility among the functions, operators and casts in the expression.
@@ -39,11 +40,22 @@ impl Expr {
 }
 
 fn of_builtin(signature: &Signature, args: &[Expr], catalog: &Catalog) -> Volatility {
-    if !signature.properties.has(Property::CastsToText) {
+    let is_sql_json = JsonFunction::computed_by(signature.name).is_some();
+    if !signature.properties.has(Property::CastsToText) && !is_sql_json {
         return signature.volatility;
     }
-    // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed.
+    if is_sql_json && args.iter().any(may_read_time_zone) {
+        return Volatility::Stable;
+    }
+    // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed. The constructs of SQL/JSON also
+    // convert their arguments through text, and have a NULL of their result's type among them.
     args.iter().map(|arg| of_cast(arg.ty, Type::TEXT, catalog)).fold(Volatility::Immutable, Ord::max)
+}
+
+/// Whether an argument is a JSON path that may convert a date or time by the session's time zone.
+fn may_read_time_zone(argument: &Expr) -> bool {
+    let is_plain = |path: &str| [".datetime(", ".date(", ".time(", ".time_tz(", ".timestamp"].iter().all(|method| !path.contains(method));
+    argument.ty.is(Type::JSONPATH) && !matches!(argument.as_constant(), Some(Constant::Text(path)) if is_plain(path))
 }
 
 fn of_cast(from: Type, to: Type, catalog: &Catalog) -> Volatility {

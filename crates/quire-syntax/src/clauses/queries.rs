@@ -240,7 +240,7 @@ pub(super) fn table_factor(factor: &TableFactor) -> Result<(), SqlError> {
             joins(table_with_joins)?;
             alias.iter().try_for_each(alias_without_types)
         }
-        TableFactor::JsonTable { json_expr: _, json_path: _, columns: _, alias: _ } => Err(SqlError::unsupported("JSON_TABLE")),
+        TableFactor::JsonTable { json_expr: _, json_path: _, columns: _, alias: _ } => Err(syntax_error("JSON_TABLE")),
         TableFactor::XmlTable { namespaces: _, row_expression: _, passing: _, columns: _, alias: _ } => {
             Err(SqlError::unsupported("XMLTABLE"))
         }

@@ -12,10 +12,12 @@
 mod changes;
 mod definitions;
 mod queries;
+mod sql_json;
 
 pub use changes::*;
 pub use definitions::*;
 pub use queries::*;
+pub use sql_json::*;
 use sqlparser::ast::DataType;
 
 // Marks in queries and expressions.
@@ -53,6 +55,12 @@ pub(crate) const BREADTH_FIRST: &str = "quire:breadth first";
 /// The name of the extra WITH query that stands for `CYCLE a SET c TO 1 DEFAULT 0 USING p`: `mark (a, c, p) AS (VALUES (1, 0))`. Written by
 /// `rewrite::queries::cycle`, read by [`traversal`].
 pub(crate) const CYCLE: &str = "quire:cycle";
+/// The schema that turns a keyword into a function's name: `x AT LOCAL` is `mark.timezone(x)`, and a construct of SQL/JSON is a call such as
+/// `mark.json_value(…)` with a row for each of its parts. Written by the dialect, read by [`at_local`] and [`json_function`].
+pub(crate) const KEYWORDS: &str = "quire:keywords";
+/// The function name that makes the arguments of JSON_TABLE an expression, which the dialect can parse: `JSON_TABLE(…)` is `mark(mark(…))`.
+/// Written by `rewrite::queries::json_table`, read by [`is_json_table`].
+pub(crate) const JSON_TABLE: &str = "quire:json table";
 
 // Marks in INSERT, UPDATE, DELETE and MERGE.
 

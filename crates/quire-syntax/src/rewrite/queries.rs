@@ -16,6 +16,7 @@ pub(crate) fn rewrite(mut tokens: Tokens) -> Tokens {
             Keyword::DISTINCT | Keyword::ALL if i > 1 && keyword(before.get(i - 2)) == Keyword::GROUP => set_quantifier(rest),
             Keyword::USING => using_alias(before, rest),
             Keyword::ROWS => rows_from(before, rest),
+            Keyword::JSON_TABLE => json_table(rest),
             Keyword::FETCH => offset_after_fetch(rest),
             Keyword::TABLESAMPLE => offset_after_sample(rest),
             Keyword::SEARCH if is(before.last(), &Token::RParen) => search(rest),
@@ -54,6 +55,16 @@ fn names_end(tokens: &[TokenWithSpan], mut first: usize) -> Option<usize> {
 /// Returns the index after the parentheses that open at `open`.
 fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     if is(tokens.get(open), &Token::LParen) { Some(closing_parenthesis(tokens, open)? + 1) } else { None }
+}
+
+/// Wraps JSON_TABLE and its arguments in a call of a placeholder function, because the dialect has no hook for the items of FROM. Returns
+/// the number of tokens to replace, and their replacement.
+fn json_table(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    let (end, name) = (parentheses_end(rest, 1)?, mark(rest[0].span, marks::JSON_TABLE));
+    // A table or a function may have this name.
+    let has_columns = rest[..end].windows(2).any(|pair| is_word(pair.first(), "COLUMNS") && is(pair.last(), &Token::LParen));
+    let inner: Tokens = [name.clone()].into_iter().chain(rest[1..end].iter().cloned()).collect();
+    has_columns.then(|| (end, call(name, &[inner.as_slice()])))
 }
 
 /// Replaces the DISTINCT of GROUP BY DISTINCT with a placeholder column name, and removes the ALL of GROUP BY ALL before a key. Returns the

@@ -11,3 +11,5 @@ pub use read::{Kind, items, kind, members, nesting, nth};
 
 mod coverage;
 pub use coverage::OperatorCoverage;
+
+pub mod sql_json;
