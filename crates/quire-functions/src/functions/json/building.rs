@@ -60,11 +60,19 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         gathered("quire_jsonb_object", &[Array], Jsonb, gathered_object),
         Function::udf(
             "json_strip_nulls",
-            vec![form(&[Json], ResultType::Is(Json), |call| {
-                call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json))))))
-            })],
+            vec![
+                form(&[Json], ResultType::Is(Json), |call| {
+                    call.texts(each1(call.text(0), |json| Ok(Some(without_nulls(trimmed(json), false)))))
+                }),
+                form(&[Json, Kind::Bool], ResultType::Is(Json), stripped),
+            ],
         ),
     ]
+}
+
+/// Computes `json_strip_nulls` or `jsonb_strip_nulls` with the argument `strip_in_arrays`.
+pub(super) fn stripped(call: &Call) -> Result<ArrayRef> {
+    made(call, each2(call.text(0), call.truth(1), |json, in_arrays| Ok(Some(without_nulls(trimmed(json), in_arrays)))))
 }
 
 /// Builds the result column from JSON texts, which are made canonical if the call returns `jsonb`.
@@ -79,12 +87,15 @@ fn whole(call: &Call) -> Result<ArrayRef> {
     made(call, column(call, 0)?.into_iter().map(Ok))
 }
 
-fn without_nulls(json: &str) -> String {
+fn without_nulls(json: &str, in_arrays: bool) -> String {
     match kind(json) {
-        quire_values::json::Kind::Array => format!("[{}]", items(json).map(without_nulls).collect::<Vec<_>>().join(",")),
+        quire_values::json::Kind::Array => {
+            let kept = items(json).filter(|item| !in_arrays || *item != "null").map(|item| without_nulls(item, in_arrays));
+            format!("[{}]", kept.collect::<Vec<_>>().join(","))
+        }
         quire_values::json::Kind::Object => {
             let kept = members(json).filter(|(_, value)| *value != "null");
-            let kept = kept.map(|(key, value)| format!("{}:{}", quoted(&plain(key)), without_nulls(value)));
+            let kept = kept.map(|(key, value)| format!("{}:{}", quoted(&plain(key)), without_nulls(value, in_arrays)));
             format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
         }
         _ => json.to_string(),

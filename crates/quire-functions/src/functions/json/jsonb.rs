@@ -97,9 +97,10 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
         ),
         Function::udf(
             "jsonb_strip_nulls",
-            vec![form(&[Jsonb], ResultType::Is(Jsonb), |call| {
-                call.texts(each1(call.text(0), |value| Ok(Some(json::without_nulls(value)))))
-            })],
+            vec![
+                form(&[Jsonb], ResultType::Is(Jsonb), |call| call.texts(each1(call.text(0), |value| Ok(Some(json::without_nulls(value)))))),
+                form(&[Jsonb, Bool], ResultType::Is(Jsonb), super::building::stripped),
+            ],
         ),
     ]
 }
