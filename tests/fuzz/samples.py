@@ -24,7 +24,7 @@ VALUES = {
     "numeric": ["12345.678900", "-0.000000000000000001", "1.5e-10", "NaN", "-Infinity", "1e131071", "99999999999999999999999999999999999999.5"],
     "numeric(6,3)": ["123.4567", "-999.9994", "0.0005"],
     "float8": ["1.7976931348623157e308", "4.9e-324", "-0", "0x1p3", "nan"],
-    "int8": ["-9223372036854775808", "  42  ", "9223372036854775807"],
+    "int8": ["-9223372036854775808", "  42  ", "-0x_7F_FF", "1_000", "9223372036854775807"],
     "money": ["$1,234.56", "(0.01)", "-$92,233,720,368,547,758.08"],
     "int4[]": ["{1,2,NULL}", "[2:3][0:1]={{1,2},{3,4}}", "{}", "{{1},{2}}"],
     "text[]": ['{a,"b c","\\"q\\\\",NULL,"NULL"}', "{{x,y},{z,w}}", '{"",""}'],
@@ -32,7 +32,8 @@ VALUES = {
     "int4range": ["[1,5)", "(,3]", "empty"],
     "tstzmultirange": ['{["2024-01-01 00:00+00","2024-02-01 00:00+00")}', "{}"],
     "jsonb": ['{"a": [1, 2.50, null, {"b": "\\u00e9\\ud83d\\ude00"}], "a": true}', "[]", "-1.5e-3"],
-    "jsonpath": ["strict $.a[*] ? (@.b > 1 && @.c like_regex \"^x\").size()", "$[last - 1].**{2 to 3}", "lax $.\"a b\" + 1"],
+    "jsonpath": ["strict $.a[*] ? (@.b > 1 && @.c like_regex \"^x\").size()", "$[last - 1].**{2 to 3}", "$.a.decimal(5, -1).string().time_tz(3)", "lax $.\"a b\" + 1"],
+    "xml": ['<?xml version="1.0" standalone="yes"?><a b="&lt;"><!--c--><![CDATA[d]]>&#233;</a>', '<!DOCTYPE a [<!ENTITY e "x">]><a>&e;</a>', "t<b/>"],
     "inet": ["192.168.0.1/24", "::ffff:1.2.3.4/96", "2001:db8::1"],
     "tsquery": ["'fat' & ( 'rat' | !'cat' ) <-> 'x':*AB"],
     "tsvector": ["'a':1A,2 'b''c':3 fat"],
@@ -96,6 +97,13 @@ def slt_statements() -> list[str]:
                 found.append(lines[1])
     return found
 
+
+def pgp_messages() -> list[str]:
+    """The encrypted messages of the SQL tests, in hexadecimal digits. Their password is `key`."""
+    return re.findall(r"'\\x(c3[0-9a-f]+)'", (SLT / "functions_encryption.slt").read_text(encoding="utf-8"))
+
+
+PGP_ARMOR = "-----BEGIN PGP MESSAGE-----\na: b\n\nYQ==\n=8lcT\n-----END PGP MESSAGE-----\n"
 
 REGULAR_EXPRESSIONS = [
     r"^[[:alpha:]]+\s*\d{1,3}?(_|\x2d)[^]a-f\W[.hyphen.][=a=]]*$",

@@ -11,10 +11,12 @@ from .samples import (
     COPY_BINARY,
     COPY_CSV,
     COPY_TEXT,
+    PGP_ARMOR,
     REGULAR_EXPRESSIONS,
     STATEMENTS,
     TIME_ZONES,
     VALUES,
+    pgp_messages,
     slt_statements,
 )
 from .wire import EXECUTE, SYNC, Answer, Closed, Connection, Silence, bind, message, parse, query
@@ -279,6 +281,8 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "documents": value([ty for ty in VALUES if ty not in DATES + NUMBERS + ARRAYS]),
     "regular-expressions": parameter("SELECT regexp_match('José 12_ab', $1), 'ab' SIMILAR TO $1".encode(), REGULAR_EXPRESSIONS),
     "time-zones": parameter(b"SELECT timezone($1, now()), timezone($1, localtimestamp), set_config('timezone', $1, true)", TIME_ZONES),
+    "pgp-messages": parameter(b"SELECT pgp_sym_decrypt(decode($1, 'hex'), 'key')", pgp_messages()),
+    "pgp-armor": parameter(b"SELECT dearmor($1), pgp_armor_headers($1)", [PGP_ARMOR]),
     "statements": statements,
     "templates": templates,
 }

@@ -11,7 +11,7 @@ def check(stage: Stage) -> None:
     source, target = stage.source, stage.target
     source.run(f"{TABLE} CREATE ROLE reader; GRANT SELECT ON t TO reader")
     stage.migrate("--check").ends(0, "the migration can begin")
-    source.run("CREATE TABLE page (x xml); CREATE RULE told AS ON DELETE TO t DO (NOTIFY a; NOTIFY b); SELECT lo_create(0)")
+    source.run("CREATE TABLE page (x regoper); CREATE RULE told AS ON DELETE TO t DO (NOTIFY a; NOTIFY b); SELECT lo_create(0)")
     for flags in (["--check"], []):
         stage.migrate(*flags).ends(1, "public.page", "CREATE RULE told", "large objects", "--skip-unsupported")
     stage.migrate(source=target.url, target=source.url).ends(1, "FROM_URL must name a PostgreSQL database")

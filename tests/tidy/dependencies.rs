@@ -90,7 +90,6 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-kit",
             "quire-syntax",
             "quire-values",
-            "quire-functions",
             "quire-client",
             "quire-link",
             "quire-scan",

@@ -185,6 +185,20 @@ impl Binder<'_> {
                     *expr = call(&format!("quire_collated_{name}"), vec![args[0].take(), Expr::text(&rules.locale, Type::TEXT)]);
                 }
             }
+            "casefold" => {
+                let rules = self.rules_for(derivation, "lower() function")?;
+                if let Some(rules) = rules.filter(|rules| rules.is_icu || rules.locale.starts_with("tr-")) {
+                    let name = if rules.is_icu { "quire_collated_casefold" } else { "quire_collated_lower" };
+                    *expr = call(name, vec![args[0].take(), Expr::text(&rules.locale, Type::TEXT)]);
+                }
+            }
+            "array_sort" => {
+                if let Some(rules) = self.rules_for(derivation, COMPARISON)? {
+                    let ty = args[0].ty.plain();
+                    args[0] = self.bare_text(args[0].take());
+                    *expr = cast(call("quire_collated_sort", arguments(&rules).into_iter().chain(std::mem::take(args)).collect()), ty);
+                }
+            }
             "array_position" | "array_positions" => {
                 if let Some(rules) = self.rules_for(derivation, COMPARISON)?.filter(|rules| !rules.is_deterministic) {
                     args[..2].iter_mut().for_each(|arg| *arg = self.collation_key(arg.take(), &rules));

@@ -91,6 +91,12 @@ impl<'a> Printer<'a> {
             }
             Function::User(def) => (!self.is_visible(def)).then(|| quoted(self.schema_name(def.schema))),
             Function::Builtin(signature) if signature.name.starts_with("_pg_") => Some("information_schema".into()),
+            // Without its schema, a user's function of the same name would take the call when the text is read again.
+            Function::Builtin(signature)
+                if signature.is_later && (self.is_stored() || self.catalog.functions.0.values().any(|def| def.name == signature.name)) =>
+            {
+                Some("pg_catalog".into())
+            }
             Function::Builtin(signature) => self.hidden_schema(signature.extension),
             Function::Foreign(..) => None,
         };

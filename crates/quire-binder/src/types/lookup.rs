@@ -99,9 +99,6 @@ impl TypeName {
     /// Applies the written modifiers and array brackets to the resolved type. Fails if no type was found.
     fn complete(&self, found: Option<Type>, catalog: &Catalog) -> Result<Type> {
         let ty = found.ok_or_else(|| self.missing())?;
-        if ty == Type::XML {
-            return Err(SqlError::unsupported("type xml"));
-        }
         let ty = self.fields.map_or(ty, |(first, last)| Type::interval(first, last));
         let ty = ty.modified(&self.name.name, &self.numbers).map_err(|error| self.name.at.locate(error))?;
         if self.is_array { ty.array(catalog).ok_or_else(|| self.missing()) } else { Ok(ty) }

@@ -145,6 +145,19 @@ impl Type {
         }
     }
 
+    /// Converts the type to the form in which the catalog stores it for a function, without modifiers.
+    pub fn in_declaration(self, catalog: &Catalog) -> FunctionType {
+        // Declarations store these by oid, although columns can have them too.
+        const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];
+        let Some(held) = self.base(catalog).plain().sql_type(catalog) else { return FunctionType::System(self.oid) };
+        let is_held_as_itself = Type::of(held).is(self) || !self.is_builtin() || self.is(Type::BPCHAR_ARRAY);
+        match self.is_domain(catalog) {
+            true => FunctionType::Value(held, Some(TypeId(self.oid))),
+            false if is_held_as_itself && !BY_OID.contains(&self) && !matches!(held, SqlType::Reg(_)) => FunctionType::Value(held, None),
+            false => FunctionType::System(self.oid),
+        }
+    }
+
     /// Returns the type in which Quire stores values of this type, or `None` if Quire has no such values.
     pub fn sql_type(self, catalog: &Catalog) -> Option<SqlType> {
         Some(match self.plain() {

@@ -3,11 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use arrow::datatypes::DataType;
-use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::bool_and_or::bool_and_udaf;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{AggregateUDF, ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF};
 use datafusion::prelude::SessionContext;
 
 pub(crate) mod base;
@@ -44,14 +42,6 @@ pub use term_conditions::{IndexedExpression, each_term, wanted_terms};
 mod variadic;
 pub use variadic::VARIADIC;
 
-/// The PostgreSQL release that Quire is compatible with, as reported by `server_version`.
-pub const SERVER_VERSION: &str = "15.0";
-
-/// Returns the result of the SQL function `version()`.
-pub fn version() -> String {
-    format!("PostgreSQL {SERVER_VERSION} (Quire {})", env!("CARGO_PKG_VERSION"))
-}
-
 /// All of Quire's scalar and aggregate functions. They replace DataFusion's functions of the same names.
 pub struct Functions {
     scalar: Vec<ScalarUDF>,
@@ -60,10 +50,9 @@ pub struct Functions {
 
 impl Default for Functions {
     fn default() -> Functions {
-        let version = ScalarUDF::from(Constant::new("version", version()));
         let every = bool_and_udaf().as_ref().clone().with_aliases(["every"]);
         Functions {
-            scalar: scalar_functions().into_iter().chain([version]).collect(),
+            scalar: scalar_functions(),
             aggregate: aggregates::variance::udafs()
                 .into_iter()
                 .chain(aggregates::regression::udafs())
@@ -145,36 +134,4 @@ pub fn registered(name: &str) -> Arc<ScalarUDF> {
 /// Builds an expression that calls the [`registered`] function `name`.
 pub fn operator_call(name: &str, args: Vec<Expr>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(registered(name), args))
-}
-
-/// A SQL function without arguments that always returns the same text.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Constant {
-    name: &'static str,
-    value: String,
-    signature: Signature,
-}
-
-impl Constant {
-    fn new(name: &'static str, value: String) -> Constant {
-        Constant { name, value, signature: Signature::nullary(Volatility::Immutable) }
-    }
-}
-
-impl ScalarUDFImpl for Constant {
-    fn name(&self) -> &str {
-        self.name
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Utf8)
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Ok(ColumnarValue::Scalar(ScalarValue::Utf8(Some(self.value.clone()))))
-    }
 }

@@ -118,7 +118,7 @@ impl Environment for SessionEnvironment<'_> {
     }
 
     fn external_relation(&self, schema: Option<&str>, name: &str) -> Option<ExternalRelation> {
-        let relation = relations::find(schema?, name)?;
+        let relation = relations::find_in(self.literals.planning.postgres_version, schema?, name)?;
         let columns = relation.columns.iter().map(|column| (column.name.to_string(), column.sql_type())).collect();
         Some(ExternalRelation { source: Source::System(relation.schema, relation.name), oid: relation.oid as u32, columns })
     }

@@ -218,7 +218,8 @@ pub(crate) fn signature_of(resolver: &Resolver<'_>, routine: &RoutineName) -> Re
 pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) -> SqlError {
     let kind = routine.kind.name();
     let is_builtin = |(schema, name): &(Option<String>, String)| {
-        let takes = |known: &Signature| routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len());
+        let takes =
+            |known: &Signature| !known.is_later && routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len());
         schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && functions_named(name).iter().any(takes)
     };
     if split(&routine.name).as_ref().is_ok_and(is_builtin) {

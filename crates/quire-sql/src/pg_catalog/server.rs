@@ -171,8 +171,8 @@ pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<
 
 /// Returns the rows of `pg_prepared_statements`.
 pub(super) fn prepared_statements(cell: &ScopeCell) -> Vec<Row> {
-    let listed = cell.listed.statements.lock();
-    let rows = listed.iter().map(|(name, statement)| {
+    let (of_client, own) = (cell.listed.statements_of_client.as_ref().map(|listed| listed.lock()), cell.listed.statements.lock());
+    let rows = of_client.iter().flat_map(|listed| listed.iter()).chain(own.iter()).map(|(name, statement)| {
         Row::from([
             ("name", text(name)),
             ("statement", text(&*statement.text)),

@@ -13,7 +13,7 @@ use quire_settings::parameter::{Parameter, TEXT_SEARCH_CONFIG};
 use quire_settings::parameters::{self, parameter};
 use quire_settings::settings::{EffectiveSettings, IDENTITY};
 use quire_settings::transaction_modes::Modes;
-use quire_syntax::identifiers::{fold, object_name};
+use quire_syntax::identifiers::{fold, object_name_in};
 use quire_syntax::marks;
 use quire_syntax::statements::access::Identity;
 use quire_types::{Catalog, TextObjectKind};
@@ -176,7 +176,7 @@ impl Session {
             Set::SingleAssignment { variable, values, .. } if name_of(variable).eq_ignore_ascii_case(TEXT_SEARCH_CONFIG) => {
                 let Some(value) = show::setting_value(TEXT_SEARCH_CONFIG, values)? else { return Ok(None) };
                 let (catalog, path) = (self.current_roles().await?, self.statement.search_path());
-                let found = object_name(&value)
+                let found = object_name_in(&value, &catalog)
                     .and_then(|name| TextNames { catalog: &catalog, path: &path }.oid(TextObjectKind::Configuration, &name));
                 found.map(|_| None).map_err(|_| {
                     SqlError::new(

@@ -76,7 +76,7 @@ impl IndexSettings {
             schemas.entry(name).or_default().push(Some(schema));
         }
         for (name, having) in &mut schemas {
-            if !builtins::functions_named(name).is_empty() || builtins::type_named(name).is_some() {
+            if builtins::functions_named(name).iter().any(|function| !function.is_later) || builtins::type_named(name).is_some() {
                 having.push(None);
             }
         }

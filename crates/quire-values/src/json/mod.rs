@@ -8,8 +8,7 @@ mod number;
 pub use quire_types::json::{Kind, items, kind, members, nth, plain, quoted};
 
 mod parse;
-pub use parse::canonical;
-pub(crate) use parse::check;
+pub use parse::{canonical, check};
 
 mod find;
 pub use find::{Key, member};

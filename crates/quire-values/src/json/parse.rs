@@ -17,7 +17,7 @@ pub(crate) const DEPTH_MAX: usize = 1000;
 const STRING_BYTES_MAX: usize = 0x0FFF_FFFF;
 
 /// Checks that a text is valid JSON.
-pub(crate) fn check(text: &str) -> Result<(), SqlError> {
+pub fn check(text: &str) -> Result<(), SqlError> {
     let mut parser = Parser::new(text, false);
     parser.whole()
 }

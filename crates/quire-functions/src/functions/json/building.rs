@@ -354,7 +354,7 @@ fn gathered_list(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Converts an argument's values to quoted JSON object keys. Fails for arrays, rows and JSON values.
-fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
+pub(super) fn keys(call: &Call, at: usize) -> Result<Vec<Option<String>>> {
     let (key, ty) = (call.arrays[at].data_type(), SqlType::of_field(&call.fields[at]));
     let is_document = matches!(ty, Some(SqlType::Json | SqlType::Jsonb | SqlType::Composite(_)));
     if is_document || key.is_nested() && !is_range(key) {

@@ -3,8 +3,10 @@
 use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod building;
+mod constructors;
 pub(crate) mod document_parts;
 pub(crate) mod hstore;
+pub(crate) mod input_texts;
 pub(crate) mod json_parts;
 pub(crate) mod json_path;
 pub(crate) mod json_vectors;
@@ -23,6 +25,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(json_path::operators());
     all.extend(hstore::udfs());
     all.extend(building::udfs());
+    all.extend(constructors::udfs());
+    all.extend(json_path::queries::udfs());
     all.extend(json_parts::udfs());
     all.extend(jsonb::udfs());
     all.extend(json_path::udfs());

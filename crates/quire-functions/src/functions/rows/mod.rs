@@ -5,7 +5,9 @@ use datafusion::logical_expr::ScalarUDF;
 pub(crate) mod records;
 pub(crate) mod subqueries;
 
-pub use records::{ATTRIBUTE, PART_TEXT, RECORD, SET_ATTRIBUTE, input_text};
+pub use records::{ATTRIBUTE, PART_TEXT, RECORD, SET_ATTRIBUTE};
+
+pub use crate::functions::json::input_texts::input_text;
 pub use subqueries::{first_row, only_value, present};
 
 /// Returns the scalar functions of records and composite values.

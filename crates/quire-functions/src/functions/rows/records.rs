@@ -10,13 +10,14 @@ use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::{AttributeDef, SqlType, TypeId};
-use quire_values::json::{self, items, kind, member};
+use quire_values::json::{self, kind, member};
 use quire_values::{TimeContext, ValueError};
 
 use super::subqueries::present;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, ResultType, form, variadic};
 use crate::functions::casts::representations::PINNED;
+use crate::functions::json::input_texts::input_text;
 
 use Kind::{Any, Bool, Json, Jsonb, Text};
 
@@ -165,38 +166,4 @@ fn part_text(call: &Call) -> Result<ArrayRef> {
         Some(part) => Ok(input_text(part, ty, call.time_context)?),
         None => Ok(None),
     }))
-}
-
-/// Converts a JSON value to text for the input function of the type `ty`; `None` for JSON `null`.
-pub fn input_text(value: &str, ty: SqlType, time_context: &TimeContext<'_>) -> std::result::Result<Option<String>, ValueError> {
-    let value = quire_values::trimmed(value);
-    Ok(match (kind(value), ty) {
-        (json::Kind::Null, _) => None,
-        (_, SqlType::Json | SqlType::Jsonb) => Some(value.to_string()),
-        (json::Kind::String, _) => Some(json::plain(value).into_owned()),
-        (json::Kind::Array, SqlType::Array(item)) => {
-            // JSON has no other way to write several dimensions.
-            let are_lists =
-                items(value).any(|part| kind(part) == json::Kind::Array) && !matches!(item.ty(), SqlType::Json | SqlType::Jsonb);
-            let of = if are_lists { ty } else { item.ty() };
-            let items = items(value).map(|part| input_text(part, of, time_context)).collect::<std::result::Result<Vec<_>, _>>()?;
-            Some(quire_values::array_literal(&items, are_lists))
-        }
-        (json::Kind::Object, SqlType::Hstore) => {
-            let pair = |(key, part)| Ok((json::plain(key).into_owned(), input_text(part, SqlType::Text, time_context)?));
-            Some(quire_values::hstore::write(quire_values::hstore::ordered(
-                quire_types::json::members(value).map(pair).collect::<std::result::Result<_, ValueError>>()?,
-            )))
-        }
-        (json::Kind::Object, SqlType::Composite(id)) => {
-            let attributes = time_context.attributes(id)?;
-            let present = attributes.iter().filter(|attribute| !attribute.is_dropped);
-            let parts = present.map(|attribute| match member(value, &json::Key::of(&attribute.name), false) {
-                Some(part) => input_text(part, attribute.ty, time_context),
-                None => Ok(None),
-            });
-            Some(quire_values::joined(&parts.collect::<std::result::Result<Vec<_>, _>>()?))
-        }
-        _ => Some(value.to_string()),
-    })
 }

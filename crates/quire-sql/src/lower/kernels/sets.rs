@@ -12,6 +12,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::series_table;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::SqlType;
+use quire_types::json::sql_json::JsonFunction;
 
 use super::record::Builtin;
 use super::registry::element_type;
@@ -43,6 +44,7 @@ impl Lowering<'_> {
                 let base = if call.args.len() > 1 { Some(self.expr(&call.args[0])?) } else { None };
                 self.json_record(signature, base, object, &call.columns, list.ty)
             }
+            Function::Builtin(signature) if signature.name == JsonFunction::Table.internal_name() => self.json_table_row(call, element, list.ty),
             _ => self.produced_value(element, element_type(list.data_type()), list.ty),
         }
     }

@@ -54,11 +54,13 @@ pub(super) enum Kernel {
 const KERNELS: &[(&str, Kernel)] = &[
     // Another entry or a default kernel would apply to these, but cannot compute them.
     ("hstore(record) like_escape(bytea,bytea) max(pg_lsn) min(pg_lsn) pg_lsn pg_lsn_eq pg_lsn_ge pg_lsn_gt pg_lsn_le pg_lsn_lt pg_lsn_ne \
-      text(xml) ts_headline(json,tsquery) ts_headline(json,tsquery,text) ts_headline(jsonb,tsquery) ts_headline(jsonb,tsquery,text) \
+      ts_headline(json,tsquery) ts_headline(json,tsquery,text) ts_headline(jsonb,tsquery) ts_headline(jsonb,tsquery,text) \
       ts_headline(regconfig,json,tsquery) ts_headline(regconfig,json,tsquery,text) ts_headline(regconfig,jsonb,tsquery) \
-      ts_headline(regconfig,jsonb,tsquery,text) unnest(tsvector) xml", Missing),
+      ts_headline(regconfig,jsonb,tsquery,text) unnest(tsvector)", Missing),
     // Any type
     ("pg_typeof", Rust(special::type_of)),
+    ("pg_input_is_valid", Rust(super::input_checks::is_valid)),
+    ("pg_input_error_info", Rust(super::input_checks::error_info)),
     ("text", Cast),
     ("quire_try_cast", Rust(super::foreign::try_cast)),
     ("enum_eq", Sql("$1 = $2")),
@@ -74,6 +76,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("boolor_statefunc", Sql("($1::int4 | $2::int4)::bool")),
     // Numbers
     ("pi random", Same),
+    ("random(int4,int4) random(int8,int8) random(numeric,numeric)", Named("quire_random_between")),
     ("abs(numeric) ceil(numeric) ceiling(numeric) floor(numeric) round(numeric) round(numeric,int4) sign(numeric) trunc(numeric) \
       trunc(numeric,int4)", Rust(special::rounding)),
     ("float4abs float8abs int2abs int4abs int8abs numeric_abs", Named("abs")),
@@ -104,6 +107,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("bitshiftright", Sql("$1 << (- $2)")),
     ("bitcat", Named("quire_join_bits")),
     ("position(bytea,bytea)", Named("quire_bytea_position")),
+    ("reverse(bytea)", Named("quire_bytea_reverse")),
+    ("pgp_armor_headers", Columns(&["quire_armor_keys", "quire_armor_values"])),
     ("btrim(bytea,bytea)", Named("quire_bytea_btrim")),
     ("ltrim(bytea,bytea)", Named("quire_bytea_ltrim")),
     ("rtrim(bytea,bytea)", Named("quire_bytea_rtrim")),
@@ -122,6 +127,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("ascii btrim initcap left ltrim reverse right rtrim starts_with strpos", Same),
     ("left(text,int4) right(text,int4)", Rust(special::with_bigint_count)),
     ("position", Named("strpos")),
+    // Only the collations of ICU fold differently, and for those the binder calls another function.
+    ("casefold", Sql("lower($1)")),
     ("length(bpchar) char_length character_length textlen", OfTexts("length")),
     ("textcat textanycat anytextcat", OfTexts("quire_concatenate")),
     ("quote_literal", OfTexts("quote_literal")),
@@ -185,6 +192,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("now current_date current_time current_timestamp localtime localtimestamp statement_timestamp transaction_timestamp", Session),
     ("extract", Rust(special::extract)),
     ("date_part(text,date)", Sql("date_part($1, $2::timestamp)")),
+    ("date_add(timestamptz,interval)", Sql("$1 + $2")),
+    ("date_subtract(timestamptz,interval)", Sql("$1 - $2")),
     ("date_pli", Named("quire_later_day")),
     ("integer_pl_date", Swapped("quire_later_day")),
     ("date_mii", Named("quire_earlier_day")),
@@ -218,6 +227,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("inetor", Named("quire_address_or")),
     // Arrays
     ("array_append array_prepend array_cat array_remove array_replace array_fill", Rust(special::changed_array)),
+    ("array_reverse", Named("quire_array_reverse")),
+    ("array_sort", Named("quire_array_sort")),
     ("array_position", Searching("array_position")),
     ("array_positions", Searching("array_positions")),
     ("arrayoverlap", Searching("quire_array_overlaps")),
@@ -270,7 +281,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("json_populate_record json_populate_recordset json_to_record json_to_recordset jsonb_populate_record jsonb_populate_recordset \
       jsonb_to_record jsonb_to_recordset", JsonRecords),
     // The session
-    ("version", Same),
+    ("version", Sql(concat!("'PostgreSQL ' || current_setting('server_version') || ' (Quire ", env!("CARGO_PKG_VERSION"), ")'"))),
     ("current_database current_schema current_schemas current_setting current_user quire_catalog_xmin quire_current_of quire_txn_id \
       quire_txn_status quire_unindexed_rows session_user set_config", Session),
     ("currval lastval nextval pg_advisory_lock pg_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_all \
@@ -339,6 +350,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("pg_get_keywords", Rust(special::keywords)),
     // Aggregates
     ("count", Aggregate(A::Count)),
+    ("any_value", Aggregate(A::Registered)),
+    ("xmlagg", Aggregate(A::Gathered { each: None, all: Some("quire_xml_list") })),
     ("bit_and bit_or bit_xor bool_and bool_or corr covar_pop covar_samp every regr_avgx regr_avgy regr_count regr_intercept regr_r2 \
       regr_slope regr_sxx regr_sxy regr_syy sum(money)", Aggregate(A::Registered)),
     ("stddev stddev_pop stddev_samp var_pop var_samp variance", Aggregate(A::Variance)),
@@ -346,6 +359,10 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("sum avg", Aggregate(A::Sum)),
     ("min max", Aggregate(A::Extreme)),
     ("array_agg", Aggregate(A::Gathered { each: None, all: None })),
+    ("quire_sql_json_returned", Rust(crate::lower::sql_json::returned)),
+    ("quire_sql_json_arrayagg", Aggregate(A::Gathered { each: Some(("quire_sql_json_element", Type::TEXT)), all: Some("quire_sql_json_elements") })),
+    ("quire_sql_json_objectagg", Aggregate(A::Gathered { each: Some(("quire_sql_json_member", Type::TEXT)), all: Some("quire_sql_json_members") })),
+    ("timezone(timestamp) timezone(timestamptz) timezone(timetz)", Sql("pg_catalog.timezone(pg_catalog.current_setting('TimeZone'), $1)")),
     ("json_agg", Aggregate(A::Gathered { each: Some(("quire_json_item", Type::JSON)), all: Some("quire_json_list") })),
     ("jsonb_agg", Aggregate(A::Gathered { each: Some(("to_jsonb", Type::JSONB)), all: Some("quire_jsonb_list") })),
     ("json_object_agg", Aggregate(A::Gathered { each: Some(("quire_json_member", Type::TEXT)), all: Some("quire_json_object") })),

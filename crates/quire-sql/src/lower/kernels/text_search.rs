@@ -4,7 +4,7 @@ use datafusion::common::ScalarValue;
 use quire_binder::Type;
 use quire_binder::text_objects::{TextNames, builtin_name};
 use quire_binder::tree::Constant;
-use quire_syntax::identifiers::object_name;
+use quire_syntax::identifiers::object_name_in;
 use quire_types::TextObjectKind;
 
 use crate::lower::{Lowering, Result, Value};
@@ -13,7 +13,7 @@ use crate::lower::{Lowering, Result, Value};
 pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty: Type) -> Result<Value> {
     let planning = this.cell.settings().lock().in_force().planning.clone();
     let names = TextNames { catalog: &this.catalog, path: &planning.search_path };
-    let oid = names.oid(TextObjectKind::Configuration, &object_name(&planning.text_search_config)?)?;
+    let oid = names.oid(TextObjectKind::Configuration, &object_name_in(&planning.text_search_config, &this.catalog)?)?;
     this.constant(&Constant::Integer(oid.into()), ty)
 }
 

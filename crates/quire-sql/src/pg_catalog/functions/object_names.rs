@@ -10,8 +10,9 @@ use quire_binder::Type;
 use quire_error::sqlstate::class;
 use quire_error::{quoted, sqlstate};
 use quire_syntax::dialect::PgDialect;
-use quire_syntax::identifiers::{missing_relation, object_name, split};
+use quire_syntax::identifiers::{missing_relation, object_name_in, split};
 use quire_syntax::statements::routine_parser::routine_named;
+use quire_syntax::tokens::own_database::OwnDatabase;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 use quire_values::{ObjectNames, ValueError};
 use sqlparser::parser::Parser;
@@ -80,25 +81,25 @@ impl ObjectNames for SessionNames {
 
 pub(crate) fn oid_of(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
     let missing = |what: &str, name: &str| SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{what} \"{name}\" does not exist"));
-    let unqualified = || match split(&object_name(name)?)? {
+    let unqualified = || match split(&object_name_in(name, seen.catalog)?)? {
         (None, name) => Ok(name),
         (Some(_), _) => Err(SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax")),
     };
     match of {
         _ if name == "-" => Ok(0),
         Reg::Class => {
-            let name = object_name(name)?;
+            let name = object_name_in(name, seen.catalog)?;
             seen.class_oid(&name)?.ok_or_else(|| missing_relation(&name))
         }
-        Reg::Type => type_oid(seen, name).ok_or_else(|| missing("type", name)),
+        Reg::Type => type_oid(seen, &OwnDatabase::current(seen.catalog).leave_out_of(name)).ok_or_else(|| missing("type", name)),
         Reg::Namespace => schema_oid(&unqualified()?, seen.catalog),
         Reg::Role => {
             let name = unqualified()?;
             seen.catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name))
         }
-        Reg::Proc | Reg::Procedure => function_oid(seen, of, name),
-        Reg::Config => seen.text_names().oid(TextObjectKind::Configuration, &object_name(name)?).map(i64::from),
-        Reg::Dictionary => seen.text_names().oid(TextObjectKind::Dictionary, &object_name(name)?).map(i64::from),
+        Reg::Proc | Reg::Procedure => function_oid(seen, of, &OwnDatabase::current(seen.catalog).leave_out_of(name)),
+        Reg::Config => seen.text_names().oid(TextObjectKind::Configuration, &object_name_in(name, seen.catalog)?).map(i64::from),
+        Reg::Dictionary => seen.text_names().oid(TextObjectKind::Dictionary, &object_name_in(name, seen.catalog)?).map(i64::from),
     }
 }
 

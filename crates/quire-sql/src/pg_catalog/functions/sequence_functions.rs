@@ -9,7 +9,7 @@ use datafusion::prelude::SessionContext;
 use quire_binder::Type;
 use quire_error::{quoted, sqlstate};
 use quire_kit::task;
-use quire_syntax::identifiers::{object_name, split};
+use quire_syntax::identifiers::{object_name_in, split};
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
 use crate::SqlError;
@@ -121,7 +121,7 @@ fn serial_sequence(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<Arra
 
 /// Returns the qualified name of the sequence that a column owns. The relation may be of any kind, but only a table's column can own one.
 fn owned_sequence(seen: &VisibleCatalog<'_>, relation: &str, column: &str) -> Result<Option<String>, SqlError> {
-    let (catalog, name) = (seen.catalog, object_name(relation)?);
+    let (catalog, name) = (seen.catalog, object_name_in(relation, seen.catalog)?);
     let oid = seen.class_oid(&name)?.ok_or_else(|| Resolver { catalog, search_path: seen.path }.missing(&name))?;
     let id_in = |table: TableId| catalog.tables.get(&table)?.columns.iter().find(|known| known.name == column).map(|known| known.id);
     let has_column = match seen.known.relation(catalog, oid) {

@@ -109,7 +109,7 @@ pub(crate) fn oids(seen: &VisibleCatalog<'_>, array: &ArrayRef) -> Result<Int64A
         if let Ok(number) = name.parse() {
             return Ok(Some(number));
         }
-        let parsed = identifiers::object_name(name)?;
+        let parsed = identifiers::object_name_in(name, seen.catalog)?;
         let found = seen.class_oid(&parsed)?;
         found.map(Some).ok_or_else(|| quire_syntax::identifiers::missing_relation(&parsed))
     };

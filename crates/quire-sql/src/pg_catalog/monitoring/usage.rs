@@ -88,6 +88,11 @@ pub(crate) fn tables(seen: &VisibleCatalog<'_>, cell: &ScopeCell) -> Vec<Row> {
             "autovacuum_count",
             "analyze_count",
             "autoanalyze_count",
+            "n_tup_newpage_upd",
+            "total_vacuum_time",
+            "total_autovacuum_time",
+            "total_analyze_time",
+            "total_autoanalyze_time",
         ];
         never.into_iter().for_each(|column| row.insert(column, figure(0)));
         if table.indexes().next().is_some() {

@@ -44,19 +44,19 @@ impl SqlBodies {
         parameters.collations = (0..parameters.types.len()).filter_map(|place| Some((place, function.call_collation.clone()?))).collect();
         // The next call's anonymous rows may have other fields.
         if parameters.types.iter().any(|ty| is_anonymous(*ty)) {
-            return read(function, &parameters.with_values(arguments, &cell.catalog())?);
+            return read(function, cell, &parameters.with_values(arguments, &cell.catalog())?);
         }
         if self.0.len() >= FUNCTIONS_MAX {
             self.0.clear();
         }
-        let (statements, bodies) = (read(function, &parameters)?, self.0.entry(function.id).or_default());
+        let (statements, bodies) = (read(function, cell, &parameters)?, self.0.entry(function.id).or_default());
         bodies.truncate(BODIES_MAX - 1);
         bodies.insert(0, Body { function: function.clone(), statements: statements.clone() });
         Ok(statements)
     }
 }
 
-fn read(function: &FunctionDef, parameters: &Parameters) -> Result<Arc<[ReusableStatement]>, SqlError> {
-    let statements = statements_of(function, TextSource::Stored)?;
+fn read(function: &FunctionDef, cell: &ScopeCell, parameters: &Parameters) -> Result<Arc<[ReusableStatement]>, SqlError> {
+    let statements = statements_of(function, &cell.catalog(), TextSource::Stored)?;
     Ok(statements.into_iter().map(|parsed| ReusableStatement::new(Arc::new(parsed), parameters.clone())).collect())
 }

@@ -146,7 +146,8 @@ impl Session {
     /// Runs the queries in a string, and returns the rows of the last query as text.
     async fn query_texts(&mut self, sql: &str) -> Result<TextTable, SqlError> {
         let mut table = self.text_table(vec![]);
-        for parsed in parse::split(&Arc::<str>::from(sql).into()).map_err(SqlError::without_place)? {
+        let statements = parse::split_body(&Arc::<str>::from(sql).into(), &self.statement.cell.catalog(), parse::TextSource::User);
+        for parsed in statements.map_err(SqlError::without_place)? {
             if !matches!(parsed.command.sql(), Some(Statement::Query(_))) {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "only a query is allowed in a non-volatile function"));
             }

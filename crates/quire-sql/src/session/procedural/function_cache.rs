@@ -49,11 +49,11 @@ pub(crate) struct Procedural {
 }
 
 impl Procedural {
-    pub(super) fn dynamic_text(&mut self, sql: &str) -> Result<Arc<Text>, Error> {
+    pub(super) fn dynamic_text(&mut self, sql: &str, catalog: &Catalog) -> Result<Arc<Text>, Error> {
         if let Some(known) = self.dynamic.get(sql) {
             return Ok(known.clone());
         }
-        let text = Arc::new(Text::read(sql, Sql::Statement, TextSource::User)?.allowed()?);
+        let text = Arc::new(Text::read(sql, Sql::Statement, catalog, TextSource::User)?.allowed()?);
         if self.dynamic.recurs(sql) {
             self.dynamic.insert(sql, text.clone());
         }

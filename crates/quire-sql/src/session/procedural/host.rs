@@ -78,7 +78,7 @@ impl<'a> SessionHost<'a> {
     fn load(&mut self, query: &Query<'_>) -> Result<(Arc<Text>, Arc<Variant>), Error> {
         let text = match query {
             Query::Prepared(prepared, _) => text_of(prepared).clone(),
-            Query::Text(sql, _) => self.session.procedural.dynamic_text(sql)?,
+            Query::Text(sql, _) => self.session.procedural.dynamic_text(sql, &self.session.statement.cell.catalog())?,
         };
         let variant = text.variants.load(query, &mut self.values).map_err(inner)?.into_owned();
         Ok((text, variant))
@@ -100,7 +100,8 @@ impl<'a> SessionHost<'a> {
 
 impl Host for SessionHost<'_> {
     fn prepare(&mut self, sql: &str, kind: Sql, mentions: Vec<Mention>, conflict: Conflict) -> Result<Box<dyn Any + Send + Sync>, Error> {
-        Ok(Box::new(Arc::new(Text::read(sql, kind, TextSource::Stored)?.allowed()?.with_variables(
+        let catalog = self.session.statement.cell.catalog();
+        Ok(Box::new(Arc::new(Text::read(sql, kind, &catalog, TextSource::Stored)?.allowed()?.with_variables(
             mentions,
             conflict,
             &self.session.statement,

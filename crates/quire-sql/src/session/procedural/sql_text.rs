@@ -9,6 +9,7 @@ use quire_syntax::parse;
 use quire_syntax::parse::{ParsedStatement, TextSource};
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::Command;
+use quire_types::Catalog;
 use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
 
 use crate::SqlError;
@@ -34,11 +35,11 @@ pub(crate) struct Text {
 
 impl Text {
     /// Parses a SQL statement or expression of a PL/pgSQL function. Fails with 42601 unless the text is exactly one statement.
-    pub(crate) fn read(sql: &str, kind: Sql, from: TextSource) -> Result<Text, Error> {
+    pub(crate) fn read(sql: &str, kind: Sql, catalog: &Catalog, from: TextSource) -> Result<Text, Error> {
         let prefix_length = if kind == Sql::Expression { SELECT.len() } else { 0 };
         let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
         let source = SourceText::from(Arc::<str>::from(text));
-        let mut parsed = parse::split_from(&source, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
+        let mut parsed = parse::split_body(&source, catalog, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
         match (parsed.pop(), parsed.is_empty()) {
             (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), prefix_length, variants: Variants::default() }),
             (None, _) => Err(Error::syntax("missing SQL statement")),

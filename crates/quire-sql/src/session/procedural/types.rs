@@ -6,8 +6,9 @@ use quire_binder::Type as BoundType;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_plpgsql::{CollationSource, Conflict, Error, Mention, ParseContext, RowType, Scalar, Sql, Type};
-use quire_syntax::identifiers::{fold, object_name};
+use quire_syntax::identifiers::{fold, object_name, object_name_in};
 use quire_syntax::parse;
+use quire_syntax::tokens::own_database::OwnDatabase;
 use quire_types::{Catalog, Collation, SqlType, TypeId};
 use sqlparser::ast::{DataType, Expr, SelectItem, SetExpr, Statement};
 
@@ -26,7 +27,7 @@ pub(super) fn collation_of(cx: &StatementContext, mention: &Mention) -> Result<O
         CollationSource::Type => mention.declared.and_then(|(oid, _)| BoundType::new(oid).domain_collation(&catalog).cloned()),
         CollationSource::Written(name) => {
             let names = TextNames { catalog: &catalog, path: &cx.search_path() };
-            Some(names.collation(&object_name(name)?).map_err(SqlError::without_place)?)
+            Some(names.collation(&object_name_in(name, &catalog)?).map_err(SqlError::without_place)?)
         }
         CollationSource::Field(row, name) => collation_of_field(cx, *row, name, &catalog),
         CollationSource::Resolved(collation) => Some(collation.clone()),
@@ -48,8 +49,9 @@ fn collation_of_field(cx: &StatementContext, row: TypeId, name: &str, catalog: &
 pub(crate) fn type_named(cx: &StatementContext, text: &str) -> Result<Type, SqlError> {
     let (path, catalog) = (cx.search_path(), cx.cell.catalog());
     let resolver = Resolver { catalog: &catalog, search_path: &path };
+    let text = OwnDatabase::current(&catalog).leave_out_of(text);
     let Some((name, kind)) = text.rsplit_once('%') else {
-        return Ok(described(BoundType::named(&data_type(text)?, &catalog, &path).map_err(SqlError::without_place)?, &catalog, &path));
+        return Ok(described(BoundType::named(&data_type(&text)?, &catalog, &path).map_err(SqlError::without_place)?, &catalog, &path));
     };
     let name = object_name(name.trim())?;
     match kind.trim().to_lowercase().as_str() {
@@ -155,7 +157,7 @@ impl ParseContext for SessionParseContext<'_> {
         if !self.checks {
             return Ok(());
         }
-        let Err(mut error) = Text::read(sql, kind, parse::TextSource::User) else { return Ok(()) };
+        let Err(mut error) = Text::read(sql, kind, &self.statement.cell.catalog(), parse::TextSource::User) else { return Ok(()) };
         // Convert the character position to a byte offset.
         let place = error.inner.take().map(|(_, position)| position - 1);
         error.at = place.map(|place| sql.char_indices().nth(place).map_or(sql.len(), |(at, _)| at));

@@ -4,6 +4,7 @@ mod conversions;
 mod moment;
 mod number;
 mod object_ids;
+pub(super) mod queries;
 mod run;
 
 use std::collections::HashMap;
@@ -89,6 +90,7 @@ fn each<R>(call: &Call, of: impl Fn(&Run<'_>) -> std::result::Result<Option<R>, 
             path: &paths[text],
             root: documents.value(row),
             variables,
+            moments: &[],
             uses_zone,
             time_context: call.time_context,
             patterns: &patterns,

@@ -112,6 +112,8 @@ pub(super) struct Run<'a> {
     pub(super) path: &'a Path,
     pub(super) root: &'a str,
     pub(super) variables: Option<&'a str>,
+    /// The variables that are dates or times, which JSON would hold as strings.
+    pub(super) moments: &'a [(&'a str, Moment)],
     /// Whether a JSON path's comparisons may use the session's time zone to convert between values with and without a zone.
     pub(super) uses_zone: bool,
     pub(super) time_context: &'a TimeContext<'a>,
@@ -175,6 +177,9 @@ impl<'a> Run<'a> {
     }
 
     fn variable(&self, name: &str) -> Result<Item<'a>, PathError> {
+        if let Some((_, moment)) = self.moments.iter().find(|(known, _)| *known == name) {
+            return Ok(Item::Moment(*moment));
+        }
         let found = self.variables.and_then(|variables| member(variables, &Key::of(name), true));
         found
             .map(|value| Item::Json(Cow::Borrowed(value)))
