@@ -10,6 +10,7 @@ use arrow::util::display::array_value_to_string;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::datasource::MemTable;
 use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, collect_partitioned, displayable};
@@ -73,7 +74,9 @@ fn session(rows: &[Row], partitions: usize, batch_rows: usize, memory: usize) ->
         parts[number % partitions].push(batch.slice(start, batch_rows.min(rows.len() - start)));
     }
     let config = SessionConfig::new().with_batch_size(batch_rows).with_target_partitions(partitions).with_repartition_file_scans(false);
-    let session = SessionContext::new_with_config_rt(config, RuntimeEnvBuilder::new().with_memory_limit(memory, 1.0).build_arc().unwrap());
+    // The pool is fair, as the engine's is. In a greedy one, a partition may take the memory that another needs in order to spill.
+    let runtime = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory)));
+    let session = SessionContext::new_with_config_rt(config, runtime.build_arc().unwrap());
     session.register_table("t", Arc::new(MemTable::try_new(batch.schema(), parts).unwrap())).unwrap();
     session
 }
@@ -139,7 +142,7 @@ fn groups_that_do_not_fit_in_memory_spill() {
     let rows: Vec<Row> = (0..30_000).map(|row| (Some(row % 20_000), Some(format!("{:40}", row % 20_000)), Some(row.into()))).collect();
     let query = "SELECT k, s, sum(v) FROM t GROUP BY k, s";
     for partitions in [1, 2] {
-        let small = session(&rows, partitions, 256, 2 << 20);
+        let small = session(&rows, partitions, 256, 3 << 20);
         let (groups, plan) = answer(&small, query, true);
         assert!(groups == answer(&session(&rows, partitions, 256, 1 << 30), query, false).0);
         assert!(plan.metrics().unwrap().spilled_rows() > Some(0));
