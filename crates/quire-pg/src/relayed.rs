@@ -206,7 +206,7 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
             )));
         }
         options.login = Some(login);
-        (take_place(options.is_superuser())?, open_session(shared, options)?)
+        (take_place(options.is_superuser())?, open_session(shared, options).await?)
     } else {
         (take_place(hello.is_superuser)?, quire_sql::resume_session(&shared.engine, options, &state).await.map_err(WireError::Protocol)?)
     };

@@ -1,9 +1,10 @@
 //! The startup phase of a connection: TLS negotiation, cancel requests, the startup packet and authentication.
 
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use pgwire::messages::startup::{Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey, Startup};
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In, ProtocolVersion};
 use quire_error::sqlstate;
@@ -72,7 +73,7 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
     }
     let (pid, secret) = (options.backend_pid, options.cancel_secret.clone());
     let client_info = ClientInfo { user: options.user.clone(), database: options.database.clone(), peer, pid };
-    let session = match open_session(shared, options) {
+    let session = match open_session(shared, options).await {
         Ok(session) => session,
         Err(error) => return refuse(wire, error).await,
     };
@@ -83,9 +84,9 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
     drop(place);
 }
 
-pub(crate) fn open_session(shared: &ServerState, options: SessionOptions) -> Result<Session, WireError> {
+pub(crate) async fn open_session(shared: &ServerState, options: SessionOptions) -> Result<Session, WireError> {
     let peer = options.peer.clone();
-    let session = catch_unwind(AssertUnwindSafe(|| quire_sql::open_session(&shared.engine, options))).unwrap_or_else(|_| {
+    let session = AssertUnwindSafe(quire_sql::open_session(&shared.engine, options)).catch_unwind().await.unwrap_or_else(|_| {
         tracing::error!(%peer, page = "docs/operating/statement-panic.md", "opening a session panicked");
         Err(SqlError::internal("the session could not be opened because of a bug; the server's log has more"))
     });

@@ -123,6 +123,7 @@ pub(crate) fn touch(memory: ByteSize) -> Shutdown {
     let (blocks, done) = (memory.as_u64() as usize / BLOCK_BYTES, Shutdown::new());
     let signal = done.clone();
     let touched = move || {
+        crate::life::lower_priority();
         drop((0..blocks).map_while(|_| block()).collect::<Vec<_>>());
         signal.trigger();
     };

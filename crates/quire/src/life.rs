@@ -54,7 +54,8 @@ impl ComputeThreads {
     }
 }
 
-fn lower_priority() {
+/// Gives the calling thread the priority of the threads that run statements.
+pub(crate) fn lower_priority() {
     let priority = ThreadPriorityValue::try_from(WORKING_PRIORITY).expect("it is below 100");
     if let Err(error) = set_current_thread_priority(ThreadPriority::Crossplatform(priority)) {
         tracing::debug!(%error, "a thread for statements keeps its priority");

@@ -94,7 +94,7 @@ pub struct Session {
 
 /// Public methods return boxed futures, because a crate that awaits an unboxed future compiles that future again, with everything it calls.
 impl Session {
-    pub(crate) fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
+    pub(crate) async fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
         let database = engine.database(&options.database)?;
         let settings = Settings::at_login(&options, Some(&database), &engine.known_catalog())?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings));
@@ -102,7 +102,9 @@ impl Session {
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
         let listed = engine.open_sessions.clone().enter(listed);
         let mobility = options.proxy.is_some().then(Box::default);
-        let mut session = Session::with(session_context(engine, options, settings)?, cancel, listed);
+        // A planner takes milliseconds to build. On the serving threads, hundreds of new sessions would delay the node's heartbeats.
+        let statement = threads::spawn_on_workers("open a session", async move { session_context(engine, options, settings) }).await?;
+        let mut session = Session::with(statement, cancel, listed);
         session.mobility = mobility;
         if let Some(view) = session.statement.engine.client.known_view() {
             session.statement.cell.bind_roles(&view.catalog.access);

@@ -290,7 +290,7 @@ pub(super) async fn restore_session(engine: &Arc<Engine>, options: SessionOption
         .ok_or_else(|| SqlError::new(sqlstate::INVALID_CATALOG_NAME, "the session's database has been dropped"))?;
     let login = Some(Login::new(&user, &catalog.access));
     let options = SessionOptions { login, user, database: database.name.clone(), began: Some(began), ..options };
-    let mut session = Session::open(engine.clone(), options)?;
+    let mut session = Session::open(engine.clone(), options).await?;
     state.iter().try_for_each(|entry| session.restore(entry))?;
     // An earlier version hands over only the names of roles.
     session.statement.cell.bind_roles(&catalog.access);

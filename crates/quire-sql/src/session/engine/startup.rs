@@ -132,7 +132,15 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
 }
 
 /// Opens a client's session. Fails with 3D000 for an unknown database, and with 28000 for a role that does not exist or may not log in.
-pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
+pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> BoxFuture<'_, Result<Session, SqlError>> {
+    async move {
+        check_login(engine, &options)?;
+        Session::open(engine.clone(), options).await
+    }
+    .boxed()
+}
+
+fn check_login(engine: &Engine, options: &SessionOptions) -> Result<(), SqlError> {
     let refuse = |code, message| Err(SqlError::new(code, message));
     let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) else {
         return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" does not exist", options.user));
@@ -155,7 +163,7 @@ pub fn open_session(engine: &Arc<Engine>, options: SessionOptions) -> Result<Ses
         return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied for database \"{}\"", database.name))
             .with_detail("User does not have CONNECT privilege."));
     }
-    Session::open(engine.clone(), options)
+    Ok(())
 }
 
 /// Returns how many spill files a sort merges at once. By default DataFusion merges as many as fit in memory, and leaves no room for the
