@@ -44,7 +44,9 @@ impl Lowering<'_> {
                 let base = if call.args.len() > 1 { Some(self.expr(&call.args[0])?) } else { None };
                 self.json_record(signature, base, object, &call.columns, list.ty)
             }
-            Function::Builtin(signature) if signature.name == JsonFunction::Table.internal_name() => self.json_table_row(call, element, list.ty),
+            Function::Builtin(signature) if signature.name == JsonFunction::Table.internal_name() => {
+                self.json_table_row(call, element, list.ty)
+            }
             _ => self.produced_value(element, element_type(list.data_type()), list.ty),
         }
     }

@@ -39,7 +39,8 @@ impl Text {
         let prefix_length = if kind == Sql::Expression { SELECT.len() } else { 0 };
         let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
         let source = SourceText::from(Arc::<str>::from(text));
-        let mut parsed = parse::split_body(&source, catalog, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
+        let mut parsed =
+            parse::split_body(&source, catalog, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
         match (parsed.pop(), parsed.is_empty()) {
             (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), prefix_length, variants: Variants::default() }),
             (None, _) => Err(Error::syntax("missing SQL statement")),
