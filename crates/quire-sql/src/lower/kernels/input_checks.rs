@@ -63,7 +63,7 @@ fn tried(
     }
     let written = args[1].as_literal().and_then(|constant| constant.try_as_str()).flatten();
     let ty = named_type(this, written.ok_or_else(|| SqlError::unsupported("a check of input whose type name is not a constant"))?)?;
-    let (held, checks) = (sql_type_of(&this.field_of(ty)?), DomainChecks::of(this.state, this.cell, ty)?);
+    let (held, checks) = (sql_type_of(this.field_of(ty)?.as_ref()), DomainChecks::of(this.state, this.cell, ty)?);
     let config = this.state.config_options().clone();
     let run = move |args: &[ColumnarValue]| -> datafusion::common::Result<ColumnarValue> {
         let texts = arrow::compute::cast(&args[0].to_array(1)?, &DataType::Utf8View)?;
