@@ -111,46 +111,51 @@ impl SystemRelations for SystemSchema {
                 let batch = rows::batch(relation, &schema, &rows)?;
                 return Ok(Some(Arc::new(MemTable::try_new(schema, vec![vec![batch]])?) as Arc<dyn TableProvider>));
             }
-            let mut batches = vec![];
-            let known = match (name, fixed_rows::batch(relation)?) {
-                ("pg_description", Some(rows)) => Some(comments::fixed_descriptions(&self.cell.get().catalog, rows)?),
-                (_, rows) => rows,
-            };
-            batches.extend(known);
-            batches.extend(system_batch(relation)?);
-            let mut scope = self.cell.get();
-            let path = self.cell.settings().lock().search_path();
-            let role = self.cell.identity().map_err(|e| DataFusionError::External(Box::new(e)))?.current;
-            let is_own_view = self.schema == "information_schema" && !scope.catalog.access.is_superuser(role);
-            if is_own_view {
-                scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
-            }
-            let seen = VisibleCatalog::of(&self.cell, &scope, &path);
-            let few = sought.and_then(|sought| narrowing::listed(&seen, name, sought));
-            let seen = seen.listing(few.as_ref().unwrap_or(seen.catalog));
-            let make = || {
-                let rows = self.rows(&seen, name);
-                // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
-                quire_kit::cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
-                rows::batch(relation, &schema, &rows)
-            };
-            let settings = self.cell.settings().lock().in_force().clone();
-            let display = (path.to_vec(), settings.planning.time_zone.to_string(), settings.planning.style);
-            let of_users = match name {
-                // These depend on more than definitions, so they are not cached.
-                "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
-                _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
-                _ if is_own_view => make()?,
-                // The cache has the rows of all relations or of none.
-                "pg_class" if few.is_some() => classes::with_sizes(&make()?, &seen)?,
-                _ if few.is_some() => make()?,
-                "pg_class" => classes::with_sizes(&seen.known.rows(relation, display, make)?, &seen)?,
-                _ => seen.known.rows(relation, display, make)?,
-            };
-            batches.push(of_users);
-            Ok(Some(Arc::new(MemTable::try_new(schema, vec![batches])?)))
+            Ok(Some(Arc::new(MemTable::try_new(schema, vec![self.defined_rows(name, sought)?])?)))
         }
         .boxed()
+    }
+
+    fn defined_rows(&self, name: &str, sought: Option<&Sought>) -> Result<Vec<RecordBatch>> {
+        let Some(relation) = relations::find_in(self.version(), self.schema, name) else { return Ok(vec![]) };
+        let mut batches = vec![];
+        let known = match (name, fixed_rows::batch(relation)?) {
+            ("pg_description", Some(rows)) => Some(comments::fixed_descriptions(&self.cell.get().catalog, rows)?),
+            (_, rows) => rows,
+        };
+        batches.extend(known);
+        batches.extend(system_batch(relation)?);
+        let mut scope = self.cell.get();
+        let path = self.cell.settings().lock().search_path();
+        let role = self.cell.identity().map_err(|e| DataFusionError::External(Box::new(e)))?.current;
+        let is_own_view = self.schema == "information_schema" && !scope.catalog.access.is_superuser(role);
+        if is_own_view {
+            scope.catalog = Arc::new(access::visible_to(role, &scope.catalog));
+        }
+        let seen = VisibleCatalog::of(&self.cell, &scope, &path);
+        let few = sought.and_then(|sought| narrowing::listed(&seen, name, sought));
+        let seen = seen.listing(few.as_ref().unwrap_or(seen.catalog));
+        let make = || {
+            let rows = self.rows(&seen, name);
+            // A cancelled statement leaves definitions unprinted, and such rows must not be cached.
+            quire_kit::cancel::check().map_err(|_| sql_error(SqlError::cancelled()))?;
+            rows::batch(relation, &relation.arrow(), &rows)
+        };
+        let settings = self.cell.settings().lock().in_force().clone();
+        let display = (path.to_vec(), settings.planning.time_zone.to_string(), settings.planning.style);
+        let of_users = match name {
+            // These depend on more than definitions, so they are not cached.
+            "pg_settings" | "pg_sequences" | "pg_prepared_statements" | "pg_cursors" | "enabled_roles" | "applicable_roles" => make()?,
+            _ if name.starts_with("pg_stat") || name == "pg_timezone_names" => make()?,
+            _ if is_own_view => make()?,
+            // The cache has the rows of all relations or of none.
+            "pg_class" if few.is_some() => classes::with_sizes(&make()?, &seen)?,
+            _ if few.is_some() => make()?,
+            "pg_class" => classes::with_sizes(&seen.known.rows(relation, display, make)?, &seen)?,
+            _ => seen.known.rows(relation, display, make)?,
+        };
+        batches.push(of_users);
+        Ok(batches)
     }
 }
 

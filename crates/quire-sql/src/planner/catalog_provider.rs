@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arrow::record_batch::RecordBatch;
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider, TableProvider};
 use datafusion::common::Result;
 use datafusion::execution::SessionState;
@@ -16,10 +17,13 @@ use crate::lower::query::sought_relations::Sought;
 pub(crate) trait SystemRelations: SchemaProvider {
     /// Opens a relation. With `sought`, the rows about other relations may be left out.
     fn open<'a>(&'a self, name: &'a str, sought: Option<&'a Sought>) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>>>;
+
+    /// Returns the rows of a relation that has no secrets and asks no other node. `sought` has the same meaning as in `open`.
+    fn defined_rows(&self, name: &str, sought: Option<&Sought>) -> Result<Vec<RecordBatch>>;
 }
 
 /// Returns a session's `pg_catalog` or `information_schema`.
-pub(super) fn system_schema(state: &SessionState, name: &str) -> Option<Arc<dyn SystemRelations>> {
+pub(crate) fn system_schema(state: &SessionState, name: &str) -> Option<Arc<dyn SystemRelations>> {
     let catalog = state.catalog_list().catalog(DATABASE)?;
     let schemas = catalog.downcast_ref::<Database>()?.system.read();
     schemas.get(name).cloned()

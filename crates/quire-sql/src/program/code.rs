@@ -101,6 +101,7 @@ pub(super) enum Instruction {
         number: u64,
         types: Vec<SqlType>,
     },
+    Catalog(Box<CatalogCode>),
     Clear(usize),
     /// An interpreter instruction that appends a row to the row buffer with this index. The row's values come from the slots (registers)
     /// assigned to that buffer.
@@ -174,6 +175,14 @@ pub(super) struct ScanCode {
     pub(super) strict: Vec<Slot>,
     pub(super) demand: Demand,
     pub(super) is_single: bool,
+}
+
+/// The operands of the instruction that fills a buffer with rows of a system catalog. They mirror the plan's `CatalogRead`.
+pub(super) struct CatalogCode {
+    pub(super) buffer: usize,
+    pub(super) name: [&'static str; 2],
+    pub(super) key: Option<(&'static str, Slot)>,
+    pub(super) columns: Vec<(usize, SqlType)>,
 }
 
 /// The operands of the instruction that computes a window function over the sorted rows of a buffer.

@@ -131,6 +131,7 @@ impl Writer<'_> {
             Operator::Row | Operator::Keys { .. } | Operator::Iterations(_) => PlanNode::new("Result", below),
             Operator::Scan(scan) => self.scan(scan, plan)?,
             Operator::Functions(..) => PlanNode::new("Function Scan", below),
+            Operator::Catalog(read) => PlanNode::scan(read.name[1], None),
             Operator::Ephemeral(..) => PlanNode::new("Named Tuplestore Scan", below),
             Operator::With { number, is_working_table, .. } => {
                 let (kind, name) = (if *is_working_table { "WorkTable Scan" } else { "CTE Scan" }, &self.of.plan.with[*number].name);

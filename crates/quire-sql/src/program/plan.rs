@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
+use quire_binder::Type;
 use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
 use quire_table::access::{AccessPath, TableAccess};
 use quire_table::cursor::Direction;
@@ -17,6 +18,8 @@ use crate::transaction::row_keys::RowKey;
 
 /// The cost of one index search, in rows read.
 pub(super) const SEEK_COST: u64 = 8;
+/// The cost of asking a system catalog for the rows about one object.
+pub(super) const CATALOG_COST: u64 = 64;
 
 /// The plan of a whole query that is to run in the row-at-a-time interpreter instead of DataFusion.
 pub(super) struct QueryPlan {
@@ -67,6 +70,7 @@ pub(super) enum Operator {
     /// Yields the rows of table functions in the given columns. An extra last column is the ordinality.
     Functions(Vec<TableFunction>, Vec<Id>),
     Ephemeral(u64, Vec<Column>),
+    Catalog(Box<CatalogRead>),
     /// Reads a WITH query; within its recursive term, the rows of the previous iteration.
     With {
         number: usize,
@@ -114,6 +118,16 @@ pub(super) enum Operator {
     /// Locks rows for a clause such as FOR UPDATE. With the ids of the LIMIT and OFFSET counters above it, locks only as many rows as those
     /// need.
     Lock(Vec<Arc<LockTarget>>, Option<[Id; 2]>),
+}
+
+/// A read of a system catalog.
+pub(super) struct CatalogRead {
+    /// The catalog's schema and its name.
+    pub(super) name: [&'static str; 2],
+    /// The name of a column, and the value that the rows must have in it. Without a key all rows are read.
+    pub(super) key: Option<(&'static str, Expr)>,
+    /// The columns to read: each one's position in the catalog, its id in the plan and its type.
+    pub(super) columns: Vec<(usize, (Id, Type))>,
 }
 
 /// A scan of one table, excluding its partitions.
@@ -286,6 +300,7 @@ impl Operator {
             Operator::Scan(scan) => scan.search.values().flatten().for_each(visit),
             Operator::Compute(values) => values.iter().for_each(|(_, value)| visit(value)),
             Operator::Keys { array, .. } => visit(array),
+            Operator::Catalog(read) => read.key.iter().for_each(|(_, value)| visit(value)),
             Operator::Functions(functions, _) => functions.iter().for_each(|function| visit(&function.expr)),
             Operator::Filter(exprs) | Operator::Distinct(exprs) | Operator::Route { key: exprs, .. } => exprs.iter().for_each(visit),
             Operator::SetOp { keys, .. } => keys.iter().for_each(visit),

@@ -33,6 +33,7 @@ pub(super) struct Survey {
     pub(super) changes_settings: bool,
     takes_locks: bool,
     has_windows: bool,
+    reads_catalogs: bool,
     queries: usize,
     nodes: usize,
 }
@@ -48,6 +49,8 @@ impl Survey {
         });
         // A program reads all rows of a window before a limit stops it, and computes their keys twice.
         is_supported &= !(survey.has_windows && survey.has_effects);
+        // A program that reads system catalogs must be able to give up, since their sizes are not estimated.
+        is_supported &= !survey.reads_catalogs || survey.tables.is_empty() && !survey.has_effects;
         // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
         (is_supported && (!survey.takes_locks || survey.tables.is_empty())).then_some(survey)
     }
@@ -99,7 +102,8 @@ impl Survey {
             Source::Table(table) if table.sample.is_none() => self.tables.push(table.def.0.clone()),
             Source::Cte(id) => self.with_references.push(*id),
             Source::View(_, Some(_)) | Source::Subquery(_) | Source::Functions { .. } | Source::Ephemeral(_) => {}
-            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::System(..) => return false,
+            Source::System(..) => self.reads_catalogs = true,
+            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) => return false,
         }
         true
     }

@@ -51,6 +51,7 @@ impl Pass {
                 scan.columns.retain(|(_, id)| self.needed.contains(id));
                 scan.row_id.take_if(|id| !self.needed.contains(id));
             }
+            Operator::Catalog(read) => read.columns.retain(|(_, (id, _))| self.needed.contains(id)),
             Operator::Compute(values) => values.retain(|(id, value)| self.needed.contains(id) || value.is_volatile()),
             Operator::Group(grouping) => grouping.aggregates.retain(|(id, _)| self.needed.contains(id)),
             Operator::Window(window) => window.calls.retain(|(id, _)| self.needed.contains(id)),
@@ -80,6 +81,7 @@ fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
         Operator::Scan(scan) => ids.extend(scan.columns.iter().map(|(_, id)| *id).chain(scan.row_id)),
         Operator::Functions(_, own) | Operator::With { ids: own, .. } => ids.extend(own),
         Operator::Ephemeral(_, columns) => ids.extend(columns.iter().map(|column| column.id)),
+        Operator::Catalog(read) => ids.extend(read.columns.iter().map(|(_, (id, _))| *id)),
         Operator::Compute(values) => ids.extend(values.iter().map(|(id, _)| *id)),
         Operator::Window(window) => ids.extend(window.calls.iter().map(|(id, _)| *id)),
         Operator::Group(grouping) => {

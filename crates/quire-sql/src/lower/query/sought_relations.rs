@@ -63,6 +63,17 @@ pub(crate) enum Sought {
     Dependent(Arc<Sought>),
 }
 
+impl Sought {
+    /// Returns the objects for which a catalog must build rows if one of its columns has this oid or name. `None` means all.
+    pub(crate) fn in_column(self, catalog: &str, column: &str) -> Option<Sought> {
+        if KEYS.contains(&(catalog, column)) {
+            return Some(self);
+        }
+        let mut links = LINKS.into_iter().filter(|(own, from, to, _)| (*own, *from) == (catalog, column) && KEYS.contains(&(catalog, to)));
+        links.next()?.3.after(self)
+    }
+}
+
 /// The way from what one column names to what another column of the same row names.
 #[derive(Clone, Copy)]
 enum Step {
@@ -234,7 +245,7 @@ fn text(expr: &Expr) -> Option<Arc<str>> {
 }
 
 /// Returns the expression below the casts that keep its value.
-fn without_casts(mut expr: &Expr) -> &Expr {
+pub(crate) fn without_casts(mut expr: &Expr) -> &Expr {
     while let ExprKind::Cast(value, _) = &expr.kind
         && (is_oid(expr.ty) && is_oid(value.ty) || expr.ty == Type::TEXT && is_text(value.ty))
     {
@@ -243,11 +254,11 @@ fn without_casts(mut expr: &Expr) -> &Expr {
     expr
 }
 
-fn is_oid(ty: Type) -> bool {
+pub(crate) fn is_oid(ty: Type) -> bool {
     matches!(ty, Type::OID | Type::REGCLASS)
 }
 
-fn is_text(ty: Type) -> bool {
+pub(crate) fn is_text(ty: Type) -> bool {
     matches!(ty, Type::NAME | Type::TEXT | Type::VARCHAR)
 }
 

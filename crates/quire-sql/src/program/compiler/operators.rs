@@ -5,9 +5,9 @@ use quire_types::KeyKind;
 
 use super::Compiler;
 use crate::base::row_value::RowValue;
-use crate::program::code::{Demand, Instruction, Label, ScanCode};
+use crate::program::code::{CatalogCode, Demand, Instruction, Label, ScanCode};
 use crate::program::expr::{RowFunction, ValueKey};
-use crate::program::plan::{Operator, Plan, Scan};
+use crate::program::plan::{CatalogRead, Operator, Plan, Scan};
 
 impl Compiler<'_> {
     pub(super) fn operator(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
@@ -23,6 +23,7 @@ impl Compiler<'_> {
                 self.push(Instruction::Ephemeral { buffer, number: *number, types });
                 Some(self.labeled(Instruction::Load(buffer, done)))
             }
+            Operator::Catalog(read) => self.catalog_read(read, done),
             Operator::With { number, ids, is_working_table } => Some(self.with_scan(*number, ids, *is_working_table, done)),
             Operator::Iterations(number) => Some(self.iterations(*number, done)),
             Operator::Reset(number) => {
@@ -79,6 +80,18 @@ impl Compiler<'_> {
         self.push(Instruction::Seek(number, done));
         let next = self.labeled(Instruction::Step(number, done));
         Some(if is_single { done } else { next })
+    }
+
+    fn catalog_read(&mut self, read: &CatalogRead, done: Label) -> Option<Label> {
+        let key = read.key.as_ref().map(|(column, _)| (*column, self.new_slot()));
+        read.key.iter().zip(key).try_for_each(|((_, value), (_, slot))| self.evaluate(value, None, slot))?;
+        let columns = read.columns.iter().map(|(place, (_, ty))| Some((*place, ty.sql_type(self.catalog)?))).collect::<Option<_>>()?;
+        let slots = read.columns.iter().map(|(_, (id, _))| self.slot_of(*id)).collect();
+        let buffer = self.cleared_buffer(slots);
+        // A catalog may have to build the rows of all objects.
+        self.program.is_cheap = false;
+        self.push(Instruction::Catalog(Box::new(CatalogCode { buffer, name: read.name, key, columns })));
+        Some(self.labeled(Instruction::Load(buffer, done)))
     }
 
     fn keys(&mut self, id: Id, list: &Expr, descending: bool, done: Label) -> Option<Label> {

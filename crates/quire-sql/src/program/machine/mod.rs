@@ -1,6 +1,7 @@
 //! Runs a row program. Instructions run in a synchronous loop, which is left only to wait: for a page, a lock, a subquery or a function.
 
 mod buffers;
+mod catalogs;
 mod locks;
 mod read_sets;
 mod scans;
@@ -18,6 +19,7 @@ use quire_table::cursor::CursorCounts;
 use quire_table::execution::held_rows::Charge;
 
 use self::buffers::Buffer;
+use self::catalogs::CatalogRows;
 use self::scans::OpenScan;
 use super::code::{Instruction, Label, Program, Slot};
 use super::expr::{Frame, Runtime};
@@ -67,6 +69,7 @@ pub(super) struct Machine<'a> {
     slots: Vec<RowValue>,
     buffers: Vec<Buffer>,
     scans: Vec<Option<OpenScan>>,
+    catalogs: Vec<CatalogRows>,
     result: ValueRows,
     pub(super) work: u64,
     slice_end: u64,
@@ -112,6 +115,7 @@ impl<'a> Machine<'a> {
             slots: std::iter::repeat_with(RowValue::default).take(program.slots).collect(),
             buffers: program.buffers.iter().map(|slots| Buffer::new(slots.len())).collect(),
             scans: program.scans.iter().map(|_| None).collect(),
+            catalogs: vec![],
             result: ValueRows::new(program.outputs.len()),
             work: 0,
             slice_end: SLICE_WORK,
@@ -138,6 +142,8 @@ impl<'a> Machine<'a> {
             Err(error) if self.may_give_up && error.code.starts_with(sqlstate::class::DATA_EXCEPTION) && !self.program.scans.is_empty() => {
                 Ok(None)
             }
+            // Functions that describe an object refuse objects of other kinds, with errors of any class.
+            Err(_) if self.may_give_up && !self.catalogs.is_empty() && cancel::check().is_ok() => Ok(None),
             ended => {
                 self.close_scans();
                 ended.map(|()| Some(std::mem::take(&mut self.result)))
@@ -211,6 +217,7 @@ impl<'a> Machine<'a> {
             Instruction::Lock(_) | Instruction::Functions(..) | Instruction::Accumulate(_, _, false) => return Ok(Flow::Wait),
             Instruction::Count(counter) => self.count(*counter),
             Instruction::Ephemeral { buffer, number, types } => self.fill_with_ephemeral(*buffer, *number, types)?,
+            Instruction::Catalog(code) => self.fill_with_catalog(code)?,
             Instruction::Keys { buffer, array, element, key, descending } => {
                 self.fill_with_keys(*buffer, &self.slots[*array].elements(*element), key.as_ref(), *descending)?;
             }

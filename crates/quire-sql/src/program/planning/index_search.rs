@@ -51,7 +51,7 @@ impl KeyList {
     }
 }
 
-fn length_of(array: &Expr) -> f64 {
+pub(super) fn length_of(array: &Expr) -> f64 {
     if let ExprKind::Array(elements) = &array.without_implicit_casts().kind { elements.len() as f64 } else { UNKNOWN_ROWS }
 }
 

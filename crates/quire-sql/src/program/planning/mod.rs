@@ -2,6 +2,7 @@
 //!
 //! Estimates are optimistic wherever a run finds out cheaply that they were wrong.
 
+mod catalogs;
 mod derived_tables;
 mod from_list;
 mod grouping;
