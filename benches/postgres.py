@@ -41,8 +41,9 @@ class Postgres:
         name: str = "postgres",
         settings: Mapping[str, object] | None = None,
         copy_of: "Postgres | None" = None,
+        bin: pathlib.Path | None = None,
     ) -> None:
-        self.bin, self.port, self.data = programs(), free_ports(1), work / name
+        self.bin, self.port, self.data = bin or programs(), free_ports(1), work / name
         self.data.mkdir()
         self.user: list[str] = []
         if os.geteuid() == 0:

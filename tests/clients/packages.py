@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -14,8 +15,8 @@ from .servers import Failed
 LAST_WORDS = 400
 
 
-def call(*command: str | pathlib.Path, cwd: pathlib.Path | None = None, env: dict[str, str] | None = None) -> None:
-    """A program of which only the failure is interesting."""
+def call(*command: str | pathlib.Path, cwd: pathlib.Path | None = None, env: dict[str, str] | None = None) -> str:
+    """Runs a program that must succeed, and returns its output."""
     try:
         done = subprocess.run(
             [str(word) for word in command], cwd=cwd, env={**os.environ, **(env or {})}, capture_output=True, text=True, check=False
@@ -24,6 +25,7 @@ def call(*command: str | pathlib.Path, cwd: pathlib.Path | None = None, env: dic
         raise Failed(f"{command[0]} is not installed") from error
     if done.returncode != 0:
         raise Failed(f"{' '.join(map(str, command[:4]))}…: {(done.stderr or done.stdout).strip()[-LAST_WORDS:]}")
+    return done.stdout
 
 
 class Shelf:
@@ -81,13 +83,16 @@ class Shelf:
             call("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, *channel, f"{package}=={version}")
         return prefix / "bin"
 
-    def debian_source(self, package: str, version: str | None = None) -> pathlib.Path:
-        """What Debian builds the package from, for suites that are in no other package. The newest, if no version is asked for."""
+    def debian_source(self, package: str, version: str | None = None, release: str | None = None) -> pathlib.Path:
+        """What Debian builds the package from, for suites that are in no other package. The newest, if no version is asked for.
+
+        It comes from the machine's own release of Debian, unless another is named.
+        """
         if package in self.sources:
             return self.sources[package]
         folder = self.folder / f"debian-{package}"
         if not (found := unpacked(folder)):
-            apt = self.apt()
+            apt = self.apt(release)
             shutil.rmtree(folder, ignore_errors=True)
             folder.mkdir()
             call("apt-get", "source", "-qq", f"{package}={version}" if version else package, cwd=folder, env=apt)
@@ -107,12 +112,27 @@ class Shelf:
                 (pathlib.Path(scratch) / "unpacked").rename(folder)
         return folder
 
+    def debian_tree(self, packages: Sequence[str]) -> pathlib.Path:
+        """A folder with the files of these packages and of all that they depend on, except the C library.
+
+        Nothing is installed, so no package's script runs, and no service is started or enabled.
+        """
+        plan = call("apt-get", "install", "--simulate", "--no-install-recommends", "-o", "Dir::State::status=/dev/null", *packages)
+        needed = {line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")}
+        folder = self.debian_files([*packages, *sorted(needed - {*packages, "libc6"})])
+        for link in filter(pathlib.Path.is_symlink, list(folder.rglob("*"))):
+            # An absolute link would lead to the machine's own files.
+            if (target := link.readlink()).is_absolute():
+                link.unlink()
+                link.symlink_to(os.path.relpath(folder / target.relative_to("/"), link.parent))
+        return folder
+
     def debian_jars(self, packages: Sequence[str]) -> list[pathlib.Path]:
         return sorted((self.debian_files(packages) / "usr" / "share" / "java").glob("*.jar"))
 
-    def apt(self) -> dict[str, str]:
+    def apt(self, release: str | None = None) -> dict[str, str]:
         """The machine's package lists with their sources, in a folder of ours: its own settings stay as they are."""
-        folder = self.folder / "apt"
+        folder = self.folder / (f"apt-{release}" if release else "apt")
         for part in ("lists/partial", "cache/archives/partial", "parts"):
             (folder / part).mkdir(parents=True, exist_ok=True)
         etc = pathlib.Path("/etc/apt")
@@ -122,12 +142,26 @@ class Shelf:
                     f"deb-src{line[3:]}" if line.startswith("deb ") else line.replace("Types: deb", "Types: deb-src") for line in text.splitlines()
                 )
                 (folder / "parts" / path.name).write_text("\n".join(lines) + "\n")
+        if release:
+            choose_release(folder / "parts", release)
         places = {"Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": "parts", "Dir::State::Lists": "lists", "Dir::Cache": "cache"}
         settings = (f'{name} "{place if place.startswith("/") else folder / place}";\n' for name, place in places.items())
         (folder / "apt.conf").write_text("".join(settings))
         environment = {"APT_CONFIG": str(folder / "apt.conf")}
         call("apt-get", "update", "-qq", env=environment)
         return environment
+
+
+def choose_release(parts: pathlib.Path, release: str) -> None:
+    """Replaces apt's sources in the folder with one release from the same mirror of Debian."""
+    files = sorted(parts.iterdir())
+    lines = (line for file in files for line in file.read_text().splitlines() if line.startswith(("deb-src ", "URIs:")))
+    mirrors = [found[0] for line in lines if (found := re.search(r"\w+://\S+/debian/?(?!\S)", line))]
+    if not mirrors:
+        raise Failed("apt's sources name no mirror of Debian")
+    for file in files:
+        file.unlink()
+    (parts / "release.list").write_text(f"deb-src {mirrors[0]} {release} main\n")
 
 
 def unpacked(folder: pathlib.Path) -> list[pathlib.Path]:
