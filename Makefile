@@ -260,6 +260,9 @@ isolation-slice:
 		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update multiple-cic nowait-3 skip-locked-3 update-conflict-out; \
 	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
 
+compatibility: setup-tests release ## compare with PostgreSQL 18: its regression files, dumps of Pagila, migrations; ONLY= chooses parts
+	@scripts/elastic.sh $(BIN) compatibility --packages $(CACHE)/clients
+
 kubernetes: setup-tests release ## try the Helm chart on a real cluster of one node; needs root. FROM=path upgrades from that program
 	@PYTHONPATH=tests:benches python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes \
 		$(if $(FROM),--before $(abspath $(FROM)))
@@ -269,7 +272,7 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions
-BENCHES_WITH_POSTGRESQL := applications documents pgbench results scaling statements steady storage tpch versions
+BENCHES_WITH_POSTGRESQL := applications catalogs documents pgbench results scaling sequences statements steady storage tpch versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
