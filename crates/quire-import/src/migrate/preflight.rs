@@ -32,7 +32,7 @@ const UNSUPPORTED: &Checks = &[("EXISTS (SELECT FROM pg_largeobject_metadata)", 
 
 const NOTES: &Checks = &[
     (
-"(SELECT datcollate !~ '^(C|POSIX)($|[.])' AND to_json(d) ->> 'datlocprovider' IS DISTINCT FROM 'i' FROM pg_database d WHERE datname = current_database())
+"(SELECT datcollate !~ '^(C|POSIX)($|[.])' AND coalesce(to_json(d) ->> 'datlocprovider', 'c') = 'c' FROM pg_database d WHERE datname = current_database())
          OR EXISTS (SELECT FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation WHERE collprovider = 'c' AND collcollate !~ '^(C|POSIX)($|[.])')",
 "the source has collations of libc, for which Quire takes ICU's rules: punctuation may sort differently",
 ),
@@ -59,10 +59,11 @@ impl Findings {
     }
 
     /// Adds a note if the source and target databases have different locales, so that text without an explicit collation would sort
-    /// differently.
+    /// differently. Each locale of the built-in provider sorts by code point, as C does.
     pub(super) async fn add_locale(&mut self, source: &Source, target: &Session) -> Result<()> {
         const OPTIONS: &str = "SELECT CASE WHEN j ->> 'datlocprovider' = 'i'
                 THEN format('LOCALE_PROVIDER icu ICU_LOCALE %L', coalesce(j ->> 'daticulocale', j ->> 'datlocale'))
+                WHEN j ->> 'datlocprovider' = 'b' THEN 'LOCALE ''C'''
                 ELSE format('LOCALE %L', regexp_replace(j ->> 'datcollate', '^(C|POSIX)($|[.].*)', 'C')) END
             FROM (SELECT to_json(d) AS j FROM pg_database d WHERE datname = current_database()) own";
         let (wanted, found): (String, String) = (source.session.value(OPTIONS, &[]).await?, target.value(OPTIONS, &[]).await?);
