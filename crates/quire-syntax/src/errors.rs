@@ -43,7 +43,10 @@ pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
         Some(token) => format!("syntax error at or near \"{token}\""),
         None => {
             let plain = text.split(" at Line").next().unwrap_or(&text);
-            format!("syntax error: {plain}")
+            match plain.split_once(" is not allowed in a ").filter(|_| plain.ends_with("merge clause")) {
+                Some((action, _)) => format!("syntax error at or near \"{action}\""),
+                None => format!("syntax error: {plain}"),
+            }
         }
     };
     let out = SqlError::syntax(message);

@@ -25,6 +25,13 @@ impl Binder<'_> {
             self.export(&update.excluded.columns, &of_target);
         }
         self.collate_nodes(&mut |visit| change.walk_mut(visit))?;
+        if let Some(returning) = &mut returning {
+            returning.versions.iter().for_each(|version| self.export(&version.relation.columns, &of_target));
+            for (id, value) in &mut returning.found {
+                let derivation = self.collate_expr(value)?.exported();
+                self.collations.columns.insert(*id, derivation);
+            }
+        }
         let result = returning.as_mut().map_or(Ok(vec![]), |returning| self.collate_each(&mut returning.values))?;
         (change.with, change.returning, change.next_id) = (with, returning, self.new_id());
         Ok(result)

@@ -1,8 +1,9 @@
 //! Prints INSERT, UPDATE, DELETE and MERGE, which appear in the bodies of functions.
 
-use super::{Printer, STEP, when};
+use super::{Printer, Referent, STEP, when};
 use crate::tree::{
-    Action, Assignments, Change, ConflictTarget, Expr, ExprKind, Insert, MergeAction, OnConflict, Overriding, Relation, Step,
+    Action, Assignments, Change, ConflictTarget, Expr, ExprKind, Insert, MatchKind, MergeAction, OnConflict, Overriding, Relation,
+    Returning, Step,
 };
 
 impl<'a> Printer<'a> {
@@ -27,6 +28,7 @@ impl<'a> Printer<'a> {
             }
             Action::Delete => format!(" FROM {name}{}{}", self.sources("USING", &change.from), self.clause("WHERE", 1, &change.filter)),
             Action::Merge(clauses) => {
+                let has_by_source = clauses.iter().any(|clause| clause.kind == MatchKind::OnlyTarget);
                 let clauses = self.list(clauses, "", |printer, clause| {
                     let action = match &clause.action {
                         MergeAction::Insert(insert) => format!("INSERT {}", printer.insert(insert, target, 5)),
@@ -34,7 +36,13 @@ impl<'a> Printer<'a> {
                         MergeAction::Delete => "DELETE".into(),
                         MergeAction::Nothing => "DO NOTHING".into(),
                     };
-                    let matched = printer.keyword("WHEN", 2) + when(!clause.is_matched, "NOT ") + "MATCHED";
+                    let kind = match clause.kind {
+                        MatchKind::Matched => "MATCHED",
+                        MatchKind::OnlySource if has_by_source => "NOT MATCHED BY TARGET",
+                        MatchKind::OnlySource => "NOT MATCHED",
+                        MatchKind::OnlyTarget => "NOT MATCHED BY SOURCE",
+                    };
+                    let matched = printer.keyword("WHEN", 2) + kind;
                     matched + &printer.clause("AND", 3, &clause.condition) + &printer.keyword("THEN", 3) + &action
                 });
                 format!(" INTO {name}{}{}{clauses}", self.sources("USING", &change.from), self.clause("ON", 2, &change.filter))
@@ -42,7 +50,23 @@ impl<'a> Printer<'a> {
         };
         let Some(returning) = &change.returning else { return text };
         let names: Vec<&str> = returning.columns.iter().map(|column| column.name.as_str()).collect();
-        self.targets(text + &self.line(-STEP, 2) + "RETURNING", &returning.values, &names, has_names)
+        let options = self.returning_options(returning);
+        self.targets(text + &self.line(-STEP, 2) + "RETURNING" + &options, &returning.values, &names, has_names)
+    }
+
+    /// Declares `old`, `new` and `merge_action()` for a RETURNING list, and prints its WITH if it needs one. Stored text always declares the
+    /// names, so that no parameter can take their place.
+    fn returning_options(&mut self, returning: &'a Returning) -> String {
+        self.referents.extend(returning.merge_action.map(|id| (id, Referent::Text("MERGE_ACTION()".into()))));
+        let mut options = vec![];
+        for version in &returning.versions {
+            self.declare_relation(&version.relation, &[]);
+            let (name, usual) = (&self.relations[&version.relation.id].0, if version.is_new { "new" } else { "old" });
+            if name != usual || self.is_stored() {
+                options.push(format!("{} AS {}", usual.to_uppercase(), self.name(name)));
+            }
+        }
+        if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
     }
 
     /// Prints the column list and the rows of an INSERT. The line of a single row is indented by `extra`.

@@ -51,7 +51,7 @@ impl Binder<'_> {
             Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY UPDATE")),
             None => None,
         };
-        let returning = self.returning(insert.returning.as_deref())?;
+        let returning = self.returning(insert.returning.as_deref(), &target)?;
         Ok(Change { returning, ..Change::new(target, Action::Insert(Insert { overriding: marks::overriding(insert), ..rows }, conflict)) })
     }
 

@@ -1,13 +1,14 @@
 //! INSERT, UPDATE, DELETE and MERGE.
 //!
-//! A change is first bound as it was written. Expansion, which PostgreSQL calls rewriting, then replaces updatable views, fills in
-//! defaults, finds the arbiter of ON CONFLICT and adds the policies.
+//! A change is first bound as it was written. Expansion, which PostgreSQL calls rewriting, then replaces the `old` and `new` of
+//! RETURNING and updatable views, fills in defaults, finds the arbiter of ON CONFLICT and adds the policies.
 
 mod arbiter;
 mod assignments;
 mod defaults;
 mod insert;
 mod merge;
+mod returning;
 mod rights;
 pub mod updatable;
 
@@ -17,7 +18,7 @@ use sqlparser::ast;
 
 pub use self::arbiter::BoundIndex;
 use crate::tree::walk::Node;
-use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Position, Relation, Returning, Source};
+use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Position, Relation, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -43,6 +44,7 @@ impl Binder<'_> {
 
     fn expand_change(&mut self, change: &mut Change) -> Result<()> {
         let is_read = self.is_read(&change.target);
+        self.expand_versions(change)?;
         let role = self.expand_target(change, is_read)?;
         self.expand_defaults(change)?;
         let has_arbiter = self.find_arbiter(change, role)?;
@@ -57,7 +59,7 @@ impl Binder<'_> {
             None => vec![],
         };
         let filter = update.selection.as_ref().map(|filter| self.change_filter(filter, &target)).transpose()?;
-        let returning = self.returning(update.returning.as_deref())?;
+        let returning = self.returning(update.returning.as_deref(), &target)?;
         let action = Action::Update(self.assignments(&target, &update.assignments)?);
         Ok(Change { from, filter, returning, ..Change::new(target, action) })
     }
@@ -68,7 +70,7 @@ impl Binder<'_> {
         let target = self.changed_factor(&table.relation)?;
         let from = self.sources(delete.using.as_deref().unwrap_or_default())?;
         let filter = delete.selection.as_ref().map(|filter| self.change_filter(filter, &target)).transpose()?;
-        let returning = self.returning(delete.returning.as_deref())?;
+        let returning = self.returning(delete.returning.as_deref(), &target)?;
         Ok(Change { from, filter, returning, ..Change::new(target, Action::Delete) })
     }
 
@@ -107,15 +109,6 @@ impl Binder<'_> {
         let table = self.cast(target.hidden(HiddenColumn::TableOid), Type::INT8)?;
         self.call(CURRENT_OF, vec![cursor, table, target.hidden(HiddenColumn::RowId)], at)
     }
-
-    fn returning(&mut self, items: Option<&[ast::SelectItem]>) -> Result<Option<Returning>> {
-        let Some(items) = items else { return Ok(None) };
-        let (values, columns) = self.targets(items, Clause::Returning)?;
-        if values.is_empty() {
-            return Err(SqlError::syntax("RETURNING must have at least one column"));
-        }
-        Ok(Some(Returning { columns, values }))
-    }
 }
 
 /// Rejects system columns in RETURNING that a written row does not have yet, since its location is known only at commit.
@@ -128,7 +121,9 @@ fn check_returned_columns(change: &Change) -> Result<()> {
         true => unknown.extend(is_insert.then_some(Xmax)),
         false => unknown.extend((!is_insert && !table.only && !table.def.has_only_own_rows()).then_some(TableOid)),
     }
-    match hidden_column_in(&returning.values, &change.target, &unknown) {
+    // The rows that ON CONFLICT replaces reach RETURNING without their system columns.
+    let replaced = returning.found.iter().filter(|_| is_insert).map(|(_, value)| value);
+    match hidden_column_in(returning.values.iter().chain(replaced), &change.target, &unknown) {
         Some(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context")),
         None => Ok(()),
     }

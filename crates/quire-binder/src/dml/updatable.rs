@@ -13,7 +13,7 @@ use super::hidden_column_in;
 use crate::names::role_within;
 use crate::tree::walk::{Node, replacing};
 use crate::tree::{
-    Action, Body, Change, CheckKind, Expr, FromItem, HiddenColumn, Id, Query, Relation, RowCheck, Select, Source, definition,
+    Action, Body, Change, CheckKind, Expr, FromItem, HiddenColumn, Id, MergeAction, Query, Relation, RowCheck, Select, Source, definition,
 };
 use crate::{Binder, Result, SqlError};
 
@@ -83,23 +83,20 @@ impl Binder<'_> {
     /// Replaces an updatable view that is a statement's target with its base relation, repeatedly. Returns the role of the innermost view,
     /// whose privileges and policies apply to the table.
     pub(super) fn expand_target(&mut self, change: &mut Change, is_read: bool) -> Result<Option<RoleId>> {
-        let command = match change.action {
-            Action::Insert(..) => PolicyCommand::Insert,
-            Action::Delete => PolicyCommand::Delete,
-            Action::Update(_) | Action::Merge(_) => PolicyCommand::Update,
-        };
+        let (commands, is_insert) = (commands_of(&change.action), matches!(change.action, Action::Insert(..)));
+        let writes = commands.iter().any(|command| *command != PolicyCommand::Delete);
         let (mut role, mut cascades) = (None, false);
         while let Source::View(view, rows) = &mut change.target.source {
             let view = view.clone();
-            if has_instead(view.id, command, self.catalog) {
-                if command != PolicyCommand::Insert {
+            let Some(command) = commands.iter().copied().find(|command| !has_instead(view.id, *command, self.catalog)) else {
+                if !is_insert {
                     *rows = Some(Box::new(self.view_query(&view.0)?));
                 }
                 if hidden_column_in(&change.filter, &change.target, &[HiddenColumn::RowId]).is_some() {
                     return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "WHERE CURRENT OF on a view is not implemented"));
                 }
                 break;
-            }
+            };
             if change.views.iter().any(|(above, _)| *above == view) {
                 return Err(SqlError::new(
                     sqlstate::INVALID_OBJECT_DEFINITION,
@@ -108,12 +105,15 @@ impl Binder<'_> {
             }
             let query = self.changed_view_query(&view.0)?;
             let select = self.replace_view(change, &view, &query, command)?;
+            if commands.iter().any(|command| has_instead(view.id, *command, self.catalog)) {
+                return Err(partial_triggers(&view));
+            }
             role = Some(role_within(&view, self.env.role()?, self.catalog));
             self.require_to_change(change, role);
             if is_read {
                 self.require_on_columns(role, change.table().id, Rights::SELECT, columns_read(select, &change.target));
             }
-            let is_checked = (cascades || view.options.check.is_some()) && command != PolicyCommand::Delete;
+            let is_checked = (cascades || view.options.check.is_some()) && writes;
             cascades |= view.options.check == Some(ViewCheck::Cascaded);
             if let Some(condition) = select.filter.clone().filter(|_| is_checked) {
                 change.checks.insert(0, RowCheck { kind: CheckKind::View, relation: view.name.clone(), name: None, condition });
@@ -125,17 +125,18 @@ impl Binder<'_> {
 
     /// Makes the base relation of a view the target of a data-modifying statement, and returns the view's SELECT.
     fn replace_view<'q>(&mut self, change: &mut Change, view: &ViewDef, query: &'q Query, command: PolicyCommand) -> Result<&'q Select> {
-        let refused = |reason| not_updatable(view, command, reason);
+        let is_merge = matches!(change.action, Action::Merge(_));
+        let refused = |reason| not_updatable(view, command, is_merge, reason);
         let (select, (base, places)) = (plain_select(query).map_err(refused)?, base_relation(query).map_err(refused)?);
         if matches!(&base.source, Source::Table(table) if is_materialized(&table.def, self.catalog)) {
             return Err(refused(NOT_ONE));
         }
-        if command != PolicyCommand::Delete && places.iter().all(Option::is_none) {
+        if !change.assigned_columns().is_empty() && places.iter().all(Option::is_none) {
             return Err(refused("Views that have no updatable columns are not automatically updatable."));
         }
         for (columns, _) in change.assigned_columns() {
             for at in 0..columns.len() {
-                columns[at] = places[columns[at]].ok_or_else(|| computed_column(view, columns[at], command))?;
+                columns[at] = places[columns[at]].ok_or_else(|| computed_column(view, columns[at], command, is_merge))?;
                 if columns[..at].contains(&columns[at]) {
                     return Err(assigned_twice(&base.columns[columns[at]].name));
                 }
@@ -169,6 +170,22 @@ impl Binder<'_> {
     }
 }
 
+/// Returns the commands that a statement applies to rows. A MERGE has one for each clause other than DO NOTHING.
+fn commands_of(action: &Action) -> Vec<PolicyCommand> {
+    let of_merge = |action: &MergeAction| match action {
+        MergeAction::Insert(_) => Some(PolicyCommand::Insert),
+        MergeAction::Update(_) => Some(PolicyCommand::Update),
+        MergeAction::Delete => Some(PolicyCommand::Delete),
+        MergeAction::Nothing => None,
+    };
+    match action {
+        Action::Insert(..) => vec![PolicyCommand::Insert],
+        Action::Update(_) => vec![PolicyCommand::Update],
+        Action::Delete => vec![PolicyCommand::Delete],
+        Action::Merge(clauses) => clauses.iter().filter_map(|clause| of_merge(&clause.action)).collect(),
+    }
+}
+
 /// Returns the columns of its base relation that a view's SELECT reads.
 fn columns_read(select: &Select, base: &Relation) -> Vec<ColumnId> {
     let mut read = HashSet::new();
@@ -182,20 +199,37 @@ fn columns_read(select: &Select, base: &Relation) -> Vec<ColumnId> {
     base.columns.iter().zip(&definition(base).columns).filter(|(column, _)| is_read(column.id)).map(|(_, def)| def.id).collect()
 }
 
-fn not_updatable(view: &ViewDef, command: PolicyCommand, reason: &str) -> SqlError {
+fn not_updatable(view: &ViewDef, command: PolicyCommand, is_merge: bool, reason: &str) -> SqlError {
     let (verb, doing, event) = match command {
         PolicyCommand::Insert => ("insert into", "inserting into", "INSERT"),
         PolicyCommand::Delete => ("delete from", "deleting from", "DELETE"),
         _ => ("update", "updating", "UPDATE"),
     };
-    let hint = format!("To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO INSTEAD rule.");
+    let hint = match is_merge {
+        true => format!("To enable {doing} the view using MERGE, provide an INSTEAD OF {event} trigger."),
+        false => {
+            format!("To enable {doing} the view, provide an INSTEAD OF {event} trigger or an unconditional ON {event} DO INSTEAD rule.")
+        }
+    };
     SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot {verb} view \"{}\"", view.name))
         .with_detail(reason)
         .with_hint(hint)
 }
 
-fn computed_column(view: &ViewDef, column: usize, command: PolicyCommand) -> SqlError {
-    let verb = if command == PolicyCommand::Insert { "insert into" } else { "update" };
+fn partial_triggers(view: &ViewDef) -> SqlError {
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot merge into view \"{}\"", view.name))
+        .with_detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
+        .with_hint(
+            "To enable merging into the view, either provide a full set of INSTEAD OF triggers or drop the existing INSTEAD OF triggers.",
+        )
+}
+
+fn computed_column(view: &ViewDef, column: usize, command: PolicyCommand, is_merge: bool) -> SqlError {
+    let verb = match command {
+        _ if is_merge => "merge into",
+        PolicyCommand::Insert => "insert into",
+        _ => "update",
+    };
     SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot {verb} column \"{}\" of view \"{}\"", view.columns[column].0, view.name))
         .with_detail("View columns that are not columns of their base relation are not updatable.")
 }

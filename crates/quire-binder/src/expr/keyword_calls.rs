@@ -132,6 +132,7 @@ impl Binder<'_> {
             ("LEAST", _) => self.listed(args, false).and_then(|values| self.choice(Choice::Least, values, &keyword)),
             ("NULLIF", _) => self.listed(args, false).and_then(|values| self.null_if(values, at)),
             ("ROW", _) => self.listed(args, true).and_then(|values| self.row_constructor(values, at)),
+            ("MERGE_ACTION", []) => return self.merge_action_call(at),
             ("GROUPING", _) => self.listed(args, false).and_then(|values| self.grouping(values, at)),
             ("CURRENT_TIME" | "CURRENT_TIMESTAMP" | "LOCALTIME" | "LOCALTIMESTAMP", [digits]) => {
                 let Some(&Constant::Integer(count)) = self.listed(args, false)?[0].as_constant() else { return Err(syntax_error(digits)) };

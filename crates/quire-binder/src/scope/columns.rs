@@ -61,7 +61,9 @@ impl Binder<'_> {
     /// Expands `t.*` in a list into the names and values of its columns.
     pub fn relation_columns(&mut self, idents: &[Ident]) -> Result<Vec<(String, Expr)>> {
         let (name, at) = folded(idents)?;
-        if let Some(place) = self.find_item(&name, at)? {
+        if let Some(place) = self.find_item(&name, at)?
+            && !(self.item_at(place).is_implicit && self.is_variable(&name, at)?)
+        {
             return self.expand_item(place, at);
         }
         let variable = self.whole_row(idents)?;
@@ -94,7 +96,7 @@ impl Binder<'_> {
         let rival = |binder: &mut Self| {
             variables.find(binder, name, at).or_else(|error| if error.code == sqlstate::UNDEFINED_COLUMN { Ok(None) } else { Err(error) })
         };
-        if variables.conflict() == VariableConflict::UseVariable
+        if (variables.conflict() == VariableConflict::UseVariable || self.begins_with_implicit_item(name, at))
             && let Some(variable) = rival(self)?
         {
             return Ok(Some(variable));
@@ -104,6 +106,18 @@ impl Binder<'_> {
             return Err(ambiguous(&name.join("."), at).with_detail("It could refer to either a PL/pgSQL variable or a table column."));
         }
         Ok(Some(column))
+    }
+
+    fn is_variable(&mut self, name: &[String], at: Position) -> Result<bool> {
+        let Some(variables) = self.options.variables else { return Ok(false) };
+        Ok(variables.find(self, name, at)?.is_some())
+    }
+
+    /// Whether the first part of a name refers to the `old` or `new` that a RETURNING list has without declaring it.
+    fn begins_with_implicit_item(&self, name: &[String], at: Position) -> bool {
+        matches!(name[0].as_str(), "old" | "new")
+            && matches!(self.find_item(&name[..1], at), Ok(Some(place)) if self.item_at(place).is_implicit)
+            && (name.len() > 1 || matches!(self.item_with(&name[0], at), Ok(None)))
     }
 
     fn find_column(&mut self, name: &[String], at: Position) -> Result<Option<Expr>> {
@@ -236,7 +250,8 @@ impl Binder<'_> {
 
     /// Returns the named FROM items of all enclosing query levels, including those that cannot be referenced here, for error hints.
     fn known_items(&self) -> impl Iterator<Item = (&str, &Item)> {
-        self.scope.visible_levels().flat_map(|(_, level)| &level.items).filter_map(|item| Some((item.name.as_deref()?, item)))
+        let items = self.scope.visible_levels().flat_map(|(_, level)| &level.items).filter(|item| !item.is_implicit);
+        items.filter_map(|item| Some((item.name.as_deref()?, item)))
     }
 
     fn missing_item(&self, name: &[String], at: Position) -> SqlError {

@@ -68,6 +68,8 @@ pub(crate) struct Level {
     pub(crate) named_results: Vec<NamedResult>,
     /// Whether result column names take precedence over the columns of FROM, as in a HAVING that would otherwise read an ungrouped column.
     pub(crate) prefers_results: bool,
+    /// The column id that stands for `merge_action()`, while the RETURNING list of a MERGE is being bound.
+    pub(crate) merge_action: Option<Id>,
 }
 
 /// Which FROM items of a query level are visible to the expression that is being bound.
@@ -110,6 +112,9 @@ pub(crate) struct Item {
     pub(crate) relation: Option<(Id, Expr)>,
     pub(crate) table: Option<Arc<TableDef>>,
     pub(crate) catalog_oid: Option<u32>,
+    /// Whether this is the `old` or `new` of a RETURNING list that has not declared the name. A variable of the same name, such as a
+    /// trigger's NEW, takes precedence, as it did before PostgreSQL 18.
+    pub(crate) is_implicit: bool,
 }
 
 #[derive(Clone, Copy, Default)]

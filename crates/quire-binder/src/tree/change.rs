@@ -102,9 +102,19 @@ pub struct ConflictUpdate {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MergeClause {
-    pub is_matched: bool,
+    pub kind: MatchKind,
     pub condition: Option<Expr>,
     pub action: MergeAction,
+}
+
+/// The rows of a MERGE's join that a WHEN clause applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MatchKind {
+    Matched,
+    /// The source rows without a row of the target: WHEN NOT MATCHED, with or without BY TARGET.
+    OnlySource,
+    /// The target's rows without a source row: WHEN NOT MATCHED BY SOURCE.
+    OnlyTarget,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -150,9 +160,30 @@ pub enum CheckKind {
 pub struct Returning {
     pub columns: Vec<Column>,
     pub values: Vec<Expr>,
+    /// The relations `old` and `new`, if the list reads or renames them. Expansion replaces their columns by the target's, by NULLs or by
+    /// the columns of `found`.
+    pub versions: Vec<ReturnedVersion>,
+    /// The values that the list reads from a row as it was before the change, each with the column id that stands for it. Their expressions
+    /// read the target's columns. For an inserted row, every such value is NULL.
+    pub found: Vec<(Id, Expr)>,
+    /// The id of the `text` column that stands for `merge_action()`. It is set for every MERGE.
+    pub merge_action: Option<Id>,
+}
+
+/// The relation `old` or `new` of a RETURNING list.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ReturnedVersion {
+    pub is_new: bool,
+    /// A relation with one column for each of the target's. Tree traversals skip it, and its source has no meaning.
+    pub relation: Relation,
 }
 
 impl Change {
+    /// Returns the values that RETURNING reads from rows as they were before the change: [`Returning::found`].
+    pub fn found_values(&self) -> &[(Id, Expr)] {
+        self.returning.as_ref().map(|returning| returning.found.as_slice()).unwrap_or_default()
+    }
+
     /// Returns the columns of the RETURNING list, or `None` if there is none.
     pub fn columns(&self) -> Option<&[Column]> {
         self.returning.as_ref().map(|returning| returning.columns.as_slice())
@@ -215,7 +246,14 @@ macro_rules! define_change_walk {
                     Action::Merge(clauses) => each!(clauses, $walk, visit),
                 }
                 each!(check in checks => check.condition.$walk(visit));
-                each!(returning in returning => each!(&$($mut)? returning.values, $walk, visit));
+                each!(returning, $walk, visit);
+            }
+        }
+
+        impl Returning {
+            fn $walk(&$($mut)? self, visit: &mut $visit<'_>) {
+                each!((_, value) in &$($mut)? self.found => value.$walk(visit));
+                each!(&$($mut)? self.values, $walk, visit);
             }
         }
 

@@ -114,8 +114,9 @@ pub(crate) fn copy_to_statement(cx: &StatementContext, what: &CopySubject, trans
     let (name, columns) = match what {
         CopySubject::Query(statement) => {
             return match statement.as_ref() {
-                Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => Ok(statement.as_ref().clone()),
-                Statement::Merge(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "MERGE not supported in COPY")),
+                Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
+                    Ok(statement.as_ref().clone())
+                }
                 Statement::CreateTable(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY (SELECT INTO) is not supported")),
                 _ => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must not be a utility command")),
             };

@@ -1,19 +1,22 @@
 //! The result of a change: its command tag, or the values of its RETURNING.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as BatchColumn;
-use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Returning, SortKey};
+use quire_binder::Type;
+use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Id, Returning, SortKey};
 use quire_types::SqlType;
 
 use crate::SqlError;
+use crate::base::wire_values::as_stored;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::partition_rows::route_to_partitions;
 use crate::dml::own_queries::{
-    batch_of, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, numbered, numbered_rows, select, stage, unnamed_column,
-    whole_row_expansion, with_integers,
+    batch_of, binary, case, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, new_columns, numbered, numbered_rows,
+    select, stage, unnamed_column, whole_row_expansion, with_integers,
 };
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -23,7 +26,8 @@ pub(crate) struct ChangeOutcome {
     /// The first word of the command tag.
     pub(crate) what: &'static str,
     pub(crate) count: u64,
-    /// The input of RETURNING: the written or deleted rows, followed by their [`joined_columns`].
+    /// The input of RETURNING: the written or deleted rows, followed by their [`joined_columns`]. If an INSERT's RETURNING reads `old`,
+    /// the columns of the replaced rows follow instead.
     pub(super) rows: Vec<RecordBatch>,
     /// Whether each row replaced an existing row through ON CONFLICT DO UPDATE.
     pub(super) replaced: Vec<bool>,
@@ -50,21 +54,26 @@ pub(super) async fn returned_rows(
     written: &mut ChangeOutcome,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let (whole_row, joined) = (whole_row_expansion(&change.target), joined_columns(change));
-    let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&whole_row)).collect();
+    let mut substitutes = whole_row_expansion(&change.target);
+    let (joined, next_id) = match change.action {
+        Action::Insert(..) if !returning.found.is_empty() => replaced_columns(cx, change, &mut substitutes)?,
+        _ => (joined_columns(change), change.next_id),
+    };
+    let mut values: Vec<Expr> = returning.values.iter().map(|value| value.with_columns(&substitutes)).collect();
     // Only a plan knows the storage types of the joined values, and the order in which to call volatile functions.
     let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
     let is_planned = values.iter().any(is_planned);
     let mut columns = [change.target.columns.clone(), joined].concat();
-    let rows = with_system_columns(cx, change, &values, &mut columns, written)?;
+    let mut rows = with_system_columns(cx, change, &values, &mut columns, written)?;
     if rows.is_empty() {
         return Ok(rows);
     }
     if !is_planned {
         return computed_rows(cx, &values, &columns, rows);
     }
+    use_common_types(cx, &columns, &mut rows)?;
     let staged = stage(cx, &numbered(&rows)?)?;
-    let mut query = compose_after(cx, change.next_id, |binder| {
+    let mut query = compose_after(cx, next_id, |binder| {
         let (rows, number) = numbered_rows(binder, &staged, columns);
         values.push(number);
         Ok(select(binder, values, vec![rows], None))
@@ -73,6 +82,35 @@ pub(super) async fn returned_rows(
     query.order.push(SortKey { key: query.columns.len(), descending: false, nulls_first: false });
     query.with.clone_from(&change.with);
     Box::pin(hold_rows(cx, query, transaction)).await
+}
+
+/// Creates the columns of the rows that ON CONFLICT has replaced, and adds the substitutes by which RETURNING reads `old` from them. Also
+/// returns an id that is greater than all in use.
+fn replaced_columns(cx: &StatementContext, change: &Change, substitutes: &mut HashMap<Id, Expr>) -> Result<(Vec<Column>, Id), SqlError> {
+    compose_after(cx, change.next_id, |binder| {
+        let columns = new_columns(binder, change.target.columns.iter().map(|column| column.ty));
+        let as_replaced = change.target.replaced_by(columns.iter().map(Column::expr).collect());
+        let has_conflicted = binary(binder, change.target.hidden(HiddenColumn::Xmax), "<>", Expr::integer(0, Type::INT8))?;
+        for (id, value) in change.found_values() {
+            substitutes.insert(*id, case(vec![[has_conflicted.clone(), value.with_columns(&as_replaced)]], value.ty));
+        }
+        Ok((columns, binder.new_id()))
+    })
+}
+
+/// Converts a column to its storage type if the batches disagree on its Arrow type. Each partition's rows come from a query of their own.
+fn use_common_types(cx: &StatementContext, columns: &[Column], batches: &mut [RecordBatch]) -> Result<(), SqlError> {
+    let (catalog, time_context) = (cx.cell.catalog(), cx.statement_time_context());
+    for (at, column) in columns.iter().enumerate() {
+        let differs = batches.windows(2).any(|pair| pair[0].column(at).data_type() != pair[1].column(at).data_type());
+        let Some(ty) = column.ty.sql_type(&catalog).filter(|_| differs) else { continue };
+        for rows in batches.iter_mut() {
+            let mut all: Vec<_> = columns_of(rows).collect();
+            all[at] = (Arc::new(ty.field("value", true)), as_stored(rows.column(at), ty, &time_context)?);
+            *rows = batch_of(all, rows.num_rows())?;
+        }
+    }
+    Ok(())
 }
 
 fn computed_rows(

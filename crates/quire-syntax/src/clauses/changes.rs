@@ -118,8 +118,8 @@ pub(super) fn merge(merge: &Merge) -> Result<(), SqlError> {
         }
     }
     match output {
-        // The binder rejects RETURNING.
-        None | Some(OutputClause::Returning { returning_token: _, select_items: _ }) => Ok(()),
+        None => Ok(()),
+        Some(OutputClause::Returning { returning_token: _, select_items }) => returned(Some(select_items.as_slice())),
         Some(OutputClause::Output { output_token: _, select_items: _, into_table: _ }) => Err(syntax_error("OUTPUT")),
     }
 }

@@ -2,13 +2,14 @@
 
 use quire_error::SqlError;
 use sqlparser::ast::{
-    AccessExpr, AssignmentTarget, Expr, Function, FunctionArguments, Ident, Insert, MergeAction, ObjectName, ObjectNamePart, Subscript,
-    Value, ValueWithSpan,
+    AccessExpr, AssignmentTarget, Expr, Function, FunctionArguments, Ident, Insert, MergeAction, ObjectName, ObjectNamePart, SelectItem,
+    Subscript, Value, ValueWithSpan,
 };
 use sqlparser::tokenizer::Span;
 
 use super::{
-    CONFLICT_KEY, CONFLICT_WHERE, CURRENT_OF, DEFAULT_VALUES, DO_NOTHING, INSERTED_PART, OVERRIDING_SYSTEM, OVERRIDING_USER, PART, SLICE,
+    CONFLICT_KEY, CONFLICT_WHERE, CURRENT_OF, DEFAULT_VALUES, DO_NOTHING, INSERTED_PART, OVERRIDING_SYSTEM, OVERRIDING_USER, PART,
+    RETURNING_OPTION, SLICE,
 };
 use crate::calls::plain_argument;
 use crate::expressions::parse_sql_expression;
@@ -46,6 +47,19 @@ pub enum Overriding {
 pub fn overriding(insert: &Insert) -> Option<Overriding> {
     let alias = insert.table_alias.as_ref().map(|alias| alias.alias.value.as_str());
     insert.partitioned.iter().flatten().find_map(quoted_text).or(alias).and_then(overriding_of)
+}
+
+/// Splits the column list of MERGE's INSERT action into the columns that the user wrote, and the action's OVERRIDING clause.
+pub fn merge_columns(columns: &[ObjectName]) -> (&[ObjectName], Option<Overriding>) {
+    let overriding = columns.last().and_then(|name| idents(name).next()).and_then(|name| overriding_of(&name.value));
+    (&columns[..columns.len() - usize::from(overriding.is_some())], overriding)
+}
+
+/// Returns the word and the alias of an option such as `OLD AS o`, if an item of a RETURNING list stands for an option of RETURNING WITH.
+pub fn returning_option(item: &SelectItem) -> Option<(&Ident, &Ident)> {
+    let SelectItem::ExprWithAlias { expr: Expr::CompoundIdentifier(parts), alias } = item else { return None };
+    let [mark, word] = parts.as_slice() else { return None };
+    (mark.value == RETURNING_OPTION).then_some((word, alias))
 }
 
 /// Returns the alias that the user gave the target of an INSERT.

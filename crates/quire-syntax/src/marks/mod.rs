@@ -74,10 +74,10 @@ pub(crate) const SLICE: &str = "quire_slice";
 /// its value. Written by `rewrite::subscripts::inserted`, read by [`inserted_subscripts`].
 pub(crate) const INSERTED_PART: &str = "quire:part:";
 /// The text that stands for OVERRIDING SYSTEM VALUE: `PARTITION ('mark')` after a column list, or else the table's alias. Written by
-/// `rewrite::overriding::rewrite`, read by [`overriding`].
+/// `rewrite::overriding::rewrite`, read by [`overriding`]. In a MERGE it ends the column list, and [`merge_columns`] reads it.
 pub(crate) const OVERRIDING_SYSTEM: &str = "quire:overriding_system";
 /// The text that stands for OVERRIDING USER VALUE: `PARTITION ('mark')` after a column list, or else the table's alias. Written by
-/// `rewrite::overriding::rewrite`, read by [`overriding`].
+/// `rewrite::overriding::rewrite`, read by [`overriding`]. In a MERGE it ends the column list, and [`merge_columns`] reads it.
 pub(crate) const OVERRIDING_USER: &str = "quire:overriding_user";
 /// The prefix of a column name that carries the text of an expression in the target of ON CONFLICT. Written by
 /// `rewrite::conflict_target::rewrite`, read by [`conflict_element`].
@@ -91,6 +91,9 @@ pub(crate) const DO_NOTHING: &str = "quire:nothing";
 /// The column name that stands for DEFAULT VALUES in MERGE's INSERT action. Written by `rewrite::merge_actions::rewrite`, read by
 /// [`is_default_values`].
 pub(crate) const DEFAULT_VALUES: &str = "quire:default values";
+/// The qualifier that carries the options of RETURNING as its first items: `RETURNING WITH (OLD AS o) a` is `RETURNING mark.OLD AS o, a`.
+/// Written by `rewrite::queries::returning_options`, read by [`returning_option`].
+pub(crate) const RETURNING_OPTION: &str = "quire:returning";
 /// The function name that stands for CURRENT OF: `WHERE CURRENT OF c` is `WHERE mark('c')`. Written by `rewrite::current_of::rewrite`, read
 /// by [`current_of`].
 pub(crate) const CURRENT_OF: &str = "quire_current_of";

@@ -1,4 +1,4 @@
-//! Rewrites the forms of FROM, WITH and GROUP BY that sqlparser lacks, using [`marks`].
+//! Rewrites the forms of FROM, WITH, GROUP BY and RETURNING that sqlparser lacks, using [`marks`].
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -17,6 +17,7 @@ pub(crate) fn rewrite(mut tokens: Tokens) -> Tokens {
             Keyword::USING => using_alias(before, rest),
             Keyword::ROWS => rows_from(before, rest),
             Keyword::JSON_TABLE => json_table(rest),
+            Keyword::RETURNING => returning_options(rest),
             Keyword::FETCH => offset_after_fetch(rest),
             Keyword::TABLESAMPLE => offset_after_sample(rest),
             Keyword::SEARCH if is(before.last(), &Token::RParen) => search(rest),
@@ -65,6 +66,25 @@ fn json_table(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let has_columns = rest[..end].windows(2).any(|pair| is_word(pair.first(), "COLUMNS") && is(pair.last(), &Token::LParen));
     let inner: Tokens = [name.clone()].into_iter().chain(rest[1..end].iter().cloned()).collect();
     has_columns.then(|| (end, call(name, &[inner.as_slice()])))
+}
+
+/// Turns the options of `RETURNING WITH (OLD AS o, NEW AS n)` into marked items of the list that follows. Returns the number of tokens to
+/// replace, and their replacement.
+fn returning_options(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    if keyword(rest.get(1)) != Keyword::WITH {
+        return None;
+    }
+    let (end, mut items) = (parentheses_end(rest, 2)?, vec![rest[0].clone()]);
+    for option in split_at_commas(&rest[3..end - 1]) {
+        if option.len() != 3 || keyword(option.get(1)) != Keyword::AS {
+            return None;
+        }
+        let span = option[0].span;
+        items.extend([mark(span, marks::RETURNING_OPTION), at(span, Token::Period)]);
+        items.extend_from_slice(option);
+        items.push(at(span, Token::Comma));
+    }
+    Some((end, items))
 }
 
 /// Replaces the DISTINCT of GROUP BY DISTINCT with a placeholder column name, and removes the ALL of GROUP BY ALL before a key. Returns the

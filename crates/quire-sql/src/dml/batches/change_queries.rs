@@ -3,14 +3,14 @@
 //! DataFusion never sees a change, only this query. So every shape of WHERE, FROM and subquery that a SELECT may have works here too.
 
 use quire_binder::tree::{
-    Action, Assignments, Body, Change, Column, Expr, ExprKind, FromItem, HiddenColumn, Id, Insert, Join, JoinKind, MergeAction,
-    MergeClause, Query, Test,
+    Action, Assignments, Body, Change, Column, Expr, ExprKind, FromItem, HiddenColumn, Id, Insert, Join, JoinKind, MatchKind, MergeAction,
+    MergeClause, Query, Source, Test,
 };
 use quire_binder::{Binder, Type};
 
 use crate::SqlError;
 use crate::dml::own_queries::{
-    Layers, binary, case, columns_read, compose_after, derived, from_item, guarded, id_and_columns, new_columns, select,
+    Layers, binary, case, columns_read, compose_after, derived, from_item, guarded, id_and_columns, new_columns, select, unnamed_column,
 };
 use crate::planner::statement_context::StatementContext;
 
@@ -18,7 +18,8 @@ use crate::planner::statement_context::StatementContext;
 ///
 /// - INSERT: the values of the listed columns.
 /// - UPDATE and DELETE: the row id, the table's columns, SET's values, the [`joined_columns`].
-/// - MERGE: the row id (NULL without a match), the table's columns, the index of the clause that applies, each clause's values.
+/// - MERGE: the row id (NULL without a match), the table's columns, the index of the clause that applies, each clause's values, the
+///   [`joined_columns`].
 pub(crate) fn change_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
     let mut query = compose_after(cx, change.next_id, |binder| match &change.action {
         Action::Insert(insert, _) => Ok(new_rows(binder, insert)),
@@ -37,8 +38,16 @@ pub(super) fn table_oid_query(cx: &StatementContext, change: &Change) -> Result<
     Ok(Query { with: change.with.clone(), ..query })
 }
 
-/// Returns the columns of an UPDATE's FROM or a DELETE's USING that RETURNING reads.
+/// Returns the values that RETURNING takes from the statement's query: the columns of FROM or USING that it reads, what it reads of `old`,
+/// and `merge_action()`. An INSERT has none.
 pub(crate) fn joined_columns(change: &Change) -> Vec<Column> {
+    let Some(returning) = change.returning.as_ref().filter(|_| !matches!(change.action, Action::Insert(..))) else { return vec![] };
+    let old = returning.found.iter().map(|(id, value)| unnamed_column(*id, value.ty));
+    let action = returning.merge_action.map(|id| unnamed_column(id, Type::TEXT));
+    source_columns(change).into_iter().chain(old).chain(action).collect()
+}
+
+fn source_columns(change: &Change) -> Vec<Column> {
     change.returning.as_ref().map_or(vec![], |returning| columns_read(&returning.values, &change.from))
 }
 
@@ -67,16 +76,24 @@ fn new_rows(binder: &mut Binder<'_>, insert: &Insert) -> Query {
 
 fn found_rows(binder: &mut Binder<'_>, change: &Change, set: &Assignments) -> Query {
     let mut targets = id_and_columns(&change.target);
-    targets.extend(set.values.iter().cloned().chain(joined_columns(change).iter().map(Column::expr)));
+    targets.extend(set.values.iter().cloned().chain(source_columns(change).iter().map(Column::expr)));
+    targets.extend(change.found_values().iter().map(|(_, value)| value.clone()));
     matching_rows(binder, change, set.subqueries.clone(), targets)
 }
 
 /// Builds a query that selects `targets` from the rows that match a statement's conditions. Each `shared` expression is computed once per
 /// row, and the targets read it by its id.
 fn matching_rows(binder: &mut Binder<'_>, change: &Change, shared: Vec<(Id, Expr)>, targets: Vec<Expr>) -> Query {
-    let conditions = change.views.iter().flat_map(|(_, condition)| condition).chain(&change.filter).cloned();
     let (shared, subqueries): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();
-    let later = conditions.chain(subqueries).chain(targets).collect();
+    let mut layers = target_layers(binder, change, change.filter.iter().cloned().chain(subqueries).chain(targets).collect());
+    layers.conditions.extend(change.filter.as_ref().and_then(|_| layers.later.pop_front()));
+    layers.from.extend(change.from.iter().cloned());
+    layers.finish(binder, shared)
+}
+
+/// Begins a query with the target's rows that the statement's views show. The rest of the query has yet to compute `later`.
+fn target_layers(binder: &mut Binder<'_>, change: &Change, later: Vec<Expr>) -> Layers {
+    let later = change.views.iter().flat_map(|(_, condition)| condition).cloned().chain(later).collect();
     let mut layers = Layers { from: vec![from_item(change.target.clone())], conditions: vec![], later };
     for (view, condition) in &change.views {
         layers.conditions.extend(condition.as_ref().and_then(|_| layers.later.pop_front()));
@@ -84,20 +101,76 @@ fn matching_rows(binder: &mut Binder<'_>, change: &Change, shared: Vec<(Id, Expr
             layers.nest(binder, None, Some(view));
         }
     }
-    layers.conditions.extend(change.filter.as_ref().and_then(|_| layers.later.pop_front()));
-    layers.from.extend(change.from.iter().cloned());
-    layers.finish(binder, shared)
+    layers
+}
+
+/// The columns that are added to the sides of a MERGE's join to show whether a side has a row. They are TRUE, or NULL without a row.
+#[derive(Clone, Copy)]
+struct SideMarks {
+    /// The source's column, which is needed only for WHEN NOT MATCHED BY SOURCE.
+    source: Option<Id>,
+    /// The target's column, which is needed only for a view. A table has its row id.
+    target: Option<Id>,
+}
+
+impl SideMarks {
+    fn test_target(self, change: &Change, test: Test) -> Expr {
+        let mark = self.target.map_or_else(|| change.target.hidden(HiddenColumn::RowId), |id| Expr::column(id, Type::BOOL));
+        Expr::new(ExprKind::Is(Box::new(mark), test), Type::BOOL)
+    }
+
+    /// Returns the condition under which a clause applies to a row of the join, unless an earlier clause does.
+    fn condition(self, change: &Change, clause: &MergeClause) -> Expr {
+        let test_source = |test| self.source.map(|id| Expr::new(ExprKind::Is(Box::new(Expr::column(id, Type::BOOL)), test), Type::BOOL));
+        let tests = match clause.kind {
+            MatchKind::Matched => [Some(self.test_target(change, Test::NotNull)), test_source(Test::NotNull)],
+            MatchKind::OnlySource => [Some(self.test_target(change, Test::Null)), None],
+            MatchKind::OnlyTarget => [None, test_source(Test::Null)],
+        };
+        Expr::and(tests.into_iter().flatten().chain(clause.condition.clone()).collect())
+    }
 }
 
 fn merged_rows(binder: &mut Binder<'_>, change: &Change, clauses: &[MergeClause]) -> Result<Query, SqlError> {
-    let branch = |(clause, place): (&MergeClause, i64)| {
-        let test = if clause.is_matched { Test::NotNull } else { Test::Null };
-        let is_of_kind = Expr::new(ExprKind::Is(Box::new(change.target.hidden(HiddenColumn::RowId)), test), Type::BOOL);
-        [Expr::and(std::iter::once(is_of_kind).chain(clause.condition.clone()).collect()), Expr::integer(place, Type::INT8)]
+    let has = |kind: MatchKind| clauses.iter().any(|clause| clause.kind == kind);
+    let marks = SideMarks {
+        source: has(MatchKind::OnlyTarget).then(|| binder.new_id()),
+        target: matches!(change.target.source, Source::View(..)).then(|| binder.new_id()),
     };
+    let (shared, values) = clause_values(binder, change, clauses, marks)?;
+    let constants = marks.target.iter().chain(&marks.source).map(|_| Expr::boolean(true));
+    let mut layers = target_layers(binder, change, constants.chain(change.filter.clone()).chain(values).collect());
+    // A row that a view hides is not matched, so the view's condition applies before the join.
+    if marks.target.is_some() || !layers.conditions.is_empty() {
+        layers.nest(binder, marks.target, None);
+    }
+    let right = std::mem::replace(&mut layers.from, change.from.clone()).remove(0);
+    if marks.source.is_some() {
+        layers.nest(binder, marks.source, None);
+    }
+    let kind = match (has(MatchKind::OnlySource), has(MatchKind::OnlyTarget)) {
+        (false, false) => JoinKind::Inner,
+        (true, false) => JoinKind::Left,
+        (false, true) => JoinKind::Right,
+        (true, true) => JoinKind::Full,
+    };
+    let (left, condition) = (layers.from.remove(0), change.filter.as_ref().and_then(|_| layers.later.pop_front()));
+    layers.from.push(FromItem::Join(Box::new(Join { kind, left, right, condition, using: vec![] })));
+    Ok(layers.finish(binder, shared))
+}
+
+/// Returns what a MERGE computes from each row of its join: one expression for each returned id, by which later expressions read it, and
+/// then the columns of the statement's query.
+fn clause_values(
+    binder: &mut Binder<'_>,
+    change: &Change,
+    clauses: &[MergeClause],
+    marks: SideMarks,
+) -> Result<(Vec<Id>, Vec<Expr>), SqlError> {
+    let branch = |(clause, place): (&MergeClause, i64)| [marks.condition(change, clause), Expr::integer(place, Type::INT8)];
     let id = binder.new_id();
     let (chosen, mut shared) = (Expr::column(id, Type::INT8), vec![(id, case(clauses.iter().zip(0..).map(branch).collect(), Type::INT8))]);
-    let mut targets = id_and_columns(&change.target);
+    let (mut targets, mut actions) = (id_and_columns(&change.target), vec![]);
     targets.push(chosen.clone());
     for (clause, place) in clauses.iter().zip(0..) {
         let applies = binary(binder, chosen.clone(), "=", Expr::integer(place, Type::INT8))?;
@@ -105,17 +178,21 @@ fn merged_rows(binder: &mut Binder<'_>, change: &Change, clauses: &[MergeClause]
             shared.extend(set.subqueries.iter().map(|(id, subquery)| (*id, guarded(&applies, subquery))));
         }
         targets.extend(merged_values(&clause.action).iter().map(|value| guarded(&applies, value)));
+        let word = match clause.action {
+            MergeAction::Insert(_) => "INSERT",
+            MergeAction::Update(_) => "UPDATE",
+            MergeAction::Delete => "DELETE",
+            MergeAction::Nothing => "NOTHING",
+        };
+        actions.push([applies, Expr::text(word, Type::TEXT)]);
     }
-    let kind = if clauses.iter().all(|clause| clause.is_matched) { JoinKind::Inner } else { JoinKind::Left };
-    let join = Join {
-        kind,
-        left: change.from[0].clone(),
-        right: from_item(change.target.clone()),
-        condition: change.filter.clone(),
-        using: vec![],
-    };
+    if let Some(returning) = &change.returning {
+        targets.extend(source_columns(change).iter().map(Column::expr));
+        // A view's column may be a constant, which the outer join would not make NULL.
+        let is_found = marks.test_target(change, Test::NotNull);
+        targets.extend(returning.found.iter().map(|(_, value)| case(vec![[is_found.clone(), value.clone()]], value.ty)));
+        targets.extend(returning.merge_action.map(|_| case(actions, Type::TEXT)));
+    }
     let (ids, values): (Vec<Id>, Vec<Expr>) = shared.into_iter().unzip();
-    let layers =
-        Layers { from: vec![FromItem::Join(Box::new(join))], conditions: vec![], later: values.into_iter().chain(targets).collect() };
-    Ok(layers.finish(binder, ids))
+    Ok((ids, values.into_iter().chain(targets).collect()))
 }

@@ -13,7 +13,7 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::Type;
 use quire_binder::tree::walk::replacing;
-use quire_binder::tree::{Action, Change, Column, DefinitionRef, Id, MergeClause, Relation, Source};
+use quire_binder::tree::{Action, Change, Column, DefinitionRef, Id, MatchKind, MergeClause, Relation, Source};
 use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
 use quire_table::provider::QuireTable;
@@ -50,7 +50,7 @@ pub(super) async fn insert_on_conflict_in_parts(
     batches: Vec<RecordBatch>,
     transaction: &mut Transaction,
 ) -> Result<Upserted, SqlError> {
-    let (table, mut written) = (&change.table(), Upserted::default());
+    let (table, mut written) = (&change.table(), Upserted::new(change));
     // The parts need only ON CONFLICT, and the statement may have many rows.
     let mut change = change.clone();
     if let Action::Insert(insert, _) = &mut change.action {
@@ -64,8 +64,11 @@ pub(super) async fn insert_on_conflict_in_parts(
     let statement = begin_parts(cx);
     for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
         let own = change_for_part(&change, &part, transaction.catalog())?;
-        let Upserted { rows, origins } = Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
+        let Upserted { rows, origins, old } = Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
         written.rows.push(as_parent_rows(&rows, &part, table)?);
+        if let (Some(all), Some(old)) = (&mut written.old, old) {
+            all.push(as_parent_rows(&old, &part, table)?);
+        }
         written
             .origins
             .extend(origins.into_iter().map(|(number, has_conflicted)| (u64::from(places.value(number as usize)), has_conflicted)));
@@ -97,9 +100,7 @@ pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transac
         ))
         .await?;
         count += written.count;
-        for batch in written.rows {
-            rows.push(with_joined(&as_rows_of(&batch, part, &table)?, &batch, batch.num_columns() - part.columns.len())?);
-        }
+        rows.extend(shown_as_parent(&written.rows, part, &table)?);
     }
     insert_moved_rows(cx, &table, (what, &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
@@ -107,8 +108,13 @@ pub(crate) async fn change_parts(cx: &mut WriteContext, change: &Change, transac
     Ok(ChangeOutcome { rows, ..ChangeOutcome::rows(what, count) })
 }
 
-/// Runs a MERGE on a table with partitions or children. WHEN MATCHED clauses run on each of those; WHEN NOT MATCHED clauses then run once,
-/// for the source rows that match in none.
+/// Converts the input of RETURNING from the columns of a partition or child table to those of the statement's target.
+fn shown_as_parent(shown: &[RecordBatch], part: &TableDef, table: &TableDef) -> Result<Vec<RecordBatch>, SqlError> {
+    shown.iter().map(|rows| with_joined(&as_rows_of(rows, part, table)?, rows, rows.num_columns() - part.columns.len())).collect()
+}
+
+/// Runs a MERGE on a table with partitions or children. The clauses that change existing rows run on each of those; the clauses that insert
+/// then run once, for the source rows that match in none.
 pub(crate) async fn merge_parts(
     cx: &mut WriteContext,
     change: &Change,
@@ -116,7 +122,8 @@ pub(crate) async fn merge_parts(
     transaction: &mut Transaction,
 ) -> Result<ChangeOutcome, SqlError> {
     let (table, catalog, (operations, set)) = (change.table(), cx.cell.catalog(), merge_operations(clauses));
-    let (met, others): (Vec<MergeClause>, Vec<MergeClause>) = clauses.iter().cloned().partition(|clause| clause.is_matched);
+    let (met, others): (Vec<MergeClause>, Vec<MergeClause>) =
+        clauses.iter().cloned().partition(|clause| clause.kind != MatchKind::OnlySource);
     let of_clauses = |clauses: &[MergeClause]| Change { action: Action::Merge(clauses.to_vec()), ..change.clone() };
     let parts = catalog.with_rows(&table);
     let intent = WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
@@ -124,19 +131,23 @@ pub(crate) async fn merge_parts(
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
     cx.rows_changing_partition.clear();
-    let mut count = 0;
+    let (mut count, mut rows) = (0, vec![]);
     for part in parts.iter().filter(|_| !met.is_empty()) {
         let own = change_for_part(&of_clauses(&met), part, &catalog)?;
-        count += Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?.count;
+        let written = Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?;
+        count += written.count;
+        rows.extend(shown_as_parent(&written.rows, part, &table)?);
     }
     if !others.is_empty() {
         let own = Arc::new(of_clauses(&others));
-        count += Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?.count;
+        let written = Box::pin(merge(cx, &own, QueryProgress::NotRun, Some(mode.clone()), transaction)).await?;
+        count += written.count;
+        rows.extend(written.rows);
     }
     insert_moved_rows(cx, &table, ("MERGE", &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
     end_parts(cx, all_parts, transaction).await?;
-    Ok(ChangeOutcome::rows("MERGE", count))
+    Ok(ChangeOutcome { rows, ..ChangeOutcome::rows("MERGE", count) })
 }
 
 /// Inserts the rows that the statement has moved out of their partitions into their new partitions.

@@ -16,10 +16,10 @@ use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::inserted_values::constant_rows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::row_sink::{finish_rows, row_sink};
-use crate::dml::batches::upserted_rows;
+use crate::dml::batches::upserted_rows::{self, Upserted};
 use crate::dml::column_defaults::{complete_rows, complete_rows_in_transaction, volatile_user_defaults};
 use crate::dml::constraints::row_checks::enforce_checks;
-use crate::dml::returning::ChangeOutcome;
+use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::triggers::firing::has_triggers;
 use crate::dml::write_context::WriteContext;
 use crate::planner::query::{self, Query};
@@ -71,7 +71,7 @@ async fn write_inserted_rows(
 ) -> Result<ChangeOutcome, SqlError> {
     let table = change.table();
     let checked = (!change.checks.is_empty()).then_some(&**change);
-    let (rows, replaced) = match (&change.action, &change.target.source) {
+    let Upserted { mut rows, origins, old } = match (&change.action, &change.target.source) {
         // A view with INSTEAD OF triggers has no conflicts.
         (Action::Insert(_, Some(_)), Source::Table(_)) => {
             let _working_memory = cx.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
@@ -81,13 +81,18 @@ async fn write_inserted_rows(
             };
             upserted.in_order(&table)?
         }
-        _ => (insert_batches(cx, &table, rows, "INSERT", checked, transaction).await?, vec![]),
+        _ => Upserted { rows: insert_batches(cx, &table, rows, "INSERT", checked, transaction).await?, origins: vec![], old: None },
     };
     let mut count = 0;
     for rows in &rows {
         enforce_checks(cx, change, CheckKind::View, rows).await?;
         count += rows.num_rows();
     }
+    if !change.found_values().is_empty() {
+        let old = old.unwrap_or_else(|| rows.clone());
+        rows = rows.iter().zip(&old).map(|(new, old)| with_joined(new, old, table.columns.len())).collect::<Result<_, _>>()?;
+    }
+    let replaced = origins.into_iter().map(|(_, has_conflicted)| has_conflicted).collect();
     Ok(ChangeOutcome { rows, replaced, ..ChangeOutcome::rows("INSERT", count as u64) })
 }
 

@@ -107,7 +107,7 @@ pub(super) async fn insert_on_conflict(
     let unchanged = keys.iter().filter(|key| !sets_key(&key.positions, set));
     let late = LateDuplicates { keys: unchanged.map(|key| key.name.clone()).collect(), looked_at: None };
     let mut upsert =
-        Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::default() };
+        Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::new(statement) };
     let mut next = 0;
     for rows in slices(rows, upsert.change.rows_at_once()) {
         // The rows' positions in the statement's input.
@@ -171,7 +171,7 @@ async fn upsert_rows(
         return Err(upserted_twice());
     }
     write_new(cx, &mut upsert.change, &fresh, transaction).await?;
-    upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), false);
+    upsert.written.add(fresh, (0..).zip(given).filter(|(number, _)| !met.contains(*number)).map(|(_, given)| *given), None);
     Ok(())
 }
 
@@ -327,8 +327,9 @@ async fn update_conflicting_rows(
         if let Some(after) = &changed.after {
             enforce_checks(cx, statement, CheckKind::Updated, after).await?;
         }
+        let replaced = changed.before.clone();
         let after = write_changed(cx, change, changed, transaction).await?;
-        written.add(after, new.into_iter().map(|number| given[number as usize]), true);
+        written.add(after, new.into_iter().map(|number| given[number as usize]), Some(replaced));
     }
     // An unchanged row may conflict again. An updated row may not, even if WHERE would then reject it.
     let keeps_key = !sets_key(&key.positions, columns.set());

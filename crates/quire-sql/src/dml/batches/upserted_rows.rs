@@ -3,6 +3,7 @@
 use arrow::array::UInt64Array;
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::record_batch::RecordBatch;
+use quire_binder::tree::Change;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::TableDef;
 
@@ -23,25 +24,36 @@ pub(super) fn working_bytes(batches: &[RecordBatch]) -> usize {
 }
 
 /// The rows that an INSERT … ON CONFLICT has inserted or updated, in any order.
-#[derive(Default)]
 pub(crate) struct Upserted {
     pub(crate) rows: Vec<RecordBatch>,
     /// The input position of each written row, and whether the row was updated after a conflict.
     pub(crate) origins: Vec<(u64, bool)>,
+    /// The rows that those in `rows` have replaced, batch by batch; `None` unless RETURNING reads them. An inserted row stands for itself.
+    pub(crate) old: Option<Vec<RecordBatch>>,
 }
 
 impl Upserted {
-    /// Records written rows. `numbers` has each row's input position, and `has_conflicted` says whether the rows were updated after a conflict.
-    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, has_conflicted: bool) {
+    pub(crate) fn new(statement: &Change) -> Upserted {
+        Upserted { rows: vec![], origins: vec![], old: (!statement.found_values().is_empty()).then(Vec::new) }
+    }
+
+    /// Records written rows. `numbers` has each row's input position, and `before` the replaced rows if they were updated after a conflict.
+    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, before: Option<RecordBatch>) {
+        let has_conflicted = before.is_some();
+        if let Some(old) = &mut self.old {
+            old.push(before.unwrap_or_else(|| rows.clone()));
+        }
         self.rows.push(rows);
         self.origins.extend(numbers.into_iter().map(|number| (number, has_conflicted)));
     }
 
-    /// Returns the written rows in input order, and for each whether it replaced an existing row.
-    pub(super) fn in_order(mut self, table: &TableDef) -> Result<(Vec<RecordBatch>, Vec<bool>), SqlError> {
-        let rows = sort_by_numbers(table, self.rows, self.origins.iter().map(|(number, _)| *number))?;
-        self.origins.sort_unstable();
-        Ok((rows, self.origins.into_iter().map(|(_, has_conflicted)| has_conflicted).collect()))
+    /// Puts the rows in input order.
+    pub(super) fn in_order(self, table: &TableDef) -> Result<Upserted, SqlError> {
+        let Upserted { rows, mut origins, old } = self;
+        let sorted = |rows| sort_by_numbers(table, rows, origins.iter().map(|(number, _)| *number));
+        let (rows, old) = (sorted(rows)?, old.map(sorted).transpose()?);
+        origins.sort_unstable();
+        Ok(Upserted { rows, origins, old })
     }
 }
 

@@ -90,6 +90,9 @@ impl RowChange {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
         let is_supported = match &change.action {
+            // Only the batch writer keeps the rows that ON CONFLICT replaces, and the source rows of what a MERGE inserts.
+            Action::Insert(..) if !change.found_values().is_empty() => false,
+            Action::Merge(_) if change.returning.is_some() => false,
             Action::Insert(_, conflict) => {
                 !def.is_partitioned() || conflict.is_none() && change.checks.is_empty() && !has_triggers(def, &catalog)
             }
