@@ -54,8 +54,8 @@ impl<'a> Printer<'a> {
         self.targets(text + &self.line(-STEP, 2) + "RETURNING" + &options, &returning.values, &names, has_names)
     }
 
-    /// Declares `old`, `new` and `merge_action()` for a RETURNING list, and prints its WITH if it needs one. Stored text always declares the
-    /// names, so that no parameter can take their place.
+    /// Declares `old`, `new` and `merge_action()` for a RETURNING list, and prints its WITH if it needs one. Stored text always declares
+    /// the names, so that no parameter can take their place.
     fn returning_options(&mut self, returning: &'a Returning) -> String {
         self.referents.extend(returning.merge_action.map(|id| (id, Referent::Text("MERGE_ACTION()".into()))));
         let mut options = vec![];
