@@ -1,4 +1,4 @@
-//! The block ciphers behind one interface, and cipher feedback mode over them.
+//! The block ciphers behind one interface.
 
 use aes::cipher::{Block, BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use quire_kit::cancel::checkpoint;
@@ -61,30 +61,5 @@ impl<C: BlockCipherEncrypt + BlockCipherDecrypt> Cipher for C {
     fn decipher(&self, block: &mut [u8]) {
         checkpoint();
         self.decrypt_block(<&mut Block<C>>::try_from(block).expect("callers pass whole blocks"));
-    }
-}
-
-pub(super) fn xor(target: &mut [u8], other: &[u8]) {
-    target.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
-}
-
-/// Encrypts data of any length in cipher feedback mode.
-pub(super) fn encrypt_with_feedback(cipher: &dyn Cipher, iv: &[u8], data: &mut [u8]) {
-    let mut register = resized(iv, cipher.block_bytes());
-    for block in data.chunks_mut(cipher.block_bytes()) {
-        cipher.encipher(&mut register);
-        xor(block, &register);
-        register[..block.len()].copy_from_slice(block);
-    }
-}
-
-/// Decrypts data of any length in cipher feedback mode.
-pub(super) fn decrypt_with_feedback(cipher: &dyn Cipher, iv: &[u8], data: &mut [u8]) {
-    let mut register = resized(iv, cipher.block_bytes());
-    for block in data.chunks_mut(cipher.block_bytes()) {
-        cipher.encipher(&mut register);
-        for (byte, held) in block.iter_mut().zip(&mut register) {
-            (*byte, *held) = (*byte ^ *held, *byte);
-        }
     }
 }

@@ -9,8 +9,9 @@ use quire_error::SqlError;
 use quire_kit::{cancel, random};
 use sha1::{Digest, Sha1};
 
-use super::ciphers::{Cipher, decrypt_with_feedback, encrypt_with_feedback};
+use super::ciphers::Cipher;
 use super::errors::{corrupt, failure, illegal_argument};
+use super::modes::Mode;
 use super::options::{Options, PgpCipher, UNCOMPRESSED, ZIP, ZLIB};
 use super::packets::{COMPRESSED, ENCRYPTED, ENCRYPTED_WITH_MDC, LITERAL, MARKER, PASSWORD_KEY, packet, take_packet};
 use super::passphrase::{derived_key, new_specifier};
@@ -49,12 +50,12 @@ pub(super) fn encrypt(data: &[u8], content: Content, password: &[u8], options: &
         body.extend(MDC_HEADER);
         let hash = Sha1::digest(&body);
         body.extend_from_slice(&hash);
-        encrypt_with_feedback(cipher.as_ref(), &[], &mut body);
+        Mode::Cfb.encrypt(cipher.as_ref(), &[], &mut body);
         message.extend(packet(ENCRYPTED_WITH_MDC, &[&[DATA_PACKET_VERSION], &body]));
     } else {
         let (prefix, rest) = body.split_at_mut(size + 2);
-        encrypt_with_feedback(cipher.as_ref(), &[], prefix);
-        encrypt_with_feedback(cipher.as_ref(), &prefix[2..], rest);
+        Mode::Cfb.encrypt(cipher.as_ref(), &[], prefix);
+        Mode::Cfb.encrypt(cipher.as_ref(), &prefix[2..], rest);
         message.extend(packet(ENCRYPTED, &[&body]));
     }
     Ok(message)
@@ -74,7 +75,7 @@ fn new_key(password: &[u8], options: &Options) -> Result<(Vec<u8>, Vec<u8>), Sql
         random::fill(&mut key);
         wrapped.push(options.cipher.number);
         wrapped.extend_from_slice(&key);
-        encrypt_with_feedback(cipher.as_ref(), &[], &mut wrapped);
+        Mode::Cfb.encrypt(cipher.as_ref(), &[], &mut wrapped);
     }
     Ok((packet(PASSWORD_KEY, &[&[KEY_PACKET_VERSION, outer.number], &specifier, &wrapped]), key))
 }
@@ -157,7 +158,7 @@ fn read_key(body: &[u8], password: &[u8]) -> Result<Box<dyn Cipher>, SqlError> {
     let outer = PgpCipher::numbered(*number).ok_or_else(|| failure("Unsupported cipher algorithm"))?;
     let (key, wrapped) = derived_key(specifier, password, outer.key_bytes)?;
     let (cipher, mut wrapped) = (outer.algorithm.with_key(&key), wrapped.to_vec());
-    decrypt_with_feedback(cipher.as_ref(), &[], &mut wrapped);
+    Mode::Cfb.decrypt(cipher.as_ref(), &[], &mut wrapped);
     let Some((number, key)) = wrapped.split_first() else { return Ok(cipher) };
     let inner = PgpCipher::numbered(*number).filter(|inner| inner.key_bytes == key.len()).ok_or_else(corrupt)?;
     Ok(inner.algorithm.with_key(key))
@@ -166,7 +167,7 @@ fn read_key(body: &[u8], password: &[u8]) -> Result<Box<dyn Cipher>, SqlError> {
 /// Decrypts the body of a packet with a modification detection code, checks that code, and returns the packets within.
 fn opened(cipher: &dyn Cipher, mut body: Vec<u8>) -> Result<Vec<u8>, SqlError> {
     let [DATA_PACKET_VERSION, data @ ..] = body.as_mut_slice() else { return Err(corrupt()) };
-    decrypt_with_feedback(cipher, &[], data);
+    Mode::Cfb.decrypt(cipher, &[], data);
     let (hashed, hash) = data.split_last_chunk::<20>().ok_or_else(corrupt)?;
     let difference: u8 = Sha1::digest(hashed).iter().zip(hash).fold(0, |difference, (one, other)| difference | (one ^ other));
     let packets = hashed.strip_suffix(&MDC_HEADER).and_then(|rest| rest.get(cipher.block_bytes() + 2..));
@@ -177,8 +178,8 @@ fn opened(cipher: &dyn Cipher, mut body: Vec<u8>) -> Result<Vec<u8>, SqlError> {
 fn opened_without_mdc(cipher: &dyn Cipher, mut body: Vec<u8>) -> Result<Vec<u8>, SqlError> {
     let size = cipher.block_bytes();
     let (prefix, packets) = body.split_at_mut_checked(size + 2).ok_or_else(corrupt)?;
-    decrypt_with_feedback(cipher, &prefix[2..], packets);
-    decrypt_with_feedback(cipher, &[], prefix);
+    Mode::Cfb.decrypt(cipher, &prefix[2..], packets);
+    Mode::Cfb.decrypt(cipher, &[], prefix);
     if prefix[size - 2..size] == prefix[size..] { Ok(packets.to_vec()) } else { Err(corrupt()) }
 }
 

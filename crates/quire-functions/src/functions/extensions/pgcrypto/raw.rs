@@ -2,8 +2,9 @@
 
 use quire_error::{SqlError, sqlstate};
 
-use super::ciphers::{Algorithm, decrypt_with_feedback, encrypt_with_feedback, resized, xor};
+use super::ciphers::Algorithm;
 use super::errors::failure;
+use super::modes::Mode;
 
 /// The arguments of one call of a raw cipher.
 pub(super) struct Request<'a> {
@@ -13,13 +14,6 @@ pub(super) struct Request<'a> {
     pub(super) key: &'a [u8],
     pub(super) iv: &'a [u8],
     pub(super) method: &'a str,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Cbc,
-    Ecb,
-    Cfb,
 }
 
 struct Method {
@@ -69,7 +63,7 @@ pub(super) fn encrypt(request: &Request<'_>) -> Result<Vec<u8>, SqlError> {
     let method = Method::parse(request.method)?;
     let (cipher, mut data) = (method.algorithm.with_key(request.key), request.data.to_vec());
     if method.mode == Mode::Cfb {
-        encrypt_with_feedback(cipher.as_ref(), request.iv, &mut data);
+        Mode::Cfb.encrypt(cipher.as_ref(), request.iv, &mut data);
         return Ok(data);
     }
     let size = cipher.block_bytes();
@@ -79,14 +73,7 @@ pub(super) fn encrypt(request: &Request<'_>) -> Result<Vec<u8>, SqlError> {
     } else if lacking != size {
         return Err(failure(format!("{} error: Encryption failed", request.function)));
     }
-    let mut previous = resized(request.iv, size);
-    for block in data.chunks_mut(size) {
-        if method.mode == Mode::Cbc {
-            xor(block, &previous);
-        }
-        cipher.encipher(block);
-        previous.copy_from_slice(block);
-    }
+    method.mode.encrypt(cipher.as_ref(), request.iv, &mut data);
     Ok(data)
 }
 
@@ -94,20 +81,14 @@ pub(super) fn decrypt(request: &Request<'_>) -> Result<Vec<u8>, SqlError> {
     let method = Method::parse(request.method)?;
     let (cipher, mut data) = (method.algorithm.with_key(request.key), request.data.to_vec());
     if method.mode == Mode::Cfb {
-        decrypt_with_feedback(cipher.as_ref(), request.iv, &mut data);
+        Mode::Cfb.decrypt(cipher.as_ref(), request.iv, &mut data);
         return Ok(data);
     }
     let (size, failed) = (cipher.block_bytes(), || failure(format!("{} error: Decryption failed", request.function)));
     if !data.len().is_multiple_of(size) {
         return Err(failed());
     }
-    let iv = resized(request.iv, size);
-    for (block, previous) in data.chunks_mut(size).zip(std::iter::once(iv.as_slice()).chain(request.data.chunks(size))) {
-        cipher.decipher(block);
-        if method.mode == Mode::Cbc {
-            xor(block, previous);
-        }
-    }
+    method.mode.decrypt(cipher.as_ref(), request.iv, &mut data);
     if method.is_padded {
         let added = data.last().map_or(0, |last| usize::from(*last));
         if !(1..=size).contains(&added) || data[data.len() - added..].iter().any(|byte| usize::from(*byte) != added) {
