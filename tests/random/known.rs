@@ -37,9 +37,16 @@ const WANTED: &[(&str, fn(&Difference, &str) -> bool)] = &[
         is_taken && sql.contains("GROUP BY") && sql.contains("$1")
     }),
     ("PostgreSQL 15 calculates the age of an infinite moment from its bits", |difference, sql| {
-        let is_ours = difference.kind == Kind::Refused && difference.cause.starts_with("22008 timestamp")
-            || difference.kind == Kind::WrongCode && difference.cause.starts_with("22008 for");
+        let is_ours = difference.kind == Kind::Refused && difference.cause.starts_with("22008")
+            || difference.kind == Kind::WrongCode && difference.cause.starts_with("22008 for")
+            || difference.kind == Kind::WrongRows;
         is_ours && sql.contains("age(")
+    }),
+    ("PostgreSQL 15 has no infinite intervals", |difference, sql| {
+        let causes =
+            ["22008 cannot subtract infinite timestamps", "22008 interval out of range", "22007 invalid input syntax for type interval"];
+        let is_refused = difference.kind == Kind::Accepted && causes.iter().any(|cause| difference.cause.starts_with(cause));
+        is_refused && (difference.cause.contains("infinite") || sql.to_lowercase().contains("inf"))
     }),
 ];
 

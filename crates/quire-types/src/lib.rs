@@ -25,6 +25,7 @@ pub use sql_type::{
     TID_BYTES, TIMETZ_BYTES, is_catalog_vector,
 };
 
+pub mod interval;
 mod key_rule;
 pub use key_rule::{KeyKind, KeyRule};
 

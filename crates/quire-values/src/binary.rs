@@ -7,6 +7,7 @@ use arrow::datatypes::{
 };
 use quire_error::sqlstate;
 use quire_types::SqlType;
+use quire_types::interval::{INFINITY, NEGATIVE_INFINITY};
 
 use crate::arrays::write_binary_array;
 use crate::network::write_network_binary;
@@ -58,7 +59,12 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         }
         SqlType::Interval => {
             let value = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
-            out.extend_from_slice(&(value.nanoseconds / 1000).to_be_bytes());
+            let micros = match value {
+                _ if value == INFINITY => i64::MAX,
+                _ if value == NEGATIVE_INFINITY => i64::MIN,
+                _ => value.nanoseconds / 1000,
+            };
+            out.extend_from_slice(&micros.to_be_bytes());
             out.extend_from_slice(&value.days.to_be_bytes());
             out.extend_from_slice(&value.months.to_be_bytes());
         }
@@ -164,9 +170,13 @@ pub(crate) fn read_timestamp(bytes: &[u8]) -> Result<i64, ValueError> {
 
 pub(crate) fn read_interval(bytes: &[u8]) -> Result<IntervalMonthDayNano, ValueError> {
     let [a, b, c, d, e, f, g, h, days @ .., i, j, k, l] = exactly::<16>(bytes)?;
-    let micros = i64::from_be_bytes([a, b, c, d, e, f, g, h]);
-    let nanos = micros.checked_mul(1000).ok_or_else(|| out_of_range("interval"))?;
-    Ok(IntervalMonthDayNano::new(i32::from_be_bytes([i, j, k, l]), i32::from_be_bytes(days), nanos))
+    match (i32::from_be_bytes([i, j, k, l]), i32::from_be_bytes(days), i64::from_be_bytes([a, b, c, d, e, f, g, h])) {
+        (i32::MAX, i32::MAX, i64::MAX) => Ok(INFINITY),
+        (i32::MIN, i32::MIN, i64::MIN) => Ok(NEGATIVE_INFINITY),
+        (months, days, micros) => {
+            Ok(IntervalMonthDayNano::new(months, days, micros.checked_mul(1000).ok_or_else(|| out_of_range("interval"))?))
+        }
+    }
 }
 
 /// Converts a binary `numeric` to decimal text, truncated to its declared scale.

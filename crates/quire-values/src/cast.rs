@@ -12,6 +12,7 @@ use arrow::datatypes::{
     Time64MicrosecondType, TimestampMicrosecondType,
 };
 use quire_error::sqlstate;
+use quire_types::interval::is_infinite_span;
 use quire_types::{Figure, RangeOver, SqlType, TypeId, range_bytes, range_column};
 
 use crate::arrays::with_items;
@@ -214,6 +215,9 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
         }
         (Family::Interval, Family::Time) => {
             let spans = array.as_primitive::<IntervalMonthDayNanoType>();
+            if spans.iter().flatten().any(is_infinite_span) {
+                return Err(ValueError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "cannot convert infinite interval to time"));
+            }
             let day = 86_400_000_000;
             Ok(Arc::new(spans.unary::<_, Time64MicrosecondType>(|span| (span.nanoseconds / 1000).rem_euclid(day))))
         }

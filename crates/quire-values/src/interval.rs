@@ -1,4 +1,4 @@
-//! Intervals: parsing, comparison and scaling.
+//! Intervals: parsing, normalizing and arithmetic.
 
 use arrow::datatypes::IntervalMonthDayNano;
 
@@ -9,6 +9,7 @@ mod fields;
 mod read;
 
 pub use fields::{Field, Fields, interval_within};
+pub use quire_types::interval::{comparison_key, infinity, is_infinite_span};
 pub(crate) use read::parse_interval;
 
 const SECOND: i128 = 1_000_000;
@@ -22,15 +23,12 @@ pub(crate) fn depends_on_style(text: &str) -> bool {
     super::trimmed(text).starts_with('-') && read(IntervalForm::Postgres) != read(IntervalForm::SqlStandard)
 }
 
-/// Returns the length by which intervals are compared: microseconds, with months of 30 days and days of 24 hours.
-#[inline]
-pub fn comparison_key(value: IntervalMonthDayNano) -> i128 {
-    (i128::from(value.months) * DAYS_PER_MONTH + i128::from(value.days)) * DAY + i128::from(value.nanoseconds / 1000)
-}
-
 /// Normalizes an interval to the equal interval with the most months, and then the most days.
 #[inline]
 pub fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
+    if is_infinite_span(value) {
+        return value;
+    }
     let whole = |micros: i128, unit: i128| (micros / unit).clamp(i32::MIN.into(), i32::MAX.into());
     let (micros, month) = (comparison_key(value), DAYS_PER_MONTH * DAY);
     let months = whole(micros, month);
@@ -39,8 +37,52 @@ pub fn justified(value: IntervalMonthDayNano) -> IntervalMonthDayNano {
     IntervalMonthDayNano::new(months as i32, days as i32, ((micros - months * month - days * DAY) * 1000) as i64)
 }
 
-/// Applies a multiplication or division to each part of an interval. Returns `None` if the result is out of range.
-pub fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
+/// Negates an interval. Returns `None` if the result is out of range.
+#[inline]
+pub fn negated(value: IntervalMonthDayNano) -> Option<IntervalMonthDayNano> {
+    if is_infinite_span(value) { Some(infinity(value.months < 0)) } else { value.checked_neg() }
+}
+
+/// Adds two intervals. Returns `None` if the result is out of range, or if they are opposite infinities.
+#[inline]
+pub fn sum(left: IntervalMonthDayNano, right: IntervalMonthDayNano) -> Option<IntervalMonthDayNano> {
+    match (is_infinite_span(left), is_infinite_span(right)) {
+        (false, false) => left.checked_add(right),
+        (true, true) => (left == right).then_some(left),
+        (true, false) => Some(left),
+        (false, true) => Some(right),
+    }
+}
+
+/// Subtracts an interval from another. Returns `None` if the result is out of range, or if they are the same infinity.
+#[inline]
+pub fn difference(left: IntervalMonthDayNano, right: IntervalMonthDayNano) -> Option<IntervalMonthDayNano> {
+    match (is_infinite_span(left), is_infinite_span(right)) {
+        (false, false) => left.checked_sub(right),
+        (true, false) => Some(left),
+        (_, true) => sum(left, negated(right)?),
+    }
+}
+
+/// Multiplies an interval. Returns `None` if the result is out of range, or undefined like the product of zero and infinity.
+pub fn product(value: IntervalMonthDayNano, factor: f64) -> Option<IntervalMonthDayNano> {
+    if is_infinite_span(value) || factor.is_infinite() {
+        let sign = comparison_key(value).signum() as f64 * factor;
+        return (sign.abs() > 0.0).then(|| infinity(sign > 0.0));
+    }
+    scale(value, |part| part * factor)
+}
+
+/// Divides an interval by a number other than zero. Returns `None` if the result is out of range, or undefined.
+pub fn quotient(value: IntervalMonthDayNano, divisor: f64) -> Option<IntervalMonthDayNano> {
+    if is_infinite_span(value) {
+        return divisor.is_finite().then(|| infinity((value.months > 0) == (divisor > 0.0)));
+    }
+    scale(value, |part| part / divisor)
+}
+
+/// Applies a multiplication or division to each part of a finite interval. Returns `None` if the result is out of range.
+fn scale(value: IntervalMonthDayNano, scaled: impl Fn(f64) -> f64) -> Option<IntervalMonthDayNano> {
     of_scaled_parts(scaled(f64::from(value.months)), scaled(f64::from(value.days)), scaled((value.nanoseconds / 1000) as f64))
 }
 

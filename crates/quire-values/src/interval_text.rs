@@ -1,6 +1,7 @@
 //! Formats intervals in the styles of `intervalstyle`.
 
 use arrow::datatypes::IntervalMonthDayNano;
+use quire_types::interval::is_infinite_span;
 
 use crate::datetime::{write_fraction, write_time};
 use crate::style::IntervalForm;
@@ -19,6 +20,10 @@ struct Parts {
 }
 
 pub(crate) fn write_interval(value: IntervalMonthDayNano, form: IntervalForm, out: &mut Vec<u8>) {
+    if is_infinite_span(value) {
+        out.extend_from_slice(if value.months > 0 { "infinity" } else { "-infinity" }.as_bytes());
+        return;
+    }
     let (months, time) = (i64::from(value.months), value.nanoseconds / 1000);
     let parts = Parts {
         years: months / 12,

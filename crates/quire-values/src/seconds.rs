@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, FixedSizeBinaryBuilder};
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType};
+use quire_types::interval::is_infinite_span;
 use quire_types::{SqlType, TIMETZ_BYTES};
 
 use crate::arrays::map_elements;
@@ -40,6 +41,9 @@ pub fn rounded_moment(micros: i64, digits: i32) -> i64 {
 
 /// Rounds an interval to `digits` fractional digits of a second, half away from zero.
 pub(crate) fn rounded_span(span: IntervalMonthDayNano, digits: i32) -> IntervalMonthDayNano {
+    if is_infinite_span(span) {
+        return span;
+    }
     let micros = span.nanoseconds / 1000;
     let rounded = rounded_time(micros.saturating_abs(), digits) * micros.signum();
     IntervalMonthDayNano { nanoseconds: rounded.saturating_mul(1000), ..span }
@@ -67,6 +71,7 @@ fn truncated(span: IntervalMonthDayNano, last: Field) -> IntervalMonthDayNano {
     const MINUTE_NANOS: i64 = 60_000_000_000;
     let whole = |unit: i64| IntervalMonthDayNano { nanoseconds: span.nanoseconds / unit * unit, ..span };
     match last {
+        _ if is_infinite_span(span) => span,
         Field::Year => IntervalMonthDayNano::new(span.months / 12 * 12, 0, 0),
         Field::Month => IntervalMonthDayNano::new(span.months, 0, 0),
         Field::Day => IntervalMonthDayNano::new(span.months, span.days, 0),

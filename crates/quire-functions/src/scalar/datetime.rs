@@ -3,6 +3,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_types::SqlType::{self, Date, Float8, Int4, Interval, Text, Time, Timestamp, Timestamptz};
 use quire_values::datetime::Offsets;
+use quire_values::interval::{negated, product, sum};
 use quire_values::seconds::{rounded_moment, rounded_time};
 use quire_values::{LazyTimeContext, RowValue};
 
@@ -12,7 +13,6 @@ use crate::functions::base::session::now;
 use crate::functions::datetime::calendar::{DAY, Unit, add_interval, add_interval_in, at_zone};
 use crate::functions::datetime::date_arithmetic::moved;
 use crate::functions::datetime::extract::{NamedUnit, of_day, truncate, truncate_in};
-use crate::functions::datetime::intervals::times;
 use crate::functions::datetime::timestamps::between;
 
 /// The furthest date from 1970, in days (about 5,000 years), that single-row implementations of functions compute. The vectorized ones
@@ -62,7 +62,7 @@ pub(super) fn rounded(cast: ScalarForm, ty: SqlType, digits: u8) -> Option<Scala
 pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
     let is_back = name == "-";
     let span = move |value: &RowValue| -> Option<IntervalMonthDayNano> {
-        if is_back { value.as_interval()?.checked_neg() } else { value.as_interval() }
+        if is_back { negated(value.as_interval()?) } else { value.as_interval() }
     };
     match (name, operands) {
         ("+" | "-", [Timestamptz, Interval]) => {
@@ -72,7 +72,7 @@ pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeC
         ("+" | "-", &[ty @ (Date | Timestamp), Interval]) => {
             binary(move |at, by| ordinary(add_interval(micros(at, ty)?, span(by)?)?).map(RowValue::Int))
         }
-        ("+" | "-", [Interval, Interval]) => binary(move |a, b| a.as_interval()?.checked_add(span(b)?).map(RowValue::of_interval)),
+        ("+" | "-", [Interval, Interval]) => binary(move |a, b| sum(a.as_interval()?, span(b)?).map(RowValue::of_interval)),
         ("+" | "-", [Date, Int4]) => binary(move |day, count| {
             let count = count.as_int().map(|count| if is_back { -count } else { count });
             Some(RowValue::Int(moved(day.as_int()? as i32, count).ok()??.into()))
@@ -81,8 +81,8 @@ pub(super) fn operator(name: &str, operands: &[SqlType], time_context: LazyTimeC
         ("-", [Timestamp, Timestamp] | [Timestamptz, Timestamptz]) => {
             binary(|a, b| between(a.as_int()?, b.as_int()?).ok()?.map(RowValue::of_interval))
         }
-        ("*", [Interval, Float8]) => binary(|span, factor| times(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
-        ("*", [Float8, Interval]) => binary(|factor, span| times(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
+        ("*", [Interval, Float8]) => binary(|span, factor| product(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
+        ("*", [Float8, Interval]) => binary(|factor, span| product(span.as_interval()?, factor.as_float()?).map(RowValue::of_interval)),
         (_, &[left @ (Date | Timestamp | Timestamptz), right @ (Date | Timestamp | Timestamptz)]) => {
             let (comparison, common) = (Comparison::named(name)?, if operands.contains(&Timestamptz) { Timestamptz } else { Timestamp });
             let (left, right) = (casts::cast(left, common, time_context)?, casts::cast(right, common, time_context)?);

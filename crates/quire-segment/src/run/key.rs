@@ -4,6 +4,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, IntervalMonthDayNanoType, IntervalUnit};
 use bytes::Buf;
+use quire_types::interval::comparison_key;
 use quire_types::{IndexKey, SqlType};
 
 use super::malformed;
@@ -24,7 +25,6 @@ const END: u8 = 0;
 const ESCAPE: u8 = 1;
 /// The size of the display scale at the end of an encoded numeric, which equal numbers need not share.
 const SCALE_BYTES: usize = 2;
-const DAY_MICROSECONDS: i128 = 86_400_000_000;
 
 /// Whether [`KeyOrder`] encodes equal values of a type as the same index key bytes. Values of other types must be normalized first, which
 /// needs SQL evaluation.
@@ -183,8 +183,7 @@ impl<'a> Part<'a> {
             DataType::Decimal128(..) => order.decimal(array.as_primitive::<Decimal128Type>().value(row), out),
             DataType::Interval(IntervalUnit::MonthDayNano) => {
                 let span = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
-                let days = i128::from(span.months) * 30 + i128::from(span.days);
-                order.decimal(days * DAY_MICROSECONDS + i128::from(span.nanoseconds / 1000), out);
+                order.decimal(comparison_key(span), out);
             }
             DataType::Utf8 => order.bytes(array.as_string::<i32>().value(row).as_bytes(), out),
             DataType::Binary => order.bytes(array.as_binary::<i32>().value(row), out),

@@ -5,6 +5,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::sqlstate;
 use quire_types::SqlType;
+use quire_types::interval::infinity;
 
 use super::fields::{Fields, SeenUnits};
 use crate::style::IntervalForm;
@@ -122,6 +123,12 @@ fn add(part: &mut i32, count: i64, size: i32) -> Read<()> {
     Ok(())
 }
 
+/// Parses `infinity` with an optional sign, and returns `None` for any other text.
+fn infinite(text: &str) -> Option<IntervalMonthDayNano> {
+    let word = text.strip_prefix(['+', '-']).map_or(text, trimmed);
+    word.eq_ignore_ascii_case("infinity").then(|| infinity(!text.starts_with('-')))
+}
+
 /// Parses an interval literal. `fields` are those that the type names, as in `INTERVAL '1:30' MINUTE TO SECOND`, and give the unit of a
 /// bare number.
 pub(crate) fn parse_interval(
@@ -129,6 +136,9 @@ pub(crate) fn parse_interval(
     fields: Option<Fields>,
     time_context: &TimeContext<'_>,
 ) -> Result<IntervalMonthDayNano, ValueError> {
+    if let Some(span) = infinite(trimmed(text)) {
+        return Ok(span);
+    }
     let by_standard = time_context.style().intervals == IntervalForm::SqlStandard;
     let parts = match words(trimmed(text)).and_then(|words| counted(&words, fields, by_standard)) {
         Err(IntervalError::Syntax) => iso::parts(trimmed(text)),

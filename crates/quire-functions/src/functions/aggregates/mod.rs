@@ -26,7 +26,7 @@ pub use distinct_count::distinct_count;
 pub use extremes_by_key::extreme_by_key;
 pub use first_value::first_value;
 pub use float_extremes::float_extreme;
-pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
+pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 pub use window_counts::with_any_count;
 
 pub use distinct_rows::{of_distinct, of_distinct_intervals};

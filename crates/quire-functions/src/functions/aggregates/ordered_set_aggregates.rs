@@ -15,7 +15,7 @@ use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::Arrays;
-use quire_values::interval::scale;
+use quire_values::interval::{difference, product, sum};
 use quire_values::keys::has_equal_variants;
 
 use super::selection::{Keys, Order, RankedRows};
@@ -160,8 +160,11 @@ fn continuous(call: &Call) -> Result<ArrayRef> {
     })?;
     let answers = if let Some(spans) = lists.values().as_primitive_opt::<IntervalMonthDayNanoType>() {
         let span = |(low, high, part): (usize, usize, f64)| {
+            if low == high {
+                return Ok(spans.value(low));
+            }
             let (low, high) = (spans.value(low), spans.value(high));
-            let found = high.checked_sub(low).and_then(|way| scale(way, |length| length * part)).and_then(|way| low.checked_add(way));
+            let found = difference(high, low).and_then(|way| product(way, part)).and_then(|way| sum(way, low));
             found.ok_or_else(|| out_of_range(SqlType::Interval))
         };
         intervals(between.into_iter().map(|between| between.map(span).transpose()))?

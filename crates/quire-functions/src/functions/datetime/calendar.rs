@@ -4,6 +4,7 @@ use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::datetime::{Offsets, Zone, civil_from_days, days_from_civil, local_to_utc, unknown_zone, utc_to_local};
+use quire_values::interval::is_infinite_span;
 
 pub(crate) const SECOND: i64 = 1_000_000;
 pub(crate) const HOUR: i64 = 3600 * SECOND;
@@ -182,8 +183,12 @@ pub(crate) fn to_utc(micros: i64, zone: &str) -> Result<i64, SqlError> {
 }
 
 /// Adds an interval to a local timestamp: first the months, clamping the day to the month's end, then the days, then the time. Returns
-/// `None` on overflow.
+/// `None` on overflow, and for opposite infinities.
 pub(crate) fn add_interval(micros: i64, span: IntervalMonthDayNano) -> Option<i64> {
+    if is_infinite_span(span) {
+        let end = if span.months > 0 { i64::MAX } else { i64::MIN };
+        return (micros == end || !is_infinite(micros)).then_some(end);
+    }
     if is_infinite(micros) {
         return Some(micros);
     }
@@ -198,10 +203,22 @@ pub(crate) fn add_interval(micros: i64, span: IntervalMonthDayNano) -> Option<i6
     day.checked_add(span.days.into())?.checked_mul(DAY)?.checked_add(micros.rem_euclid(DAY))?.checked_add(span.nanoseconds / 1000)
 }
 
+/// Returns the microseconds by which an interval moves a time of day: forward, or backward if `is_back`. Months and days do not count.
+pub(crate) fn clock_shift(span: IntervalMonthDayNano, is_back: bool) -> Result<i64, SqlError> {
+    if is_infinite_span(span) {
+        let message = if is_back { "cannot subtract infinite interval from time" } else { "cannot add infinite interval to time" };
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, message));
+    }
+    Ok(span.nanoseconds / if is_back { -1000 } else { 1000 })
+}
+
 /// Adds an interval to a UTC timestamp. Months and days are added in the local time of `zone`.
 #[inline]
 pub(crate) fn add_interval_in(micros: i64, span: IntervalMonthDayNano, zone: &mut Offsets) -> Result<i64, SqlError> {
     let range = || out_of_range(SqlType::Timestamptz);
+    if is_infinite_span(span) {
+        return add_interval(micros, span).ok_or_else(range);
+    }
     let mut moment = micros;
     if span.months != 0 || span.days != 0 {
         let days = IntervalMonthDayNano::new(span.months, span.days, 0);

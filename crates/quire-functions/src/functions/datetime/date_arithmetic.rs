@@ -8,8 +8,9 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::interval::{difference, is_infinite_span, negated, sum};
 
-use super::calendar::{DAY, JULIAN_EPOCH, add_interval, is_infinite_date, out_of_range};
+use super::calendar::{DAY, JULIAN_EPOCH, add_interval, clock_shift, is_infinite_date, out_of_range};
 use crate::functions::base::column_builders::{Row, dates, int4s, intervals, times, timestamps};
 use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each2, form};
 
@@ -81,7 +82,7 @@ pub(crate) fn moved(day: i32, count: Option<i64>) -> Row<i32> {
 fn moved_timestamps(args: &[ColumnarValue], is_back: bool) -> Option<ArrayRef> {
     let [ColumnarValue::Array(column), ColumnarValue::Scalar(ScalarValue::IntervalMonthDayNano(Some(span)))] = args else { return None };
     let moments = column.as_primitive_opt::<TimestampMicrosecondType>().filter(|moments| moments.timezone().is_none())?;
-    let span = if is_back { span.checked_neg()? } else { *span };
+    let span = if is_back { negated(*span)? } else { *span };
     if span.months.unsigned_abs() > ORDINARY_MONTHS_MAX || span.days.unsigned_abs() > ORDINARY_DAYS_MAX || span.nanoseconds % 1000 != 0 {
         return None;
     }
@@ -102,20 +103,19 @@ fn shifting<const BACK: bool>(name: &'static str) -> ScalarUDF {
     let forms = vec![
         form(&[Timestamp, Interval], ResultType::Is(Timestamp), |call| {
             timestamps(each2(call.micros(0), call.interval(1), |micros, span| {
-                let span = if BACK { span.checked_neg() } else { Some(span) };
-                let is_valid = |moved: &i64| *moved == micros || (FIRST * DAY..i64::MAX).contains(moved);
+                let span = if BACK { negated(span) } else { Some(span) };
+                let is_valid =
+                    |moved: &i64| *moved == micros || span.is_some_and(is_infinite_span) || (FIRST * DAY..i64::MAX).contains(moved);
                 span.and_then(|span| add_interval(micros, span)).filter(is_valid).map(Some).ok_or_else(|| out_of_range(SqlType::Timestamp))
             }))
         })
         .also_serving(&[Date, Interval]),
         form(&[Time, Interval], ResultType::Is(Time), |call| {
-            times(each2(call.time(0), call.interval(1), |time, span| {
-                Ok(Some((time + span.nanoseconds / if BACK { -1000 } else { 1000 }).rem_euclid(DAY)))
-            }))
+            times(each2(call.time(0), call.interval(1), |time, span| Ok(Some((time + clock_shift(span, BACK)?).rem_euclid(DAY)))))
         }),
         form(&[Interval, Interval], ResultType::Is(Interval), |call| {
             intervals(each2(call.interval(0), call.interval(1), |left, right| {
-                let result = if BACK { left.checked_sub(right) } else { left.checked_add(right) };
+                let result = if BACK { difference(left, right) } else { sum(left, right) };
                 result.map(Some).ok_or_else(|| out_of_range(SqlType::Interval))
             }))
         }),

@@ -11,6 +11,7 @@ use quire_error::SqlError;
 use quire_types::SqlType;
 use quire_values::datetime::Offsets;
 use quire_values::exact::{Column, Exact as Number, ShortNumeric};
+use quire_values::interval::is_infinite_span;
 use quire_values::timetz::ZonedTime;
 
 use super::calendar::{
@@ -168,6 +169,7 @@ fn wide_float(part: i128) -> f64 {
 /// Computes `date_part` of intervals. The epoch is summed in double precision, as in PostgreSQL, which affects the last digit.
 fn float_of_interval(call: &Call) -> Result<ArrayRef> {
     let part = |named: NamedUnit, span: IntervalMonthDayNano| match named.unit {
+        _ if is_infinite_span(span) => Ok(of_interval(named, span)?.map(wide_float)),
         Unit::Epoch => {
             let days = [f64::from(span.months / 12) * 365.25, f64::from(span.months % 12) * 30.0, f64::from(span.days)];
             Ok(Some(days.iter().fold((span.nanoseconds / 1000) as f64 / 1e6, |seconds, days| seconds + days * 86_400.0)))
@@ -217,6 +219,11 @@ fn grows(unit: Unit) -> bool {
     matches!(unit, Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium | Unit::Isoyear | Unit::Julian | Unit::Epoch)
 }
 
+/// Whether extracting this unit from an infinite interval yields infinity.
+fn grows_in_span(unit: Unit) -> bool {
+    matches!(unit, Unit::Hour | Unit::Day | Unit::Year | Unit::Decade | Unit::Century | Unit::Millennium | Unit::Epoch)
+}
+
 fn constant_scale(args: &ReturnFieldArgs) -> i8 {
     digits(constant_text(args, 0).and_then(Unit::parse), is_date(args.arg_fields[1].data_type())) as i8
 }
@@ -225,12 +232,17 @@ fn constant_scale(args: &ReturnFieldArgs) -> i8 {
 /// and no infinity.
 fn numeric_part(args: &ReturnFieldArgs) -> Result<Field> {
     let Some(unit) = constant_text(args, 0).and_then(Unit::parse) else { return plain(DataType::LargeBinary) };
-    if grows(unit) && matches!(args.arg_fields[1].data_type(), DataType::Date32 | DataType::Timestamp(..)) {
+    let may_be_infinite = match args.arg_fields[1].data_type() {
+        DataType::Date32 | DataType::Timestamp(..) => grows(unit),
+        DataType::Interval(_) => grows_in_span(unit),
+        _ => false,
+    };
+    if may_be_infinite {
         return Ok(
             plain(DataType::LargeBinary)?.with_metadata([(FIELD_UNIFORM_SCALE.to_string(), constant_scale(args).to_string())].into())
         );
     }
-    // The longest interval has 6 × 10¹⁵ seconds. Every other part fits into 32 bits.
+    // Every part other than the epoch fits into 32 bits.
     plain(DataType::Decimal128(if unit == Unit::Epoch { 22 } else { 10 }, constant_scale(args)))
 }
 
@@ -379,6 +391,12 @@ fn of_zoned_time(named: NamedUnit, at: ZonedTime) -> Row<i128> {
 }
 
 fn of_interval(named: NamedUnit, span: IntervalMonthDayNano) -> Row<i128> {
+    // An interval lacks the same units whether it is finite or not.
+    let part = of_finite_interval(named, span)?;
+    if is_infinite_span(span) { Ok(grows_in_span(named.unit).then_some(INFINITE * i128::from(span.months.signum()))) } else { Ok(part) }
+}
+
+fn of_finite_interval(named: NamedUnit, span: IntervalMonthDayNano) -> Row<i128> {
     let (months, days, time) = (i64::from(span.months), i64::from(span.days), span.nanoseconds / 1000);
     let years = months / 12;
     match named.unit {
@@ -457,7 +475,7 @@ pub(crate) fn truncate_in(named: NamedUnit, micros: i64, zone: &mut Offsets) -> 
 
 fn truncate_span(named: NamedUnit, span: IntervalMonthDayNano) -> std::result::Result<IntervalMonthDayNano, SqlError> {
     let months = |size: i32| IntervalMonthDayNano::new(span.months / size * size, 0, 0);
-    Ok(match named.unit {
+    let truncated = match named.unit {
         Unit::Millennium => months(12_000),
         Unit::Century => months(1200),
         Unit::Decade => months(120),
@@ -472,7 +490,8 @@ fn truncate_span(named: NamedUnit, span: IntervalMonthDayNano) -> std::result::R
             Some(size) => IntervalMonthDayNano::new(span.months, span.days, span.nanoseconds / (size * 1000) * (size * 1000)),
             None => return Err(unit_not_supported(named.text, INTERVAL)),
         },
-    })
+    };
+    Ok(if is_infinite_span(span) { span } else { truncated })
 }
 
 /// Computes `age`: the difference between two local timestamps in calendar months, days and time.

@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, Float64Type, IntervalMonthDayNano, IntervalMont
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
-use quire_values::interval::{comparison_key, scale};
+use quire_values::interval::{comparison_key, product, quotient};
 
 use crate::functions::base::native::sql_error;
 use crate::functions::base::overloads::{Function, Kind, ResultType, form};
@@ -21,14 +21,14 @@ pub(crate) fn udfs() -> [ScalarUDF; 3] {
     [
         Function::udf(
             "quire_interval_multiply",
-            vec![form(&[Interval, Float8], interval, |call| each(&call.arrays[0], &call.arrays[1], times))],
+            vec![form(&[Interval, Float8], interval, |call| each(&call.arrays[0], &call.arrays[1], product))],
         ),
         Function::udf("quire_interval_divide", vec![form(&[Interval, Float8], interval, |call| divide(&call.arrays[0], &call.arrays[1]))]),
         Function::udf(
             "quire_interval_negate",
             vec![form(&[Interval], interval, |call| {
                 let ones: ArrayRef = Arc::new(arrow::array::Float64Array::from(vec![-1.0; call.arrays[0].len()]));
-                each(&call.arrays[0], &ones, times)
+                each(&call.arrays[0], &ones, product)
             })],
         ),
     ]
@@ -41,16 +41,12 @@ pub(crate) fn lengths(spans: &ArrayRef) -> Result<ArrayRef> {
     Ok(Arc::new(lengths.with_precision_and_scale(38, 0)?))
 }
 
-pub(crate) fn times(span: IntervalMonthDayNano, number: f64) -> Option<IntervalMonthDayNano> {
-    scale(span, |part| part * number)
-}
-
 pub(crate) fn divide(spans: &ArrayRef, numbers: &ArrayRef) -> Result<ArrayRef> {
     let zero = numbers.as_primitive::<Float64Type>().iter().zip(spans.as_primitive::<IntervalMonthDayNanoType>());
     if zero.flat_map(|(n, s)| n.zip(s)).any(|(n, _)| n == 0.0) {
         return Err(sql_error(SqlError::new(sqlstate::DIVISION_BY_ZERO, "division by zero")));
     }
-    each(spans, numbers, |span, number| scale(span, |part| part / number))
+    each(spans, numbers, quotient)
 }
 
 fn each(spans: &ArrayRef, numbers: &ArrayRef, one: impl Fn(IntervalMonthDayNano, f64) -> Option<IntervalMonthDayNano>) -> Result<ArrayRef> {

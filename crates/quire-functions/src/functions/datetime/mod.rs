@@ -24,7 +24,8 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(date_arithmetic::operators());
     all.extend(intervals::udfs());
 
-    all.extend([zoned_times::plus(), series::udf()]);
+    all.extend(zoned_times::operators());
+    all.push(series::udf());
     all.extend(clock::udfs());
     all.extend(timestamps::udfs());
     all.extend(zoned_addition::udfs());

@@ -19,6 +19,7 @@ use parking_lot::RwLock;
 use quire_error::{SqlError, sqlstate};
 use quire_kit::cancel;
 use quire_types::SqlType;
+use quire_types::interval::{comparison_key, is_infinite_span};
 use quire_values::TimeContext;
 use quire_values::datetime::Offsets;
 use quire_values::exact::{Exact as Number, RoundingMode, is_exact};
@@ -73,10 +74,10 @@ impl Series {
     fn new(item: DataType, start: i128, stop: i128, step: Step) -> std::result::Result<Series, SqlError> {
         let forward = match &step {
             Step::Number(step) => step.signum(),
-            Step::Span(span, _) => {
-                let length = quire_values::interval::comparison_key(*span);
-                length.signum()
+            Step::Span(span, _) if is_infinite_span(*span) => {
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
             }
+            Step::Span(span, _) => comparison_key(*span).signum(),
         };
         if forward == 0 {
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot equal zero"));

@@ -7,6 +7,7 @@ use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::datetime::{Offsets, unknown_zone};
+use quire_values::interval::{infinity, is_infinite_span, negated};
 
 use super::calendar::{
     Civil, DAY, add_interval, add_interval_in, at_zone, days_in_month, is_infinite, is_infinite_date, out_of_range, to_local, to_utc,
@@ -67,7 +68,7 @@ pub(crate) fn operators() -> [ScalarUDF; 4] {
 fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
     let (moments, spans, mut zone) = (call.micros(0), call.interval(1), Offsets::of(call.zone));
     timestamptzs(call.strict(|row| {
-        let span = if is_back { spans.value(row).checked_neg() } else { Some(spans.value(row)) };
+        let span = if is_back { negated(spans.value(row)) } else { Some(spans.value(row)) };
         let span = span.ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
         Ok(Some(add_interval_in(moments.value(row), span, &mut zone)?))
     }))
@@ -76,10 +77,15 @@ fn moved_moments(call: &Call, is_back: bool) -> Result<ArrayRef> {
 #[inline]
 pub(crate) fn between(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
-        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "cannot subtract infinite timestamps"));
+        return infinitely_apart(later, earlier);
     }
     let micros = later.checked_sub(earlier).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
     Ok(Some(days_and_time(micros)))
+}
+
+/// Returns the difference of two timestamps of which at least one is infinite.
+fn infinitely_apart(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
+    if later == earlier { Err(out_of_range(SqlType::Interval)) } else { Ok(Some(infinity(later > earlier))) }
 }
 
 fn days_and_time(micros: i64) -> IntervalMonthDayNano {
@@ -94,7 +100,7 @@ fn today(call: &Call) -> i64 {
 
 fn counted(later: i64, earlier: i64) -> Row<IntervalMonthDayNano> {
     if is_infinite(later) || is_infinite(earlier) {
-        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range"));
+        return infinitely_apart(later, earlier);
     }
     age(later, earlier).map(Some).ok_or_else(|| SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range"))
 }
@@ -137,6 +143,9 @@ type Justify = fn(i128, i128, i128) -> (i128, i128, i128);
 
 fn justified(call: &Call, by: Justify) -> Result<ArrayRef> {
     intervals(each1(call.interval(0), |span| {
+        if is_infinite_span(span) {
+            return Ok(Some(span));
+        }
         let (months, days, micros) = by(span.months.into(), span.days.into(), i128::from(span.nanoseconds) / 1000);
         let range = || SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "interval out of range");
         let fit = |v: i128| i32::try_from(v).map_err(|_| range());
@@ -190,6 +199,9 @@ fn bin(stride: IntervalMonthDayNano, source: i64, origin: i64) -> Row<i64> {
     }
     if is_infinite(origin) {
         return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "origin out of range"));
+    }
+    if is_infinite_span(stride) {
+        return Err(SqlError::new(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamps cannot be binned into infinite intervals"));
     }
     if stride.months != 0 {
         return Err(SqlError::new(
@@ -297,6 +309,10 @@ fn make_interval(call: &Call) -> Result<ArrayRef> {
 
 /// Converts an interval to a time zone offset east of UTC, in microseconds. Fails if it has months or days.
 pub(crate) fn span_zone(span: IntervalMonthDayNano) -> std::result::Result<i64, SqlError> {
+    if is_infinite_span(span) {
+        let sign = if span.months < 0 { "-" } else { "" };
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("interval time zone \"{sign}infinity\" must be finite")));
+    }
     if span.months != 0 || span.days != 0 {
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "interval time zone must not include months or days"));
     }
@@ -345,7 +361,7 @@ fn predicates() -> Vec<ScalarUDF> {
             form(&[Date], ResultType::Is(Kind::Bool), |call| bools(each1(call.date(0), |days| Ok(Some(!is_infinite_date(days)))))),
             form(&[Timestamptz], ResultType::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
             form(&[Timestamp], ResultType::Is(Kind::Bool), |call| bools(each1(call.micros(0), |at| Ok(Some(!is_infinite(at)))))),
-            form(&[Interval], ResultType::Is(Kind::Bool), |call| bools(each1(call.interval(0), |_| Ok(Some(true))))),
+            form(&[Interval], ResultType::Is(Kind::Bool), |call| bools(each1(call.interval(0), |span| Ok(Some(!is_infinite_span(span)))))),
         ],
     )]
 }

@@ -6,6 +6,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_types::SqlType;
 use quire_values::datetime::Offsets;
+use quire_values::interval::negated;
 
 use super::calendar::{add_interval_in, at_zone, out_of_range, to_local};
 use crate::functions::base::column_builders::timestamptzs;
@@ -17,10 +18,7 @@ pub(super) fn udfs() -> [ScalarUDF; 2] {
     let takes = &[Timestamptz, Interval, Text];
     [
         Function::udf("date_add", vec![form(takes, ResultType::Is(Timestamptz), |call| moved(call, Some))]),
-        Function::udf(
-            "date_subtract",
-            vec![form(takes, ResultType::Is(Timestamptz), |call| moved(call, IntervalMonthDayNano::checked_neg))],
-        ),
+        Function::udf("date_subtract", vec![form(takes, ResultType::Is(Timestamptz), |call| moved(call, negated))]),
     ]
 }
 

@@ -6,7 +6,7 @@ use quire_types::SqlType;
 use quire_values::datetime::{Zone, unknown_zone};
 use quire_values::timetz::{ZonedTime, zoned_times};
 
-use super::calendar::{DAY, SECOND, at_zone, is_infinite_date, out_of_range};
+use super::calendar::{DAY, SECOND, at_zone, clock_shift, is_infinite_date, out_of_range};
 use super::timestamps::{overlap, span_zone};
 use crate::functions::base::column_builders::{bools, timestamptzs};
 use crate::functions::base::native::{Call, sql_error};
@@ -26,10 +26,16 @@ fn collected(
     Ok(zoned_times(times.into_iter()))
 }
 
-/// Returns the kernel of `timetz + interval`. Only the interval's time part counts.
-pub(crate) fn plus() -> ScalarUDF {
-    let later = |call: &Call| collected(each2(zoned(call, 0), call.interval(1), |at, span| Ok(Some(at.plus(span.nanoseconds / 1000)))));
-    Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], ResultType::Is(Timetz), later)])
+/// Returns the kernels of `timetz + interval` and `timetz - interval`. Only the interval's time part counts.
+pub(crate) fn operators() -> [ScalarUDF; 2] {
+    [
+        Function::udf("quire_timetz_plus", vec![form(&[Timetz, Interval], ResultType::Is(Timetz), |call| moved(call, false))]),
+        Function::udf("quire_timetz_minus", vec![form(&[Timetz, Interval], ResultType::Is(Timetz), |call| moved(call, true))]),
+    ]
+}
+
+fn moved(call: &Call, is_back: bool) -> datafusion::common::Result<arrow::array::ArrayRef> {
+    collected(each2(zoned(call, 0), call.interval(1), |at, span| Ok(Some(at.plus(clock_shift(span, is_back)?)))))
 }
 
 /// Returns the overload for `date + timetz`, which yields a `timestamptz`.

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, lit, when};
 use quire_binder::collations::{KEY_FUNCTION, is_distinct_by_order};
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
-use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_SUM};
+use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
@@ -199,15 +199,18 @@ impl Lowering<'_> {
 
     fn interval_sum(&mut self, input: &mut Input) -> Result<Value> {
         let (aggregate, args) = (input.aggregate, self.aggregated_values(input)?);
-        let addend = self.unconverted(INTERVAL_ADDEND, args, Type::ANY)?;
-        let mut total = |function: Arc<AggregateUDF>| {
+        let addend = self.unconverted(INTERVAL_ADDEND, args.clone(), Type::ANY)?;
+        let infinity = self.unconverted(INTERVAL_INFINITY, args, Type::ANY)?;
+        let mut total = |function: Arc<AggregateUDF>, packed: &Value| {
             let function = if aggregate.distinct { kernels::of_distinct_intervals(function) } else { function };
-            input.call(function, vec![addend.clone()], false, vec![])
+            input.call(function, vec![packed.clone()], false, vec![])
         };
-        match aggregate.call.function.name() {
-            "sum" => self.kernel(INTERVAL_SUM, vec![total(kernels::sum())?], aggregate.ty),
-            _ => self.kernel(INTERVAL_AVERAGE, vec![total(kernels::sum())?, total(count_udaf())?], aggregate.ty),
+        let mut totals = vec![total(kernels::sum(), &addend)?, total(kernels::sum(), &infinity)?];
+        if aggregate.call.function.name() == "sum" {
+            return self.kernel(INTERVAL_SUM, totals, aggregate.ty);
         }
+        totals.push(total(count_udaf(), &addend)?);
+        self.kernel(INTERVAL_AVERAGE, totals, aggregate.ty)
     }
 
     fn min_or_max(&mut self, input: &mut Input) -> Result<Value> {

@@ -18,6 +18,7 @@ use quire_error::sqlstate;
 use quire_table::execution::errors::datafusion_error;
 use quire_table::execution::framed::FramedFunction;
 use quire_types::KeyKind;
+use quire_types::interval::is_infinite_span;
 use quire_values::DAY_MICROS;
 
 use crate::SqlError;
@@ -108,7 +109,11 @@ impl Lowering<'_> {
             let nanos = interval_parts(distance)[2];
             *distance = if nanos < 0 { return Err(negative_range()) } else { (nanos / 1000).into() };
         }
-        if let Some((native, ty)) = self.native_range_key(&key, &distances)? {
+        let is_infinite =
+            |distance: &ScalarValue| matches!(distance, ScalarValue::IntervalMonthDayNano(Some(span)) if is_infinite_span(*span));
+        if !distances.iter().flatten().any(is_infinite)
+            && let Some((native, ty)) = self.native_range_key(&key, &distances)?
+        {
             let own = bounded(frame, WindowFrameUnits::Range, &distances, &ty)?;
             if is_in_order(&own) {
                 return Ok(Framing { order: vec![native.sort(!sort.descending, sort.nulls_first)], frame: own, computed: None });

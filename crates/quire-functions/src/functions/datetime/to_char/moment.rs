@@ -3,6 +3,7 @@
 use arrow::datatypes::IntervalMonthDayNano;
 use quire_error::{SqlError, sqlstate};
 use quire_values::datetime::abbreviation_at;
+use quire_values::interval::is_infinite_span;
 
 use super::pattern::{Case, Node, parse};
 use crate::functions::base::column_builders::Row;
@@ -36,7 +37,7 @@ impl Moment {
     pub(super) fn span(span: IntervalMonthDayNano) -> Moment {
         let (months, days) = (i64::from(span.months), i64::from(span.days));
         let civil = Civil { year: months / 12, month: months % 12, day: days, time: span.nanoseconds / 1000 };
-        Moment { civil, zone: None, is_span: true, infinite: false }
+        Moment { civil, zone: None, is_span: true, infinite: is_infinite_span(span) }
     }
 
     /// Returns the year as `to_char` shows it. Years before 1 have no sign, since BC marks them.
@@ -49,7 +50,7 @@ impl Moment {
     }
 }
 
-/// Formats a timestamp or interval by a `to_char` pattern. An infinite timestamp yields NULL.
+/// Formats a timestamp or interval by a `to_char` pattern. An infinite value yields NULL.
 pub(super) fn shown(moment: Moment, pattern: &str) -> Row<String> {
     if moment.infinite || pattern.is_empty() {
         return Ok(if pattern.is_empty() && !moment.infinite { Some(String::new()) } else { None });
