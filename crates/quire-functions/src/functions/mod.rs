@@ -36,6 +36,8 @@ pub use ranges::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, range_constructor,
 mod extensions;
 
 mod geometry;
+mod server_values;
+pub use server_values::{LSN_KEY, lsn_key};
 mod sets;
 mod term_conditions;
 pub use term_conditions::{IndexedExpression, each_term, wanted_terms};
@@ -111,6 +113,7 @@ fn scalar_functions() -> Vec<ScalarUDF> {
         aggregates::udfs(),
         ranges::udfs(),
         geometry::udfs(),
+        server_values::udfs(),
         extensions::udfs(),
     ]
     .concat();

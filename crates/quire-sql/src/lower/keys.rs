@@ -5,8 +5,8 @@
 
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
-use quire_binder::Result;
-use quire_functions::functions::{CANONICAL, FIELD_UNIFORM_SCALE, KEY, operator_call};
+use quire_binder::{Result, Type};
+use quire_functions::functions::{CANONICAL, FIELD_UNIFORM_SCALE, KEY, LSN_KEY, operator_call};
 use quire_types::{KeyKind, KeyRule, SqlType};
 use quire_values::keys::{has_blanks, has_equal_variants, has_equal_variants_in_items, has_unique_text, key_type};
 
@@ -31,6 +31,8 @@ impl Lowering<'_> {
         let by = |name: &str, key: DataType| Some(pinned(name, vec![value.clone()], value.ty, plain_field(key)));
         let ty = value.sql_type();
         Ok(match ty.key_rule(kind) {
+            // A `pg_lsn` is held as text, and so has no rule of its own.
+            _ if value.ty.is(Type::PG_LSN) && ty == SqlType::Text => by(LSN_KEY, DataType::Int64),
             KeyRule::Elements(_) if kind == KeyKind::Equality && has_unique_text(ty) && !has_equal_variants_in_items(value.data_type()) => {
                 has_blanks(&value.field).then(|| self.trimmed(value.clone())).transpose()?
             }

@@ -14,11 +14,14 @@ mod lexemes;
 pub use lexemes::{Lexeme, Vector, joined};
 
 mod parser;
+pub use parser::{Token, tokens};
 
 mod query;
 pub use query::{DISTANCE_MAX, Node, Query};
 
 mod matching;
+
+mod rewriting;
 
 mod ranking;
 pub use ranking::{DEFAULT_WEIGHTS, rank};
@@ -52,7 +55,7 @@ pub(crate) fn write_binary(value: &str, ty: SqlType, out: &mut Vec<u8>) {
 }
 
 /// The weight letters of lexemes, indexed by weight number. D is the default.
-pub(crate) const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
+pub const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
 
 /// Returns the number of a weight letter, from 0 for D to 3 for A.
 pub fn weight(letter: char) -> Option<u8> {

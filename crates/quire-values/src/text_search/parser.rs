@@ -12,9 +12,9 @@ const REACH: usize = 4096;
 
 /// A token of the text search parser, with its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Token<'a> {
-    pub(crate) text: &'a str,
-    pub(crate) kind: TokenType,
+pub struct Token<'a> {
+    pub text: &'a str,
+    pub kind: TokenType,
 }
 
 macro_rules! patterns {
@@ -43,7 +43,7 @@ patterns! {
 }
 
 /// Calls `found` with each text search token of a text, in order.
-pub(crate) fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
+pub fn tokens<'a>(text: &'a str, found: &mut dyn FnMut(Token<'a>)) {
     tokens_while(text, &mut |token| {
         found(token);
         true

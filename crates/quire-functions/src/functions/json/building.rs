@@ -76,7 +76,7 @@ pub(super) fn stripped(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Builds the result column from JSON texts, which are made canonical if the call returns `jsonb`.
-fn made(call: &Call, texts: impl Iterator<Item = Row<String>>) -> Result<ArrayRef> {
+pub(super) fn made(call: &Call, texts: impl Iterator<Item = Row<String>>) -> Result<ArrayRef> {
     match SqlType::of_field(call.returns) {
         Some(SqlType::Jsonb) => call.texts(texts.map(|text| text?.map(|text| canonical(&text)).transpose())),
         _ => call.texts(texts),
@@ -333,24 +333,23 @@ fn item(call: &Call) -> Result<ArrayRef> {
 
 fn gathered_list(call: &Call) -> Result<ArrayRef> {
     let lists = list_of_texts(&call.arrays[0])?;
-    made(
-        call,
-        each1(lists, |items| {
-            let mut out = String::from("[");
-            for (at, item) in items.iter().enumerate() {
-                let item = item.as_deref().unwrap_or("null");
-                let structured = item.strip_prefix(ON_ITS_LINE);
-                out.push_str(match structured {
-                    _ if at == 0 => "",
-                    Some(_) => ", \n ",
-                    None => ", ",
-                });
-                out.push_str(structured.unwrap_or(item));
-            }
-            out.push(']');
-            Ok(Some(out))
-        }),
-    )
+    made(call, each1(lists, |items| Ok(Some(json_list(items.iter().map(|item| item.as_deref().unwrap_or("null")))))))
+}
+
+/// Joins the items that `json_agg` has gathered into an array.
+pub(super) fn json_list<'a>(items: impl Iterator<Item = &'a str>) -> String {
+    let mut out = String::from("[");
+    for (at, item) in items.enumerate() {
+        let structured = item.strip_prefix(ON_ITS_LINE);
+        out.push_str(match structured {
+            _ if at == 0 => "",
+            Some(_) => ", \n ",
+            None => ", ",
+        });
+        out.push_str(structured.unwrap_or(item));
+    }
+    out.push(']');
+    out
 }
 
 /// Converts an argument's values to quoted JSON object keys. Fails for arrays, rows and JSON values.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, ListBuilder, StringViewBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringViewBuilder};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
-use datafusion::logical_expr::ScalarUDF;
+use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_values::hstore::{Pair, as_json, ordered, pairs, write};
 use quire_values::{Arrays, Dimension, Shape, json};
@@ -14,7 +14,8 @@ use super::building::texts_of;
 use crate::functions::base::array_arguments::each_path;
 use crate::functions::base::column_builders::{Row, bools, wanted};
 use crate::functions::base::native::{Call, sql_error};
-use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1, each2, form};
+use crate::functions::base::overloads::{Form, Function, Kind, ResultType, each1, each2, form, variadic};
+use crate::functions::text::basic::outputs;
 
 use Kind::{Bool, Hstore, Json, Jsonb, Text};
 
@@ -54,7 +55,20 @@ fn makers() -> Vec<ScalarUDF> {
             ],
         ),
         Function::udf("tconvert", vec![form(&[Text, Text], made, one)]),
+        Function::of("quire_hstore_of_fields", Volatility::Stable, vec![variadic(&[Kind::Any], made, of_fields)]),
     ]
+}
+
+/// Builds an `hstore` from arguments that are in turn the name and the value of a row's field.
+fn of_fields(call: &Call) -> Result<ArrayRef> {
+    let values = (1..call.arrays.len()).step_by(2).map(|at| outputs(&call.arrays[at], &call.fields[at], call.time_context));
+    let values = values.collect::<Result<Vec<_>>>()?;
+    call.texts((0..call.rows).map(|row| {
+        let fields = values.iter().enumerate().map(|(place, values)| {
+            (call.arrays[2 * place].as_string_view().value(row).to_string(), values.is_valid(row).then(|| values.value(row).to_string()))
+        });
+        Ok(Some(write(ordered(fields.collect()))))
+    }))
 }
 
 fn keyed(key: Option<String>, value: Option<String>) -> std::result::Result<Pair, SqlError> {

@@ -12,6 +12,7 @@ pub(crate) mod json_path;
 pub(crate) mod json_vectors;
 pub(crate) mod jsonb;
 pub(crate) mod path_conditions;
+mod strict_aggregates;
 
 pub use building::as_json;
 pub use document_parts::{MemberOfDocument, member_of_document, members_contained, part_of_document};
@@ -26,6 +27,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(hstore::udfs());
     all.extend(building::udfs());
     all.extend(constructors::udfs());
+    all.extend(strict_aggregates::udfs());
     all.extend(json_path::queries::udfs());
     all.extend(json_parts::udfs());
     all.extend(jsonb::udfs());

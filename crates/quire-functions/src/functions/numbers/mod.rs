@@ -9,6 +9,7 @@ pub(crate) mod exact;
 pub(crate) mod exact_sum;
 pub(crate) mod math;
 pub(crate) mod money;
+mod money_words;
 pub(crate) mod precise;
 pub(crate) mod random;
 mod special_functions;
@@ -33,6 +34,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(special_functions::udfs());
     all.extend(random::udfs());
     all.extend(money::operators());
+    all.push(money_words::udf());
     all.extend(decimals::udfs());
     all
 }

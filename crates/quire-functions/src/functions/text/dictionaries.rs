@@ -7,21 +7,26 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::text_search::{PARSER, TokenType};
-use quire_values::text_search::{Dictionary, LookupResult};
+use quire_values::text_search::{Dictionary, LookupResult, Token, tokens};
 
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::Kind::{Int8, Text};
 use crate::functions::base::overloads::{Function, ResultType, form};
 
-pub(super) fn udfs() -> [ScalarUDF; 5] {
+pub(super) fn udfs() -> [ScalarUDF; 7] {
     let column =
         |name, run| Function::udf(name, vec![form(&[Int8], ResultType::List(Text), run), form(&[Text], ResultType::List(Text), run)]);
+    let of_text = |name, run| {
+        Function::udf(name, vec![form(&[Int8, Text], ResultType::List(Text), run), form(&[Text, Text], ResultType::List(Text), run)])
+    };
     [
         Function::udf("ts_lexize", vec![form(&[Int8, Text], ResultType::List(Text), |call| call.text_lists(lexemes(call)))]),
         Function::udf("quire_unaccent_by", vec![form(&[Int8, Text], ResultType::Is(Text), unaccented)]),
         column("quire_token_numbers", |call| token_types(call, |(token, ..)| (token as u8).to_string())),
         column("quire_token_aliases", |call| token_types(call, |(_, alias, _)| alias.into())),
         column("quire_token_descriptions", |call| token_types(call, |(.., description)| description.into())),
+        of_text("quire_parsed_numbers", |call| parsed(call, |token| (token.kind as u8).to_string())),
+        of_text("quire_parsed_tokens", |call| parsed(call, |token| token.text.to_string())),
     ]
 }
 
@@ -55,11 +60,26 @@ fn unaccented(call: &Call) -> Result<ArrayRef> {
 /// Computes one column of `ts_token_type`, as a list with an element for each token type.
 fn token_types(call: &Call, column: fn((TokenType, &str, &str)) -> String) -> Result<ArrayRef> {
     call.text_lists(call.strict(|row| {
-        let parser =
-            call.arrays[0].as_string_view_opt().map_or_else(|| call.int8(0).value(row).to_string(), |names| names.value(row).into());
-        if parser.trim_start_matches("pg_catalog.").trim_matches('"') != "default" && parser.parse() != Ok(PARSER) {
-            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search parser \"{parser}\" does not exist")));
-        }
+        check_parser(call, row)?;
         Ok(Some(TokenType::ALL.map(|token| Some(column(token))).to_vec()))
     }))
+}
+
+/// Computes one column of `ts_parse`, as a list with an element for each token of the second argument.
+fn parsed(call: &Call, column: fn(Token<'_>) -> String) -> Result<ArrayRef> {
+    call.text_lists(call.strict(|row| {
+        check_parser(call, row)?;
+        let mut found = vec![];
+        tokens(call.text(1).value(row), &mut |token| found.push(Some(column(token))));
+        Ok(Some(found))
+    }))
+}
+
+/// Fails unless the first argument is the name or the oid of the default parser, which is the only one.
+fn check_parser(call: &Call, row: usize) -> Result<(), SqlError> {
+    let parser = call.arrays[0].as_string_view_opt().map_or_else(|| call.int8(0).value(row).to_string(), |names| names.value(row).into());
+    if parser.trim_start_matches("pg_catalog.").trim_matches('"') != "default" && parser.parse() != Ok(PARSER) {
+        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("text search parser \"{parser}\" does not exist")));
+    }
+    Ok(())
 }

@@ -9,6 +9,7 @@ mod nested_collations;
 pub(crate) mod parse_ident;
 pub(crate) mod patterns;
 pub(crate) mod regexp;
+mod search_parts;
 pub(crate) mod strings;
 pub(crate) mod text_search;
 pub(crate) mod trigram_terms;
@@ -31,8 +32,9 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(strings::udfs());
     all.extend(xml::udfs());
     all.extend(text_search::udfs());
+    all.extend(search_parts::udfs());
     all.extend(collations::udfs());
     all.extend(dictionaries::udfs());
-    all.extend([parse_ident::udf()]);
+    all.extend([parse_ident::udf(), patterns::bytes_udf()]);
     all
 }

@@ -28,6 +28,24 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
     ]
 }
 
+/// Returns the kernel of `like_escape` for `bytea`. Each byte stands for the character of its number.
+pub(crate) fn bytes_udf() -> ScalarUDF {
+    let rewritten = form(&[Kind::Bytea, Kind::Bytea], ResultType::Is(Kind::Bytea), |call| {
+        call.blobs(each2(call.bytes(0), call.bytes(1), |pattern, escape| {
+            if escape.len() > 1 {
+                return Err(long_escape());
+            }
+            let pattern: String = pattern.iter().copied().map(char::from).collect();
+            Ok(Some(like_pattern(&pattern, escape.first().copied().map(char::from))?.chars().map(|c| c as u8).collect()))
+        }))
+    });
+    Function::udf("quire_like_bytes_pattern", vec![rewritten])
+}
+
+fn long_escape() -> SqlError {
+    SqlError::new(sqlstate::INVALID_ESCAPE_SEQUENCE, "invalid escape string").with_hint("Escape string must be empty or one character.")
+}
+
 fn forms(run: fn(&Call) -> Planned<ArrayRef>) -> Vec<Form> {
     vec![form(&[Kind::Text, Kind::Text], ResultType::Is(Kind::Text), run)]
 }
@@ -35,8 +53,7 @@ fn forms(run: fn(&Call) -> Planned<ArrayRef>) -> Vec<Form> {
 fn written(call: &Call, in_words: fn(&str, Option<char>) -> Result<String, SqlError>) -> Planned<ArrayRef> {
     call.texts(each2(call.text(0), call.text(1), |pattern, escape| {
         if escape.chars().nth(1).is_some() {
-            return Err(SqlError::new(sqlstate::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
-                .with_hint("Escape string must be empty or one character."));
+            return Err(long_escape());
         }
         in_words(pattern, escape.chars().next()).map(Some)
     }))

@@ -10,6 +10,7 @@ use arrow::datatypes::{DataType, Int32Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
+use quire_types::SqlType;
 use quire_values::json;
 use quire_values::text_search::{
     Config, DEFAULT_WEIGHTS, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, headline, joined, rank, rank_by_covers, weight,
@@ -298,17 +299,44 @@ fn of_queries() -> Vec<ScalarUDF> {
             vec![
                 form(&[Any, Text, Tsquery], ResultType::Is(Text), headlines),
                 form(&[Any, Text, Tsquery, Text], ResultType::Is(Text), headlines),
+                form(&[Any, Json, Tsquery], ResultType::Is(Json), headlines),
+                form(&[Any, Json, Tsquery, Text], ResultType::Is(Json), headlines),
+                form(&[Any, Jsonb, Tsquery], ResultType::Is(Jsonb), headlines),
+                form(&[Any, Jsonb, Tsquery, Text], ResultType::Is(Jsonb), headlines),
             ],
         ),
     ]
 }
 
 fn headlines(call: &Call) -> Result<ArrayRef> {
-    let (mut queries, mut options) = (ParseCache::new(), ParseCache::new());
+    let (mut queries, mut options, result) = (ParseCache::new(), ParseCache::new(), SqlType::of_field(call.returns));
     configured(call, |config, document, row| {
         let options = options.read(if call.arrays.len() > 3 { call.text(3).value(row) } else { "" }, Options::read)?;
-        Ok(headline(config, document, queries.read(call.text(2).value(row), Query::read)?, options))
+        let query = queries.read(call.text(2).value(row), Query::read)?;
+        let of_text = |text: &str| headline(config, text, query, options);
+        match result {
+            Some(SqlType::Json) => Ok(with_strings_changed(document.trim(), &of_text)),
+            Some(SqlType::Jsonb) => json::canonical(&with_strings_changed(document, &of_text)),
+            _ => Ok(of_text(document)),
+        }
     })
+}
+
+/// Writes a JSON document without white space, and with each string value replaced by what `change` makes of it.
+fn with_strings_changed(value: &str, change: &dyn Fn(&str) -> String) -> String {
+    quire_kit::cancel::checkpoint();
+    match json::kind(value) {
+        json::Kind::String => json::quoted(&change(&json::plain(value))),
+        json::Kind::Array => {
+            format!("[{}]", json::items(value).map(|item| with_strings_changed(item, change)).collect::<Vec<_>>().join(","))
+        }
+        json::Kind::Object => {
+            let members = json::members(value)
+                .map(|(key, item)| format!("{}:{}", json::quoted(&json::plain(key)), with_strings_changed(item, change)));
+            format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+        }
+        json::Kind::Null | json::Kind::Number | json::Kind::Bool => value.to_string(),
+    }
 }
 
 /// A text search ranking function: it scores a document for a query, given the four weights and the normalization flags.

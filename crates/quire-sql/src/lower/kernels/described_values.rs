@@ -6,11 +6,12 @@ use quire_binder::tree::CastContext;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 
+use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 use crate::postgres::builtin_types;
 
-/// Lowers `pg_column_size`. Quire stores no value by itself, so a value of variable length counts as its bytes or its text, and the four
-/// bytes of PostgreSQL's header.
+/// Lowers `pg_column_size` for the types whose size follows from the value: those of a fixed length, and strings with their header of four
+/// bytes. For other types it is refused when a row needs the size, because that would describe PostgreSQL's formats and not Quire's.
 pub(super) fn column_size(lowering: &mut Lowering<'_>, _: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let value = args.remove(0);
     let base = value.ty.base(&lowering.catalog).plain();
@@ -18,7 +19,11 @@ pub(super) fn column_size(lowering: &mut Lowering<'_>, _: &str, mut args: Vec<Va
     if length > 0 {
         return lowering.template(&format!("CASE WHEN $1 IS NOT NULL THEN {length} END"), vec![value], ty);
     }
-    let measured = lowering.cast(value, if base.is(Type::BYTEA) { Type::BYTEA } else { Type::TEXT }, CastContext::Explicit)?;
+    if ![Type::TEXT, Type::VARCHAR, Type::BPCHAR, Type::BYTEA, Type::JSON].into_iter().any(|string| base.is(string)) {
+        let refused = Value::text(format!("the function pg_column_size({})", base.name(&lowering.catalog)));
+        return Ok(pinned("quire_missing", vec![refused], ty, lowering.field_of(ty)?));
+    }
+    let measured = if base.is(Type::JSON) { lowering.cast(value, Type::TEXT, CastContext::Explicit)? } else { value };
     lowering.template("octet_length($1) + 4", vec![measured], ty)
 }
 

@@ -4,6 +4,7 @@ mod aggregates;
 mod calls;
 mod described_values;
 mod foreign;
+mod hstore;
 mod input_checks;
 mod missing;
 mod record;

@@ -48,15 +48,13 @@ pub(super) enum Kernel {
     Window,
 }
 
+/// What the JSON aggregates with `_strict` or `_unique` in their names gather of a key and its value.
+const JSON_ENTRY: Option<(&str, Type)> = Some(("quire_json_entry", Type::TEXT));
+
 /// The kernels of built-in functions. Each row has blank-separated entries and their kernel. The entry `name(type,type)` is one overload,
 /// and `name` is all overloads that have no entry of their own. The order of the rows does not matter.
 #[rustfmt::skip]
 const KERNELS: &[(&str, Kernel)] = &[
-    // Another entry or a default kernel would apply to these, but cannot compute them.
-    ("hstore(record) like_escape(bytea,bytea) max(pg_lsn) min(pg_lsn) pg_lsn pg_lsn_eq pg_lsn_ge pg_lsn_gt pg_lsn_le pg_lsn_lt pg_lsn_ne \
-      ts_headline(json,tsquery) ts_headline(json,tsquery,text) ts_headline(jsonb,tsquery) ts_headline(jsonb,tsquery,text) \
-      ts_headline(regconfig,json,tsquery) ts_headline(regconfig,json,tsquery,text) ts_headline(regconfig,jsonb,tsquery) \
-      ts_headline(regconfig,jsonb,tsquery,text) unnest(tsvector)", Missing),
     // Any type
     ("pg_typeof", Rust(special::type_of)),
     ("pg_input_is_valid", Rust(super::input_checks::is_valid)),
@@ -67,10 +65,10 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("enum_ne", Sql("$1 <> $2")),
     ("nvl ifnull", Sql("coalesce($1, $2)")),
     ("array_larger bpchar_larger cashlarger citext_larger date_larger enum_larger float4larger float8larger int2larger int4larger \
-      int8larger interval_larger network_larger numeric_larger oidlarger text_larger tidlarger time_larger timestamp_larger \
+      int8larger interval_larger network_larger numeric_larger oidlarger pg_lsn_larger text_larger tidlarger time_larger timestamp_larger \
       timestamptz_larger timetz_larger xid8_larger", Sql("CASE WHEN $1 > $2 THEN $1 WHEN $1 <= $2 THEN $2 END")),
     ("array_smaller bpchar_smaller cashsmaller citext_smaller date_smaller enum_smaller float4smaller float8smaller int2smaller \
-      int4smaller int8smaller interval_smaller network_smaller numeric_smaller oidsmaller text_smaller tidsmaller time_smaller \
+      int4smaller int8smaller interval_smaller network_smaller numeric_smaller oidsmaller pg_lsn_smaller text_smaller tidsmaller time_smaller \
       timestamp_smaller timestamptz_smaller timetz_smaller xid8_smaller", Sql("CASE WHEN $1 < $2 THEN $1 WHEN $1 >= $2 THEN $2 END")),
     ("booland_statefunc", Sql("($1::int4 & $2::int4)::bool")),
     ("boolor_statefunc", Sql("($1::int4 | $2::int4)::bool")),
@@ -141,6 +139,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("like", Sql("$1 LIKE $2")),
     ("notlike", Sql("$1 NOT LIKE $2")),
     ("like_escape", Named("quire_like_pattern")),
+    ("like_escape(bytea,bytea)", Named("quire_like_bytes_pattern")),
     ("similar_to_escape(text)", Sql("similar_to_escape($1, chr(92))")),
     ("similar_to_escape", Named("quire_similar_pattern")),
     ("similar_escape", Sql("similar_to_escape($1, coalesce($2, chr(92)))")),
@@ -176,6 +175,9 @@ const KERNELS: &[(&str, Kernel)] = &[
      Rust(super::text_search::configured)),
     ("get_current_ts_config", Rust(super::text_search::current_config)),
     ("ts_token_type", Columns(&["quire_token_numbers", "quire_token_aliases", "quire_token_descriptions"])),
+    ("ts_parse", Columns(&["quire_parsed_numbers", "quire_parsed_tokens"])),
+    ("unnest(tsvector)", Columns(&["tsvector_to_array", "quire_lexeme_positions", "quire_lexeme_weights"])),
+    ("tsq_mcontained", Swapped("tsq_mcontains")),
     ("ts_match_qv", Swapped("ts_match_vq")),
     ("ts_match_tq", Sql("to_tsvector($1) @@ $2")),
     ("ts_match_tt", Sql("to_tsvector($1) @@ plainto_tsquery($2)")),
@@ -203,7 +205,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("timestamptz_pl_interval", Named("quire_moment_plus")),
     ("timestamptz_mi_interval", Named("quire_moment_minus")),
     ("timetz_pl_interval", Named("quire_timetz_plus")),
-    ("timetz_mi_interval", Sql("$1 + (- $2)")),
+    ("timetz_mi_interval", Named("quire_timetz_minus")),
     ("date_pl_interval interval_pl time_pl_interval timestamp_pl_interval", Named("quire_moved")),
     ("date_mi_interval interval_mi time_mi_interval timestamp_mi_interval", Named("quire_moved_back")),
     ("interval_pl_date interval_pl_time interval_pl_timestamp interval_pl_timestamptz interval_pl_timetz", Sql("$2 + $1")),
@@ -276,6 +278,8 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("json_each_text", Columns(&["quire_rows_of_json_each_text_key", "quire_rows_of_json_each_text_value"])),
     ("jsonb_each", Columns(&["quire_rows_of_jsonb_each_key", "quire_rows_of_jsonb_each_value"])),
     ("jsonb_each_text", Columns(&["quire_rows_of_jsonb_each_text_key", "quire_rows_of_jsonb_each_text_value"])),
+    ("hstore(record)", Rust(super::hstore::of_row)),
+    ("hstore_ge hstore_gt hstore_le hstore_lt", Rust(super::hstore::ordered)),
     ("populate_record", Sql("pg_catalog.json_populate_record($1, $2::json)")),
     ("each", Columns(&["quire_rows_of_each_key", "quire_rows_of_each_value"])),
     ("json_populate_record json_populate_recordset json_to_record json_to_recordset jsonb_populate_record jsonb_populate_recordset \
@@ -291,8 +295,6 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_is_in_recovery pg_postmaster_start_time", Session),
     ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current",
      Session),
-    // A transaction has its number from the start.
-    ("pg_current_xact_id_if_assigned txid_current_if_assigned", Named("txid_current")),
     ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
      Session),
     ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Session),
@@ -346,6 +348,9 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("pg_partition_tree",
      Columns(&["quire_partition_tables", "quire_partition_parents", "quire_partition_leaves", "quire_partition_levels"])),
     ("aclexplode", Columns(&["quire_acl_grantor", "quire_acl_grantee", "quire_acl_privilege_type", "quire_acl_is_grantable"])),
+    ("aclcontains", Swapped("quire_is_in_acl")),
+    ("numeric_pl_pg_lsn", Swapped("pg_lsn_pli")),
+    ("pg_wal_lsn_diff", Named("pg_lsn_mi")),
     ("pg_options_to_table", Columns(&["quire_option_name", "quire_option_value"])),
     ("pg_get_keywords", Rust(special::keywords)),
     // Aggregates
@@ -367,6 +372,14 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("jsonb_agg", Aggregate(A::Gathered { each: Some(("to_jsonb", Type::JSONB)), all: Some("quire_jsonb_list") })),
     ("json_object_agg", Aggregate(A::Gathered { each: Some(("quire_json_member", Type::TEXT)), all: Some("quire_json_object") })),
     ("jsonb_object_agg", Aggregate(A::Gathered { each: Some(("quire_json_member", Type::TEXT)), all: Some("quire_jsonb_object") })),
+    ("json_agg_strict", Aggregate(A::Gathered { each: Some(("quire_json_item", Type::JSON)), all: Some("quire_json_strict_list") })),
+    ("json_object_agg_strict", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_json_strict_object") })),
+    ("json_object_agg_unique", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_json_unique_object") })),
+    ("json_object_agg_unique_strict", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_json_unique_strict_object") })),
+    ("jsonb_agg_strict", Aggregate(A::Gathered { each: Some(("to_jsonb", Type::JSONB)), all: Some("quire_jsonb_strict_list") })),
+    ("jsonb_object_agg_strict", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_jsonb_strict_object") })),
+    ("jsonb_object_agg_unique", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_jsonb_unique_object") })),
+    ("jsonb_object_agg_unique_strict", Aggregate(A::Gathered { each: JSON_ENTRY, all: Some("quire_jsonb_unique_strict_object") })),
     ("range_agg", Aggregate(A::Gathered { each: None, all: Some("quire_range_agg") })),
     ("range_intersect_agg", Aggregate(A::Gathered { each: None, all: Some("quire_range_intersect_agg") })),
     ("string_agg", Aggregate(A::Joined)),

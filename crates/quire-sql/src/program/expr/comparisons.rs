@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use foldhash::HashSet;
 use parking_lot::Mutex;
 use quire_binder::builtins::Operator;
 use quire_binder::tree::{Expr, ExprKind, Quantifier};
 use quire_binder::{Result, Type};
+use quire_functions::functions::lsn_key;
 use quire_functions::scalar::Comparison;
 use quire_types::{Catalog, KeyKind, SqlType};
 
@@ -26,16 +28,28 @@ const SEARCHED_MAX: usize = 8;
 pub(crate) struct ValueKey {
     ty: SqlType,
     trims: bool,
+    /// Whether the value is a `pg_lsn`, which is held as text and compared as a number.
+    is_lsn: bool,
 }
 
 impl ValueKey {
     pub(crate) fn of(ty: Type, kind: KeyKind, catalog: &Catalog) -> Option<ValueKey> {
         let (held, trims) = (ty.sql_type(catalog)?, matches!(ty.base(catalog), Type::BPCHAR | Type::BPCHAR_ARRAY));
-        (trims || !RowValue::is_own_key(held, kind)).then_some(ValueKey { ty: held, trims })
+        let is_lsn = ty.is(Type::PG_LSN);
+        (trims || is_lsn || !RowValue::is_own_key(held, kind)).then_some(ValueKey { ty: held, trims, is_lsn })
     }
 
     pub(crate) fn of_value(&self, value: &RowValue, cell: &ScopeCell) -> Result<RowValue> {
-        value.key(self.ty, self.trims, &cell.catalog())
+        self.in_catalog(value, &cell.catalog())
+    }
+
+    fn in_catalog(&self, value: &RowValue, catalog: &Arc<Catalog>) -> Result<RowValue> {
+        if self.is_lsn
+            && let Some(text) = value.as_str()
+        {
+            return lsn_key(text).map(RowValue::Int);
+        }
+        value.key(self.ty, self.trims, catalog)
     }
 }
 
@@ -74,7 +88,7 @@ impl Compiler<'_> {
         let (node, catalog) = (self.node(expr)?, self.catalog.clone());
         Ok(match node.as_constant().map(|constant| key.of_value(constant, self.cell)) {
             Some(Ok(constant)) => Node::constant(constant),
-            _ => Node::direct(vec![node], move |values, _| values[0].key(key.ty, key.trims, &catalog)),
+            _ => Node::direct(vec![node], move |values, _| key.in_catalog(values[0], &catalog)),
         })
     }
 
