@@ -2,7 +2,8 @@
 //! nanoseconds than fit in 64 bits.
 //!
 //! Each interval is packed into one wide number, in which its months, days and microseconds lie far enough apart for the sums of 2⁴⁰ rows.
-//! Groups, windows and DISTINCT add up these numbers, and the final sum is unpacked. A second sum counts the infinite intervals.
+//! Groups, windows and DISTINCT add up these numbers, and the final sum is unpacked.
+//! A second sum counts the infinite intervals.
 
 use std::sync::Arc;
 

@@ -68,8 +68,9 @@ const KERNELS: &[(&str, Kernel)] = &[
       int8larger interval_larger network_larger numeric_larger oidlarger pg_lsn_larger text_larger tidlarger time_larger timestamp_larger \
       timestamptz_larger timetz_larger xid8_larger", Sql("CASE WHEN $1 > $2 THEN $1 WHEN $1 <= $2 THEN $2 END")),
     ("array_smaller bpchar_smaller cashsmaller citext_smaller date_smaller enum_smaller float4smaller float8smaller int2smaller \
-      int4smaller int8smaller interval_smaller network_smaller numeric_smaller oidsmaller pg_lsn_smaller text_smaller tidsmaller time_smaller \
-      timestamp_smaller timestamptz_smaller timetz_smaller xid8_smaller", Sql("CASE WHEN $1 < $2 THEN $1 WHEN $1 >= $2 THEN $2 END")),
+      int4smaller int8smaller interval_smaller network_smaller numeric_smaller oidsmaller pg_lsn_smaller text_smaller tidsmaller \
+      time_smaller timestamp_smaller timestamptz_smaller timetz_smaller xid8_smaller",
+     Sql("CASE WHEN $1 < $2 THEN $1 WHEN $1 >= $2 THEN $2 END")),
     ("booland_statefunc", Sql("($1::int4 & $2::int4)::bool")),
     ("boolor_statefunc", Sql("($1::int4 | $2::int4)::bool")),
     // Numbers

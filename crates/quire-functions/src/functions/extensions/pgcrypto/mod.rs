@@ -1,6 +1,7 @@
 //! pgcrypto's encryption with a shared key: raw block ciphers, OpenPGP messages (RFC 4880) and their ASCII armor.
 //!
-//! The ciphers, modes, hashes and compression are libraries'. The framing is here, because the libraries of OpenPGP bring all of its public keys.
+//! The ciphers, modes, hashes and compression are libraries'. The framing is here, because the libraries of OpenPGP bring all of its
+//! public keys.
 
 mod armor;
 mod ciphers;
