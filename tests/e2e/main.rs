@@ -20,6 +20,7 @@ mod copy;
 mod copy_files;
 mod copy_formats;
 mod copy_messages;
+mod copy_options;
 mod damaged_log;
 mod databases;
 mod definitions_beside_writers;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, BooleanArray};
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::{SqlError, sqlstate};
@@ -14,6 +15,7 @@ use crate::decode_json::JsonDecoder;
 use crate::decode_parquet::ParquetDecoder;
 use crate::decode_text::TextDecoder;
 use crate::options::{CopyError, CopyFormat, CopyOptions};
+use crate::skipped_rows::SkippedRows;
 
 /// The longest line or tuple that COPY accepts. A longer one is taken for a mistake, such as a quote that is never closed.
 pub(crate) const LINE_BYTES_MAX: usize = 256 << 20;
@@ -47,6 +49,12 @@ pub(crate) struct DecodedRows {
     pub(crate) count: usize,
     /// The number of the current line or binary tuple, for error messages.
     pub(crate) line: u64,
+    /// What ON_ERROR ignore has skipped; `None` without that option.
+    pub(crate) skipped: Option<SkippedRows>,
+    /// The positions of the skipped rows in the column builders, which cannot take a value back. `count` includes these rows.
+    holes: Vec<usize>,
+    /// The row and the column of each field that asks for its column's default, in order. Skipped rows are not counted.
+    pub(crate) defaults: Vec<(usize, usize)>,
 }
 
 impl CopyDecoder {
@@ -66,15 +74,38 @@ impl CopyDecoder {
         };
         let schema = Schema::new(columns.iter().map(|c| c.ty.field(&c.name, true)).collect::<Vec<_>>());
         let builders = columns.iter().map(|c| ColumnBuilder::new(c.ty)).collect();
+        let (schema, skipped) = (Arc::new(schema), SkippedRows::new(&options));
         Ok(CopyDecoder {
-            rows: DecodedRows { table, columns, time_context, schema: Arc::new(schema), builders, count: 0, line: 0 },
+            rows: DecodedRows {
+                table,
+                columns,
+                time_context,
+                schema,
+                builders,
+                count: 0,
+                line: 0,
+                skipped,
+                holes: vec![],
+                defaults: vec![],
+            },
             format,
         })
     }
 
     /// Returns the number of decoded rows that have not been taken.
     pub fn buffered_rows(&self) -> usize {
-        self.rows.count
+        self.rows.kept()
+    }
+
+    /// Takes the row and the column of each field that asks for its column's default, for the batch that was taken last. The batch has NULL
+    /// there. Call this before more data is pushed.
+    pub fn take_defaults(&mut self) -> Vec<(usize, usize)> {
+        std::mem::take(&mut self.rows.defaults)
+    }
+
+    /// Takes the texts of the notices about skipped rows.
+    pub fn take_notices(&mut self) -> Vec<String> {
+        self.rows.skipped.as_mut().map(|skipped| std::mem::take(&mut skipped.notices)).unwrap_or_default()
     }
 
     /// Estimates the size in bytes of the decoded rows that have not been taken.
@@ -93,7 +124,14 @@ impl CopyDecoder {
             })
             .collect();
         let options = RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows.count)));
-        RecordBatch::try_new_with_options(self.rows.schema.clone(), columns, &options).expect("builders make the types of the schema")
+        let batch =
+            RecordBatch::try_new_with_options(self.rows.schema.clone(), columns, &options).expect("builders make the types of the schema");
+        if self.rows.holes.is_empty() {
+            return batch;
+        }
+        let mut is_kept = vec![true; batch.num_rows()];
+        self.rows.holes.drain(..).for_each(|row| is_kept[row] = false);
+        filter_record_batch(&batch, &BooleanArray::from(is_kept)).expect("the mask has a value for each row")
     }
 
     /// Takes the rows decoded so far, and reserves room for slightly more rows, so that the builders need not grow for the next batch.
@@ -117,7 +155,11 @@ impl CopyDecoder {
     /// Handles the end of the data: decodes the last line, or fails if the data is truncated.
     pub fn finish(&mut self) -> Result<(), CopyError> {
         match &mut self.format {
-            Format::Text(decoder) => decoder.push(&[], true, &mut self.rows),
+            Format::Text(decoder) => {
+                decoder.push(&[], true, &mut self.rows)?;
+                self.rows.skipped.iter_mut().for_each(SkippedRows::finish);
+                Ok(())
+            }
             Format::Binary(decoder) => decoder.finish(&mut self.rows),
             Format::Json(decoder) => decoder.push(&[], true, &mut self.rows),
             Format::Parquet(decoder) => decoder.open(&self.rows.columns).map_err(|error| self.rows.in_file(error)),
@@ -139,6 +181,26 @@ pub(crate) fn unknown_column(name: &str) -> ValueError {
 }
 
 impl DecodedRows {
+    /// Returns the number of rows in the column builders that are not skipped.
+    pub(crate) fn kept(&self) -> usize {
+        self.count - self.holes.len()
+    }
+
+    /// Skips the current row, whose `value` for `column` has failed with `error`. Fails if the options do not allow that.
+    pub(crate) fn skip(&mut self, error: ValueError, column: usize, value: &str) -> Result<(), CopyError> {
+        let counted = match &mut self.skipped {
+            Some(skipped) => skipped.add(error, self.line, &self.columns[column].name, &shorten(value)),
+            None => Err(error),
+        };
+        counted.map_err(|error| self.at_column(error, column, Some(value)))?;
+        let row = self.kept();
+        self.defaults.truncate(self.defaults.partition_point(|(earlier, _)| *earlier < row));
+        self.builders[column..].iter_mut().for_each(ColumnBuilder::append_null);
+        self.holes.push(self.count);
+        self.count += 1;
+        Ok(())
+    }
+
     pub(crate) fn in_file(&self, error: ValueError) -> CopyError {
         CopyError { error, context: format!("COPY {}", self.table) }
     }

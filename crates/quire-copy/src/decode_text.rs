@@ -2,14 +2,14 @@
 
 use bytes::{Buf, BytesMut};
 use quire_error::{SqlError, sqlstate};
-use quire_types::ColumnDef;
-use quire_values::ValueError;
+use quire_types::{ColumnDef, SqlType};
+use quire_values::{ValueError, parse_text};
 
 use crate::block::Block;
 use crate::causes::{HintContext, TITLE_LINES_MAX, is_utf16, names};
 use crate::decode::{DecodedRows, LINE_BYTES_MAX};
 use crate::lines::LineReader;
-use crate::options::{CopyError, CopyOptions, Dialect, Header, positions};
+use crate::options::{CopyError, CopyOptions, Dialect, Header, OnError, positions};
 use crate::source::{Source, UNMARKED_UTF16};
 use crate::split::{Field, fields};
 
@@ -42,7 +42,8 @@ struct Lines {
 impl TextDecoder {
     pub(crate) fn new(options: &CopyOptions, columns: &[ColumnDef]) -> Result<TextDecoder, SqlError> {
         let dialect = Dialect::new(options)?;
-        let has_blocks = !columns.is_empty() && options.force_not_null.is_empty() && options.force_null.is_empty();
+        let looks_at_each_row = options.default.is_some() || options.on_error == Some(OnError::Ignore);
+        let has_blocks = !columns.is_empty() && !looks_at_each_row && options.force_not_null.is_empty() && options.force_null.is_empty();
         let lines = Lines {
             reader: LineReader::new(&dialect),
             block: has_blocks.then(|| Block::new(columns.len())),
@@ -228,12 +229,20 @@ impl Lines {
         if self.fields.len() > rows.columns.len() {
             return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "extra data after last expected column"), Some(line)));
         }
+        if self.dialect.default.is_some() {
+            self.check_defaults(line, rows)?;
+        }
         for i in 0..rows.columns.len() {
             let Some(field) = self.fields.get(i) else {
                 let message = format!("missing data for column \"{}\"", rows.columns[i].name);
                 return Err(rows.at_line(ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, message), Some(line)));
             };
             let value = match field {
+                Field::Default(_) => {
+                    let row = rows.kept();
+                    rows.defaults.push((row, i));
+                    None
+                }
                 Field::Null if self.force_not_null[i] => Some(&self.dialect.null[..]),
                 Field::Decoded(range) if self.force_null[i] && self.scratch[range.clone()] == self.dialect.null[..] => None,
                 field => field.bytes(line, &self.scratch),
@@ -247,12 +256,28 @@ impl Lines {
                 let (bad, shown) = if std::str::from_utf8(line).is_ok() { (bytes, Some(line)) } else { (data, None) };
                 return Err(rows.at_line(invalid_utf8(bad), shown));
             };
-            if let Err(error) = rows.builders[i].append_text(text, &rows.time_context) {
-                return Err(rows.at_column(error, i, Some(text)));
+            // An array that fails half way would leave elements in its builder.
+            let checked = match rows.columns[i].ty {
+                ty @ SqlType::Array(_) if rows.skipped.is_some() => parse_text(ty, text, &rows.time_context).map(drop),
+                _ => Ok(()),
+            };
+            if let Err(error) = checked.and_then(|()| rows.builders[i].append_text(text, &rows.time_context)) {
+                return rows.skip(error, i, text);
             }
         }
         rows.count += 1;
         Ok(())
+    }
+
+    /// Fails with 22P04 if a field of the split line asks for the default of a column that has none.
+    fn check_defaults(&self, line: &[u8], rows: &DecodedRows) -> Result<(), CopyError> {
+        let asking = self.fields.iter().zip(&rows.columns).filter(|(field, _)| matches!(field, Field::Default(_)));
+        let Some(column) = asking.map(|(_, column)| column).find(|column| column.default.is_none() && column.generated.is_none()) else {
+            return Ok(());
+        };
+        let mut error = ValueError::new(sqlstate::BAD_COPY_FILE_FORMAT, "unexpected default marker in COPY data");
+        error.detail = Some(format!("Column \"{}\" has no default value.", column.name));
+        Err(rows.at_line(error, Some(line)))
     }
 }
 

@@ -18,6 +18,7 @@ mod options;
 mod parquet_process;
 mod parquet_reader;
 mod parquet_values;
+mod skipped_rows;
 mod source;
 mod split;
 #[cfg(test)]
@@ -25,6 +26,6 @@ mod tests;
 
 pub use decode::CopyDecoder;
 pub use encode::{CopyEncoder, CopyPart};
-pub use options::{CopyError, CopyFormat, CopyOptions, Header};
+pub use options::{CopyError, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
 pub use parquet_process::READ_PARQUET;
 pub use parquet_reader::read_parquet;

@@ -38,12 +38,49 @@ pub enum Header {
     Match,
 }
 
+/// COPY's ON_ERROR option: what becomes of a row with a value that its column's type does not accept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnError {
+    /// The COPY fails.
+    Stop,
+    /// The row is skipped.
+    Ignore,
+}
+
+impl OnError {
+    /// The values of the option ON_ERROR.
+    pub const NAMED: [(&'static str, OnError); 2] = [("stop", OnError::Stop), ("ignore", OnError::Ignore)];
+}
+
+/// COPY's LOG_VERBOSITY option: which notices tell of skipped rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogVerbosity {
+    /// There is no notice.
+    Silent,
+    /// One notice at the end has the number of skipped rows.
+    Default,
+    /// Each skipped row has a notice too.
+    Verbose,
+}
+
+impl LogVerbosity {
+    /// The values of the option LOG_VERBOSITY.
+    pub const NAMED: [(&'static str, LogVerbosity); 3] =
+        [("silent", LogVerbosity::Silent), ("default", LogVerbosity::Default), ("verbose", LogVerbosity::Verbose)];
+}
+
 /// The options of a COPY statement. A field is `None` or empty if the statement omits the option.
 #[derive(Clone, Debug)]
 pub struct CopyOptions {
     pub format: CopyFormat,
     pub delimiter: Option<char>,
     pub null: Option<String>,
+    /// The text that stands for a column's default.
+    pub default: Option<String>,
+    pub on_error: Option<OnError>,
+    /// The most rows that ON_ERROR may skip.
+    pub reject_limit: Option<u64>,
+    pub log_verbosity: LogVerbosity,
     pub header: Header,
     pub quote: Option<char>,
     pub escape: Option<char>,
@@ -61,6 +98,10 @@ impl CopyOptions {
             format,
             delimiter: None,
             null: None,
+            default: None,
+            on_error: None,
+            reject_limit: None,
+            log_verbosity: LogVerbosity::Default,
             header: Header::Absent,
             quote: None,
             escape: None,
@@ -72,6 +113,34 @@ impl CopyOptions {
         }
     }
 
+    /// Checks the options that only COPY FROM of text or CSV has.
+    pub fn check_input_options(&self, is_from: bool) -> Result<(), SqlError> {
+        let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+        let (is_text, skips_rows) = (matches!(self.format, CopyFormat::Text | CopyFormat::Csv), self.on_error == Some(OnError::Ignore));
+        let mode = || format!("{:?}", self.format).to_uppercase();
+        if self.on_error.is_some() && !is_from {
+            return invalid("COPY ON_ERROR cannot be used with COPY TO");
+        }
+        if self.default.is_some() && !is_text {
+            return Err(SqlError::syntax(format!("cannot specify DEFAULT in {} mode", mode())));
+        }
+        if self.default.is_some() && !is_from {
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY DEFAULT cannot be used with COPY TO"));
+        }
+        if skips_rows && !is_text {
+            return Err(SqlError::syntax(format!("only ON_ERROR STOP is allowed in {} mode", mode())));
+        }
+        if self.reject_limit.is_some() && !skips_rows {
+            return invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE");
+        }
+        for (name, columns) in [("FORCE_NOT_NULL", &self.force_not_null), ("FORCE_NULL", &self.force_null)] {
+            if !is_from && columns.iter().any(|column| column == "*") {
+                return invalid(&format!("COPY {name} cannot be used with COPY TO"));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the encoding that the ENCODING option names, if given. Fails for an unknown name.
     pub fn encoding(&self) -> Result<Option<Encoding>, SqlError> {
         let invalid = || SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "argument to option \"encoding\" must be a valid encoding name");
@@ -79,12 +148,13 @@ impl CopyOptions {
     }
 }
 
-/// The validated delimiter, null string, quote and escape of the text or CSV format.
+/// The validated delimiter, null string, default string, quote and escape of the text or CSV format.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialect {
     pub(crate) csv: bool,
     pub(crate) delimiter: u8,
     pub(crate) null: Vec<u8>,
+    pub(crate) default: Option<Vec<u8>>,
     pub(crate) quote: u8,
     pub(crate) escape: u8,
 }
@@ -132,7 +202,30 @@ impl Dialect {
         if null.contains(&delimiter) {
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY delimiter must not appear in the NULL specification"));
         }
-        Ok(Dialect { csv, delimiter, null, quote, escape })
+        let dialect = Dialect { csv, delimiter, null, default: options.default.clone().map(String::into_bytes), quote, escape };
+        dialect.check_default().map(|()| dialect)
+    }
+
+    /// Checks that the default string can be told from the rest of the data.
+    fn check_default(&self) -> Result<(), SqlError> {
+        let Some(default) = &self.default else { return Ok(()) };
+        let (code, message) = if default.contains(&b'\n') || default.contains(&b'\r') {
+            (sqlstate::INVALID_PARAMETER_VALUE, "COPY default representation cannot use newline or carriage return")
+        } else if default.contains(&self.delimiter) {
+            (sqlstate::FEATURE_NOT_SUPPORTED, "COPY delimiter character must not appear in the DEFAULT specification")
+        } else if self.csv && default.contains(&self.quote) {
+            (sqlstate::FEATURE_NOT_SUPPORTED, "CSV quote character must not appear in the DEFAULT specification")
+        } else if *default == self.null {
+            (sqlstate::FEATURE_NOT_SUPPORTED, "NULL specification and DEFAULT specification cannot be the same")
+        } else {
+            return Ok(());
+        };
+        Err(SqlError::new(code, message))
+    }
+
+    /// Whether a field, as it stands in the data, is the default string.
+    pub(crate) fn is_default(&self, field: &[u8]) -> bool {
+        self.default.as_deref() == Some(field)
     }
 }
 

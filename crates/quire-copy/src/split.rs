@@ -10,6 +10,8 @@ pub(crate) enum Field {
     Null,
     /// A field without quotes or escapes, as a range of the line.
     Plain(std::ops::Range<usize>),
+    /// A field that is the string of the option DEFAULT, as a range of the line.
+    Default(std::ops::Range<usize>),
     /// A field whose quotes or escapes were removed, as a range of the scratch buffer.
     Decoded(std::ops::Range<usize>),
 }
@@ -19,7 +21,7 @@ impl Field {
     pub(crate) fn bytes<'a>(&self, line: &'a [u8], scratch: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Field::Null => None,
-            Field::Plain(range) => Some(&line[range.clone()]),
+            Field::Plain(range) | Field::Default(range) => Some(&line[range.clone()]),
             Field::Decoded(range) => Some(&scratch[range.clone()]),
         }
     }
@@ -33,7 +35,11 @@ pub(crate) fn fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scrat
 }
 
 fn plain(line: &[u8], range: std::ops::Range<usize>, dialect: &Dialect) -> Field {
-    if line[range.clone()] == dialect.null[..] { Field::Null } else { Field::Plain(range) }
+    match &line[range.clone()] {
+        field if *field == dialect.null[..] => Field::Null,
+        field if dialect.is_default(field) => Field::Default(range),
+        _ => Field::Plain(range),
+    }
 }
 
 fn text_fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scratch: &mut Vec<u8>) -> Result<(), &'static str> {
@@ -51,7 +57,7 @@ fn text_fields(line: &[u8], dialect: &Dialect, out: &mut Vec<Field>, scratch: &m
                 Some(found) => break at + found,
             }
         };
-        if !escaped || line[start..end] == dialect.null[..] {
+        if !escaped || line[start..end] == dialect.null[..] || dialect.is_default(&line[start..end]) {
             out.push(plain(line, start..end, dialect));
         } else {
             let from = scratch.len();

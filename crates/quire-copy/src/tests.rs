@@ -8,7 +8,7 @@ use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::{Style, TimeContext};
 
 use crate::encode::tests::bodies;
-use crate::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
+use crate::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
 
 fn columns(types: &[SqlType]) -> Vec<ColumnDef> {
     let column = |(i, ty): (usize, &SqlType)| ColumnDef::new(ColumnId(i as u32 + 1), format!("c{i}"), *ty);
@@ -49,6 +49,23 @@ fn check(options: &CopyOptions, types: &[SqlType], cases: &[(&str, &str)]) {
 }
 
 const TYPES: [SqlType; 2] = [SqlType::Int4, SqlType::Text];
+
+#[test]
+fn skipped_rows_are_told_as_in_postgres() {
+    let options =
+        CopyOptions { on_error: Some(OnError::Ignore), log_verbosity: LogVerbosity::Verbose, ..CopyOptions::new(CopyFormat::Text) };
+    let mut decoder = CopyDecoder::new(options, "t".into(), columns(&TYPES), TimeContext::unknown()).unwrap();
+    decoder.push(b"1\ta\nx\tb\n3\tc").unwrap();
+    decoder.finish().unwrap();
+    assert_eq!(
+        decoder.take_notices(),
+        [
+            "skipping row due to data type incompatibility at line 2 for column \"c0\": \"x\"",
+            "1 row was skipped due to data type incompatibility"
+        ]
+    );
+    assert_eq!(show(Ok(decoder.take())), "1,a;3,c");
+}
 
 #[test]
 fn text_is_read_as_in_postgres() {

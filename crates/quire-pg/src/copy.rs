@@ -63,6 +63,9 @@ pub(crate) async fn copy_in(connection: &mut Connection, mut copy: Box<CopyIn>) 
                     Ok(taken) => copy = taken,
                     Err(error) => return Ok(Err(error)),
                 }
+                // The notices about skipped rows must not pile up until the end of the data.
+                connection.send_notices_and_parameters();
+                connection.wire.flush_if_full().await?;
             }
             In::CopyDone(_) => {
                 let finished =

@@ -7,6 +7,7 @@ use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_copy::{CopyDecoder, CopyError};
+use quire_error::sqlstate;
 use quire_node::progress::{Progress, ProgressCounts, Work};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
@@ -16,6 +17,7 @@ use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_rows_in_transaction;
+use crate::dml::copy_defaults::{GivenRows, with_defaults};
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -70,7 +72,8 @@ impl CopyIn {
         transaction: &mut Transaction,
     ) -> Result<(), SqlError> {
         let before = self.decoder.buffered_rows();
-        self.decoder.push(data).map_err(|e| self.error(e))?;
+        let decoded = self.decoder.push(data);
+        self.report(session, decoded)?;
         // With WHERE, rows are counted later, after filtering.
         let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
         self.progress.add(ProgressCounts { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
@@ -83,7 +86,8 @@ impl CopyIn {
 
     /// Decodes and writes the remaining rows after the client has sent all data.
     pub(crate) async fn write_rest(&mut self, session: &mut StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
-        self.decoder.finish().map_err(|e| self.error(e))?;
+        let decoded = self.decoder.finish();
+        self.report(session, decoded)?;
         while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
             quire_kit::cancel::check()?;
             self.progress.add(ProgressCounts {
@@ -97,15 +101,35 @@ impl CopyIn {
         self.write(session, batch, transaction).await
     }
 
+    /// Passes on the decoder's notices about skipped rows, and then its error.
+    fn report(&mut self, session: &mut StatementContext, decoded: Result<(), CopyError>) -> Result<(), SqlError> {
+        self.decoder.take_notices().into_iter().for_each(|notice| session.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
+        decoded.map_err(|e| self.error(e))
+    }
+
+    /// Writes the batch that was last taken from the decoder.
     async fn write(&mut self, session: &mut StatementContext, batch: RecordBatch, transaction: &mut Transaction) -> Result<(), SqlError> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        let straight = self.targets.len() == self.table.columns.len() && self.targets.iter().enumerate().all(|(i, t)| i == *t);
+        let (given, asking) = (GivenRows { targets: self.targets.clone(), batch }, self.decoder.take_defaults());
+        let runs = match asking.is_empty() {
+            true => vec![given],
+            false => Box::pin(with_defaults(session, &self.table, given, &asking, transaction)).await?,
+        };
+        for run in runs {
+            self.write_run(session, run, transaction).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_run(&mut self, session: &mut StatementContext, run: GivenRows, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let GivenRows { targets, batch } = run;
+        let straight = targets.len() == self.table.columns.len() && targets.iter().enumerate().all(|(i, t)| i == *t);
         let rows = match &self.taken {
             _ if straight => batch,
-            TakenRows::Written(_) => complete_beside_writer(session, &self.table, &self.targets, &batch, transaction).await?,
-            TakenRows::Held(_) => complete_rows_in_transaction(session, &self.table, &self.targets, &batch, transaction).await?,
+            TakenRows::Written(_) => complete_beside_writer(session, &self.table, &targets, &batch, transaction).await?,
+            TakenRows::Held(_) => complete_rows_in_transaction(session, &self.table, &targets, &batch, transaction).await?,
         };
         let rows = match &self.wanted {
             Some(condition) => {

@@ -6,6 +6,7 @@ mod change_errors;
 mod change_kinds;
 pub(crate) mod column_defaults;
 pub(crate) mod constraints;
+mod copy_defaults;
 pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod generated_columns;

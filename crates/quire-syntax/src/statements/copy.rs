@@ -68,11 +68,30 @@ impl CopyOption {
         value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
     }
 
+    /// Returns the option's value as an integer above zero.
+    pub fn positive(&self) -> Result<u64, SqlError> {
+        let CopyValue::Text(text) = &self.value else { return Err(SqlError::syntax(format!("{} requires a numeric value", self.name))) };
+        let invalid = || SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type bigint: \"{text}\""));
+        let number: i64 = text.trim().parse().map_err(|_| invalid())?;
+        u64::try_from(number).ok().filter(|number| *number > 0).ok_or_else(|| {
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{} ({number}) must be greater than zero", self.name.to_uppercase()))
+        })
+    }
+
+    /// Returns the choice that the option's value names.
+    pub fn one_of<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, SqlError> {
+        let text = self.text()?;
+        choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&text)).map(|(_, choice)| *choice).ok_or_else(|| {
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("COPY {} \"{text}\" not recognized", self.name.to_uppercase()))
+                .or_at_place(self.place.line, self.place.column)
+        })
+    }
+
     /// Returns the option's value as a list of column names. The name `*` stands for all columns.
     pub fn columns(&self) -> Result<Vec<String>, SqlError> {
         match &self.value {
             CopyValue::List(columns) => Ok(columns.clone()),
-            CopyValue::All if self.name == "force_quote" => Ok(vec!["*".into()]),
+            CopyValue::All => Ok(vec!["*".into()]),
             _ => Err(SqlError::new(
                 sqlstate::INVALID_PARAMETER_VALUE,
                 format!("argument to option \"{}\" must be a list of column names", self.name),
@@ -152,18 +171,20 @@ pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<CopyStatement, SqlEr
 fn option(reader: &mut TokenReader<'_>) -> Result<CopyOption, SqlError> {
     let place = reader.next().map_or(Location::empty(), |token| token.span.start);
     let name = fold(&reader.ident()?).to_lowercase();
+    let is_negative = reader.sign(&Token::Minus);
     let value = match reader.next().map(|token| &token.token) {
+        Some(Token::Number(digits, _)) => {
+            let number = if is_negative { format!("-{digits}") } else { digits.clone() };
+            reader.at += 1;
+            CopyValue::Text(number)
+        }
+        _ if is_negative => return reader.unexpected(),
         None | Some(Token::Comma | Token::RParen) => CopyValue::Nothing,
         Some(Token::Mul) => {
             reader.at += 1;
             CopyValue::All
         }
         Some(Token::LParen) => CopyValue::List(reader.in_parentheses(TokenReader::ident)?.iter().map(fold).collect()),
-        Some(Token::Number(digits, _)) => {
-            let digits = digits.clone();
-            reader.at += 1;
-            CopyValue::Text(digits)
-        }
         Some(token) if text(token).is_some() => CopyValue::Text(reader.string()?),
         Some(_) => CopyValue::Text(fold(&reader.ident()?)),
     };
