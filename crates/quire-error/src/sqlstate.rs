@@ -98,6 +98,7 @@ pub const READ_ONLY_SQL_TRANSACTION: &str = "25006";
 pub const NO_ACTIVE_SQL_TRANSACTION: &str = "25P01";
 pub const IN_FAILED_SQL_TRANSACTION: &str = "25P02";
 pub const IDLE_IN_TRANSACTION_SESSION_TIMEOUT: &str = "25P03";
+pub const TRANSACTION_TIMEOUT: &str = "25P04";
 
 // Class 26: invalid SQL statement name.
 pub const INVALID_SQL_STATEMENT_NAME: &str = "26000";

@@ -14,7 +14,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 use quire_client::{Peers, is_same_secret};
 use quire_error::{SqlError, sqlstate};
-use quire_kit::{Shutdown, clock};
+use quire_kit::task::JoinHandle;
+use quire_kit::{Shutdown, clock, threads};
 use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
@@ -134,6 +135,8 @@ pub struct OpenSession {
     is_to_end: Shutdown,
     /// The error with which the session ends, unless an administrator has ended it.
     end_reason: OnceLock<SqlError>,
+    /// The task that ends the session when its transaction has lasted for `transaction_timeout`.
+    transaction_timer: Mutex<Option<JoinHandle<()>>>,
     doing: Mutex<SessionActivity>,
     /// What the session's running statement is waiting for, if anything.
     waits_for: Mutex<Option<Wait>>,
@@ -265,6 +268,7 @@ impl OpenSession {
             cancel,
             is_to_end: Shutdown::new(),
             end_reason: OnceLock::new(),
+            transaction_timer: Mutex::default(),
             doing: Mutex::new(SessionActivity { since: began, ..SessionActivity::default() }),
             waits_for: Mutex::default(),
             progress: Mutex::default(),
@@ -409,6 +413,10 @@ fn lost_transaction_locks() -> SqlError {
         .with_hint("In a moment you should be able to reconnect to the database and repeat your command.")
 }
 
+fn transaction_timeout() -> SqlError {
+    SqlError::new(sqlstate::TRANSACTION_TIMEOUT, "terminating connection due to transaction timeout")
+}
+
 /// A session's entry in the node's registry, which is removed when this is dropped.
 pub struct SessionRegistration {
     all: Arc<OpenSessions>,
@@ -421,8 +429,30 @@ impl SessionRegistration {
         self.session.clone()
     }
 
+    /// Starts a timer that ends the session with 25P04 after `limit`, unless one is running already. `None` stops the timer.
+    pub fn limit_transaction(&self, limit: Option<Duration>) {
+        let mut timer = self.session.transaction_timer.lock();
+        let Some(limit) = limit else {
+            if let Some(task) = timer.take() {
+                task.abort();
+            }
+            return;
+        };
+        timer.get_or_insert_with(|| {
+            let session = Arc::downgrade(&self.session);
+            threads::serve("transaction timeout", async move {
+                clock::sleep(limit).await;
+                if let Some(session) = session.upgrade() {
+                    session.end_reason.get_or_init(transaction_timeout);
+                    session.end();
+                }
+            })
+        });
+    }
+
     /// Removes the session from the node's registry.
     pub fn leave(&self) {
+        self.limit_transaction(None);
         let mut by_pid = self.all.by_pid.lock();
         if by_pid.get(&self.session.pid).is_some_and(|listed| Arc::ptr_eq(listed, &self.session)) {
             by_pid.remove(&self.session.pid);

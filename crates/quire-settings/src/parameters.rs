@@ -211,7 +211,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("transaction_deferrable", "off", Kind::Bool, "Whether the current transaction is deferrable, which makes no difference here."),
     p("transaction_isolation", "read committed", Kind::OneOf(ISOLATION_LEVELS), "Isolation level of the current transaction."),
     p("transaction_read_only", "off", Kind::Bool, "Whether the current transaction is read-only."),
-    p("transaction_timeout", "0", Kind::OneOf(&["0"]), "Always 0, no limit; dumps of PostgreSQL 17 set it."),
+    p("transaction_timeout", "0", TIMEOUT, "Time in one transaction after which the session ends; 0 is no limit."),
     inert(
         "work_mem",
         "4096",

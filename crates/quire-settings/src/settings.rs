@@ -79,6 +79,8 @@ pub struct EffectiveSettings {
     /// The value of `idle_session_timeout`, or `None` for no limit.
     pub idle_timeout: Option<Duration>,
     pub idle_in_transaction_timeout: Option<Duration>,
+    /// The value of `transaction_timeout`, or `None` for no limit.
+    pub transaction_timeout: Option<Duration>,
     /// The isolation level of new transactions.
     pub isolation: Isolation,
     /// Whether new transactions are READ UNCOMMITTED, which runs as READ COMMITTED.
@@ -310,6 +312,7 @@ impl Settings {
                 }),
                 idle_timeout: self.duration("idle_session_timeout"),
                 idle_in_transaction_timeout: self.duration("idle_in_transaction_session_timeout"),
+                transaction_timeout: self.duration("transaction_timeout"),
                 isolation: isolation_of(&self.get("default_transaction_isolation").unwrap_or_default()),
                 uncommitted: self.get("default_transaction_isolation").is_ok_and(|level| level == "read uncommitted"),
                 read_only: self.get("default_transaction_read_only").is_ok_and(|v| v == "on"),

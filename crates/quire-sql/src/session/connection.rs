@@ -230,11 +230,24 @@ impl Session {
         .boxed()
     }
 
-    /// Starts cancellation and the statement timeout for a new statement. The time spent parsing a query string counts toward its first
+    /// Starts cancellation and the timeouts for a new statement. The time spent parsing a query string counts toward its first
     /// statement.
     fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
+        if matches!(self.block, Block::None) {
+            self.listed.limit_transaction(None);
+        }
+        self.time_transaction();
         self.cancel.renew(self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
+    }
+
+    /// Applies `transaction_timeout` to the current transaction. As in PostgreSQL, a running timer keeps its deadline, and stops if the
+    /// setting becomes 0 or the whole transaction has failed. A nested session is timed by its caller.
+    pub(super) fn time_transaction(&self) {
+        let is_aborted = matches!(self.block, Block::Failed) && self.savepoints.is_empty();
+        if self.statement.depth == 0 {
+            self.listed.limit_transaction(self.statement.in_force().transaction_timeout.filter(|_| !is_aborted));
+        }
     }
 
     /// Prepares the statement of a Parse message. `parameters` are the type oids that the client has specified, with 0 for unspecified.

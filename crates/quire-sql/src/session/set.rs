@@ -119,6 +119,10 @@ impl Session {
             Block::Failed => State::IdleInFailedTransaction,
         };
         self.listed.rests(state, self.oldest_cursor());
+        match self.block {
+            Block::None => self.listed.limit_transaction(None),
+            Block::Open(_) | Block::Failed => self.time_transaction(),
+        }
         // A cursor may have taken locks while its rows were sent.
         self.release_advisory_locks();
         if let Some(lost) = self.advisory_locks.lost() {

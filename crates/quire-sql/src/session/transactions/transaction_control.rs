@@ -135,6 +135,7 @@ impl Session {
         (self.implicit, self.chained) = (false, None);
         self.block = Block::Open(Box::new(transaction));
         self.settings_before_block = Some(self.statement.settings.lock().clone());
+        self.time_transaction();
     }
 
     pub(crate) fn set_modes(&mut self, modes: &[TransactionMode]) -> Result<(), SqlError> {
@@ -197,6 +198,7 @@ impl Session {
             Block::Open(transaction) if commit => self.commit(*transaction).await.map(|()| true),
             Block::Open(_) | Block::Failed => Ok(false),
         };
+        self.listed.limit_transaction(None);
         self.end_cursors(matches!(committed, Ok(true)));
         // The reply is awaited only after the statement: a cancel while waiting here would wrongly report that nothing was committed.
         self.advisory_locks.roll_back(0);
