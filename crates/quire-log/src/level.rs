@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use quire_types::{
-    AccessChange, AttributeDef, CatalogChange, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA,
-    EarlierVersions, FIRST_DATABASE, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, RangeOver, Reg, RightsTarget, RowSecurity,
-    SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
+    AccessChange, AttributeDef, BuiltinLocale, CatalogChange, Collation, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind,
+    DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, MAINTAINER, RangeOver,
+    Reg, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
 };
 
 /// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
@@ -45,6 +45,8 @@ impl Level {
     pub const NINTH: Level = Level(9);
     /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
     /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns.
+    /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
+    /// `builtin`.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -60,7 +62,8 @@ impl Level {
                 let shares = if commit.writes.iter().any(|write| write.share.is_some()) { Level::EIGHTH } else { locks };
                 let has_regions = commit.writes.iter().any(|write| !write.footprint.is_empty())
                     || commit.reads.iter().any(|read| !read.regions.is_empty());
-                commit.catalog.iter().map(needed).fold(if has_regions { Level::TENTH } else { shares }, Level::max)
+                let maintains = commit.needs.iter().any(|need| need.any_of == Rights::MAINTAIN || need.role == MAINTAINER);
+                commit.catalog.iter().map(needed).fold(if has_regions || maintains { Level::TENTH } else { shares }, Level::max)
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
         }
@@ -85,6 +88,7 @@ impl Level {
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
+            _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::TextObject(_) => Level::NINTH,
             _ if has_collation(change) => Level::NINTH,
 
@@ -208,6 +212,36 @@ fn has_collation(change: &CatalogChange) -> bool {
         }
         CatalogChange::Type(change) => change.now.iter().filter_map(|ty| ty.domain()).any(|domain| domain.collation.is_some()),
         CatalogChange::Database(change) => change.now.iter().any(|database| database.collation().is_some()),
+        _ => false,
+    }
+}
+
+/// Whether a changed definition has or is a collation of the provider `builtin`.
+fn has_builtin_provider(change: &CatalogChange) -> bool {
+    let is_predefined = |collation: &Collation| BuiltinLocale::of_predefined(collation).is_some();
+    match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.collations().any(is_predefined),
+        CatalogChange::Type(change) => change.now.iter().filter_map(|ty| ty.domain()?.collation.as_ref()).any(is_predefined),
+        CatalogChange::TextObject(change) => change.now.iter().any(|object| BuiltinLocale::of_definition(&object.def).is_some()),
+        _ => false,
+    }
+}
+
+/// Whether a change names the role `pg_maintain`, grants MAINTAIN to another role, or gives a membership the option INHERIT or SET.
+fn has_newer_access(change: &CatalogChange) -> bool {
+    let is_newer = |grant: &Grant| grant.to == MAINTAINER || grant.to != grant.by && grant.rights.contains(Rights::MAINTAIN);
+    let has_newer = |grants: &Option<Arc<[Grant]>>| grants.iter().flat_map(|grants| grants.iter()).any(is_newer);
+    match change {
+        CatalogChange::Access(AccessChange::Role { was, now }) => was.iter().chain(now).any(|role| role.id == MAINTAINER),
+        CatalogChange::Access(AccessChange::Member { group, member, now, .. }) => {
+            [*group, *member].contains(&MAINTAINER) || now.is_some_and(|now| now.inherit.is_some() || !now.set || now.grantor == MAINTAINER)
+        }
+        CatalogChange::Access(AccessChange::Owner { now, .. }) => *now == MAINTAINER,
+        CatalogChange::Access(AccessChange::Grants { now, .. }) => has_newer(now),
+        CatalogChange::Access(AccessChange::Defaults { of, now, .. }) => of.owner == MAINTAINER || has_newer(now),
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.row_security.names(MAINTAINER),
+        CatalogChange::TextObject(change) => change.now.iter().any(|object| object.owner == MAINTAINER),
+        CatalogChange::SetComment { target: CommentTarget::Role(role), .. } => *role == MAINTAINER,
         _ => false,
     }
 }

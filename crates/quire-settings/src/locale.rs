@@ -3,8 +3,8 @@
 //! The locale is stored among the database's settings under names with a dot. Every release takes such names for a client's own parameters,
 //! so the stored format is the same with and without a locale.
 
-use quire_error::SqlError;
-use quire_types::{COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING};
+use quire_error::{SqlError, sqlstate};
+use quire_types::{BuiltinLocale, COLLATION_SETTING, Collation, DatabaseDef, ICU_LOCALE_SETTING};
 
 /// The default locale, for a database that was created without one.
 const DEFAULT: &str = "C.UTF-8";
@@ -66,6 +66,12 @@ pub fn of_builtin(collation: &Collation) -> String {
     }
 }
 
+/// Looks up a locale of the provider `builtin`. Fails with 42809 if there is none of this name.
+pub fn of_builtin_provider(name: &str) -> Result<BuiltinLocale, SqlError> {
+    BuiltinLocale::named(name)
+        .ok_or_else(|| SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("invalid locale name \"{name}\" for builtin provider")))
+}
+
 /// Gives a new database the default collation of an ICU locale, or else that of its LC_COLLATE.
 pub fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> Result<(), SqlError> {
     let of_icu = icu_locale.as_deref().map(quire_values::collation::language_tag).transpose()?;
@@ -80,7 +86,7 @@ pub fn is_stored_name(name: &str) -> bool {
     Category::ALL
         .map(Category::stored_name)
         .into_iter()
-        .chain([COLLATION_SETTING, ICU_LOCALE_SETTING])
+        .chain([COLLATION_SETTING, ICU_LOCALE_SETTING, BuiltinLocale::SETTING])
         .any(|stored| stored.eq_ignore_ascii_case(name))
 }
 

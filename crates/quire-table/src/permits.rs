@@ -100,8 +100,8 @@ impl Permits {
         checked.relations.extend_from_slice(&more.relations);
     }
 
-    /// Lets the statement change a table with its owner's privileges: a table that it has just created, or one that a foreign key's action
-    /// changes.
+    /// Lets the statement change a table with its owner's privileges: a table that it has just created or maintains, or one that a
+    /// foreign key's action changes.
     pub fn add_owned(&self, relation: TableId) {
         let mut checked = self.0.lock();
         if !checked.has(relation, Purpose::Write) || !checked.has(relation, Purpose::Find) {

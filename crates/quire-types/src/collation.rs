@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use crate::{Catalog, ColumnDef, DatabaseDef, IndexKey, KeyPart, TableDef};
+use crate::{Catalog, ColumnDef, DatabaseDef, IndexKey, KeyPart, TableDef, TextObjectDef};
 
 /// The name of the database setting that stores the language tag of the default collation.
 pub const COLLATION_SETTING: &str = "quire_database.collation";
@@ -12,10 +12,61 @@ pub const ICU_LOCALE_SETTING: &str = "quire_database.icu_locale";
 /// The built-in collations that order by bytes, with PostgreSQL's oids. `default` orders by bytes unless the database has a locale.
 const BY_BYTES: [(&str, u32); 5] =
     [("default", Collation::DEFAULT_OID), ("C", 950), ("POSIX", 951), ("ucs_basic", 12_340), ("C.utf8", 12_341)];
+/// The collations of the provider `builtin`, with PostgreSQL's oids. They order by bytes. The log knows them from feature level 10 on.
+const OF_BUILTIN_PROVIDER: [(&str, u32, BuiltinLocale); 2] =
+    [("pg_c_utf8", 811, BuiltinLocale::Utf8), ("pg_unicode_fast", 6411, BuiltinLocale::UnicodeFast)];
 /// The oid of the first locale's `-x-icu` collation.
 const FIRST_ICU_OID: u32 = 12_342;
 /// The first oid of the collations with libc-style names. Each locale has two such oids.
 const FIRST_LIBC_OID: u32 = 14_760;
+
+/// A locale of the provider `builtin`. All of them order by bytes, and differ only in how they convert case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BuiltinLocale {
+    /// The locale `C`, which behaves like libc's.
+    C,
+    /// The locale `C.UTF-8`, in which each letter maps to one letter.
+    Utf8,
+    /// The locale `PG_UNICODE_FAST`, which has Unicode's full case mapping.
+    UnicodeFast,
+}
+
+impl BuiltinLocale {
+    /// The name of the database setting that stores BUILTIN_LOCALE.
+    pub const SETTING: &'static str = "quire_database.builtin_locale";
+
+    /// Looks up a locale of the provider `builtin` by name.
+    pub fn named(name: &str) -> Option<BuiltinLocale> {
+        match name {
+            "C" => Some(BuiltinLocale::C),
+            "C.UTF-8" | "C.UTF8" => Some(BuiltinLocale::Utf8),
+            "PG_UNICODE_FAST" => Some(BuiltinLocale::UnicodeFast),
+            _ => None,
+        }
+    }
+
+    /// Returns the locale's canonical name.
+    pub fn name(self) -> &'static str {
+        match self {
+            BuiltinLocale::C => "C",
+            BuiltinLocale::Utf8 => "C.UTF-8",
+            BuiltinLocale::UnicodeFast => "PG_UNICODE_FAST",
+        }
+    }
+
+    /// Returns the locale of `pg_c_utf8` or `pg_unicode_fast`, and `None` for any other collation.
+    pub fn of_predefined(collation: &Collation) -> Option<BuiltinLocale> {
+        OF_BUILTIN_PROVIDER.into_iter().find(|(_, oid, _)| *oid == collation.oid).map(|(.., locale)| locale)
+    }
+
+    /// Returns the locale of a user-defined collation whose provider is `builtin`. Such a collation is stored with an empty LC_CTYPE.
+    pub fn of_definition(def: &TextObjectDef) -> Option<BuiltinLocale> {
+        match def {
+            TextObjectDef::Collation { collate, ctype, .. } if ctype.is_empty() => BuiltinLocale::named(collate),
+            _ => None,
+        }
+    }
+}
 
 /// A collation with everything that a comparison needs. The rules of a collation never change, so definitions hold copies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -44,6 +95,7 @@ impl Collation {
         static ALL: LazyLock<Vec<(String, Collation)>> = LazyLock::new(|| {
             let new = |oid, locale: &str, is_icu| Collation { oid, locale: locale.into(), is_deterministic: true, is_icu };
             let mut all = BY_BYTES.map(|(name, oid)| (name.to_string(), new(oid, "", false))).to_vec();
+            all.extend(OF_BUILTIN_PROVIDER.map(|(name, oid, _)| (name.to_string(), new(oid, "", false))));
             for (place, tag) in (0..).zip(locales()) {
                 all.push((format!("{tag}-x-icu"), new(FIRST_ICU_OID + place, &tag, true)));
                 // Only in Chinese does libc leave out a script that CLDR names.
@@ -91,6 +143,11 @@ impl DatabaseDef {
         self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// Returns the database's locale, if its provider is `builtin`.
+    pub fn builtin_locale(&self) -> Option<BuiltinLocale> {
+        BuiltinLocale::named(self.setting(BuiltinLocale::SETTING)?)
+    }
+
     /// Returns the database's default collation; `None` if the default is byte order.
     pub fn collation(&self) -> Option<Collation> {
         let locale = self.setting(COLLATION_SETTING)?.into();
@@ -99,6 +156,16 @@ impl DatabaseDef {
 }
 
 impl Catalog {
+    /// Resolves an optional collation against the database's default. Returns its locale if that is one of the provider `builtin` with a
+    /// case conversion of its own.
+    pub fn builtin_casing(&self, collation: Option<&Collation>) -> Option<BuiltinLocale> {
+        let locale = match collation.filter(|collation| collation.oid != Collation::DEFAULT_OID) {
+            Some(own) => BuiltinLocale::of_predefined(own).or_else(|| BuiltinLocale::of_definition(&self.text_object(own.oid)?.def)),
+            None => self.databases.get(&self.database)?.builtin_locale(),
+        };
+        locale.filter(|locale| *locale != BuiltinLocale::C)
+    }
+
     /// Resolves an optional collation against the database's default. Returns `None` if the result is byte order.
     pub fn linguistic(&self, collation: Option<&Collation>) -> Option<Collation> {
         match collation.filter(|collation| collation.oid != Collation::DEFAULT_OID) {

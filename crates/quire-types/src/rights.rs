@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::{BitAnd, BitOr, Not};
 use std::sync::Arc;
 
-use crate::{Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, PUBLIC, RoleId, SchemaId, TableId, TypeId};
+use crate::{Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, MAINTAINER, PUBLIC, RoleId, SchemaId, TableId, TypeId};
 
 /// A set of privileges, as bit flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,6 +75,17 @@ impl Grant {
             None => grants.push(*self),
         }
     }
+
+    /// Converts between a grant and its stored form, in either direction.
+    ///
+    /// Releases without MAINTAIN stored an owner's full privileges as the other seven. So in a role's grant of these seven to itself, the
+    /// stored bit of MAINTAIN says that the privilege is missing.
+    pub fn with_stored_bit_swapped(self) -> Grant {
+        match self.to == self.by && self.rights.contains(Rights::TABLE_WITHOUT_MAINTAIN) {
+            true => Grant { rights: Rights(self.rights.0 ^ Rights::MAINTAIN.0), ..self },
+            false => self,
+        }
+    }
 }
 
 impl Rights {
@@ -92,13 +103,17 @@ impl Rights {
     pub const CREATE: Rights = Rights(1 << 9);
     pub const TEMPORARY: Rights = Rights(1 << 10);
     pub const CONNECT: Rights = Rights(1 << 11);
+    /// The privilege to run VACUUM, ANALYZE, REINDEX, REFRESH, CLUSTER and LOCK on a table.
+    pub const MAINTAIN: Rights = Rights(1 << 12);
+    /// The seven privileges on a table that PostgreSQL 15 has: INSERT to TRIGGER.
+    pub const TABLE_WITHOUT_MAINTAIN: Rights = Rights((1 << 7) - 1);
     /// The pseudo-privilege to read and write rows regardless of row-level security. It cannot be granted.
     pub const ALL_ROWS: Rights = Rights(1 << 30);
     /// The pseudo-privilege of being the object's owner. It cannot be granted.
     pub const OWNERSHIP: Rights = Rights(1 << 31);
 
     /// All grantable privileges with their ACL letters and names, in PostgreSQL's order.
-    pub const ALL: [(Rights, char, &'static str); 12] = [
+    pub const ALL: [(Rights, char, &'static str); 13] = [
         (Rights::INSERT, 'a', "INSERT"),
         (Rights::SELECT, 'r', "SELECT"),
         (Rights::UPDATE, 'w', "UPDATE"),
@@ -111,6 +126,7 @@ impl Rights {
         (Rights::CREATE, 'C', "CREATE"),
         (Rights::TEMPORARY, 'T', "TEMPORARY"),
         (Rights::CONNECT, 'c', "CONNECT"),
+        (Rights::MAINTAIN, 'm', "MAINTAIN"),
     ];
 
     pub fn is_empty(self) -> bool {
@@ -157,7 +173,7 @@ impl ObjectKind {
     pub fn rights(self) -> Rights {
         let of_columns = Rights::INSERT | Rights::SELECT | Rights::UPDATE | Rights::REFERENCES;
         match self {
-            ObjectKind::Table => of_columns | Rights::DELETE | Rights::TRUNCATE | Rights::TRIGGER,
+            ObjectKind::Table => Rights::TABLE_WITHOUT_MAINTAIN | Rights::MAINTAIN,
             ObjectKind::Sequence => Rights::SELECT | Rights::UPDATE | Rights::USAGE,
             ObjectKind::Schema => Rights::USAGE | Rights::CREATE,
             ObjectKind::Database => Rights::CREATE | Rights::TEMPORARY | Rights::CONNECT,
@@ -287,7 +303,19 @@ impl Catalog {
 
     /// Returns the subset of `wanted` that a role holds on an object, directly or through role membership.
     pub fn rights_of(&self, role: RoleId, on: RightsTarget, wanted: Rights) -> Rights {
-        self.held(role, on, wanted, |grant| grant.rights)
+        let held = self.held(role, on, wanted, |grant| grant.rights);
+        if held == wanted {
+            return held;
+        }
+        let of_predefined = match self.kind_of(on) {
+            ObjectKind::Table => [Rights::SELECT, Rights::INSERT | Rights::UPDATE | Rights::DELETE, Rights::MAINTAIN],
+            ObjectKind::Sequence => [Rights::SELECT, Rights::UPDATE, Rights::NONE],
+            ObjectKind::Schema => [Rights::USAGE, Rights::USAGE, Rights::NONE],
+            _ => return held,
+        };
+        let missing = of_predefined.into_iter().map(|rights| rights & wanted & !held).zip([READS_ALL, WRITES_ALL, MAINTAINER]);
+        let given = missing.filter(|(rights, of_role)| !rights.is_empty() && self.access.has_rights_of(role, *of_role));
+        given.fold(held, |held, (rights, _)| held | rights)
     }
 
     /// Returns the subset of `wanted` that a role may grant on an object. The owner may grant every privilege.
@@ -312,18 +340,9 @@ impl Catalog {
         }
         for grant in self.grants_on(on).iter() {
             if !(of(grant) & wanted).is_empty() && (grant.to == PUBLIC || access.has_rights_of(role, grant.to)) {
-                held = held | of(grant) & wanted;
-            }
-        }
-        let all = match self.kind_of(on) {
-            ObjectKind::Table => [Rights::SELECT, Rights::INSERT | Rights::UPDATE | Rights::DELETE],
-            ObjectKind::Sequence => [Rights::SELECT, Rights::UPDATE],
-            ObjectKind::Schema => [Rights::USAGE; 2],
-            _ => return held,
-        };
-        for (rights, of_role) in all.into_iter().zip([READS_ALL, WRITES_ALL]) {
-            if !(rights & wanted & !held).is_empty() && access.has_rights_of(role, of_role) {
-                held = held | rights & wanted;
+                // The stored form gives MAINTAIN to every grant of all other privileges to oneself, but means only the owner's.
+                let is_to_oneself = wanted.contains(Rights::MAINTAIN) && grant.to == grant.by && grant.to != self.owner_of(on);
+                held = held | of(grant) & if is_to_oneself { wanted & !Rights::MAINTAIN } else { wanted };
             }
         }
         held

@@ -12,14 +12,18 @@ pub const FIRST_ROLE: (RoleId, &str) = (RoleId(10), "quire");
 /// The pseudo-role PUBLIC in grants, which stands for all roles. No real role has this id.
 pub const PUBLIC: RoleId = RoleId(0);
 
+/// The predefined role `pg_maintain`, whose members have MAINTAIN on all tables. The log knows it from feature level 10 on.
+pub const MAINTAINER: RoleId = RoleId(6337);
+
 /// PostgreSQL's predefined roles, with their oids. They cannot log in, and their members get the capability that the name says.
-const PREDEFINED: [(u32, &str); 6] = [
+const PREDEFINED: [(u32, &str); 7] = [
     (3373, "pg_monitor"),
     (3374, "pg_read_all_settings"),
     (3375, "pg_read_all_stats"),
     (4200, "pg_signal_backend"),
     (6181, "pg_read_all_data"),
     (6182, "pg_write_all_data"),
+    (MAINTAINER.0, "pg_maintain"),
 ];
 /// The predefined roles of which `pg_monitor` is a member.
 const MONITORED: [RoleId; 2] = [RoleId(3374), RoleId(3375)];
@@ -31,7 +35,7 @@ pub struct RoleDef {
     pub name: String,
     /// Whether the role bypasses all privilege checks.
     pub superuser: bool,
-    /// INHERIT: the role has the privileges of the roles that it is a member of, without SET ROLE.
+    /// INHERIT: the role has the privileges of the roles that it is a member of, without SET ROLE, unless a membership says otherwise.
     pub inherits: bool,
     /// Whether the role has the CREATEROLE attribute.
     pub creates_roles: bool,
@@ -70,6 +74,22 @@ pub struct Membership {
     pub admin: bool,
     /// The role that granted the membership.
     pub grantor: RoleId,
+    /// WITH INHERIT: whether the member has the role's privileges without SET ROLE. With `None`, the member's own attribute decides.
+    pub inherit: Option<bool>,
+    /// WITH SET: whether the member may SET ROLE to the role, and give objects to it.
+    pub set: bool,
+}
+
+impl Membership {
+    /// Creates the membership that a GRANT without options gives.
+    pub fn granted_by(grantor: RoleId) -> Membership {
+        Membership { admin: false, grantor, inherit: None, set: true }
+    }
+
+    /// Whether the membership passes the role's privileges on to its member.
+    pub fn is_inherited_by(&self, member: &RoleDef) -> bool {
+        self.inherit.unwrap_or(member.inherits)
+    }
 }
 
 /// The scope of an ALTER DEFAULT PRIVILEGES entry: future objects of one kind that a role creates, in one schema or in any.
@@ -203,7 +223,7 @@ impl Access {
             access.roles.insert(role.id, Arc::new(role));
         }
         for group in MONITORED {
-            access.members.insert((group, RoleId(3373)), Membership { admin: false, grantor: id });
+            access.members.insert((group, RoleId(3373)), Membership::granted_by(id));
         }
         access
     }
@@ -223,18 +243,23 @@ impl Access {
         self.roles.get(&role).is_some_and(|role| role.superuser)
     }
 
-    /// Whether `role` may SET ROLE to `of`: it is that role, a direct or indirect member of it, or a superuser.
+    /// Whether `role` may SET ROLE to `to`: it is that role or a superuser, or memberships with the option SET lead there.
+    pub fn may_become(&self, role: RoleId, to: RoleId) -> bool {
+        self.is_superuser(role) || self.leads_to(role, to, |(_, membership)| membership.set)
+    }
+
+    /// Whether `role` is the role `of`, a direct or indirect member of it, or a superuser. Membership alone gives no privilege.
     pub fn is_member(&self, role: RoleId, of: RoleId) -> bool {
         self.is_superuser(role) || self.leads_to(role, of, |_| true)
     }
 
     /// Whether `role` has the privileges of the role `of` without SET ROLE.
     pub fn has_rights_of(&self, role: RoleId, of: RoleId) -> bool {
-        self.is_superuser(role) || self.leads_to(role, of, |role| role.inherits)
+        self.is_superuser(role) || self.leads_to(role, of, |(member, membership)| membership.is_inherited_by(member))
     }
 
-    /// Whether a chain of memberships leads from `role` to `to`, following only the memberships of roles that `passes` accepts.
-    pub fn leads_to(&self, role: RoleId, to: RoleId, passes: impl Fn(&RoleDef) -> bool) -> bool {
+    /// Whether a chain of memberships leads from `role` to `to`, following only those that `passes` accepts with their member.
+    pub fn leads_to(&self, role: RoleId, to: RoleId, passes: impl Fn((&RoleDef, &Membership)) -> bool) -> bool {
         let mut reached = vec![role];
         let mut next = 0;
         while let Some(role) = reached.get(next).copied() {
@@ -242,10 +267,11 @@ impl Access {
                 return true;
             }
             next += 1;
-            if self.roles.get(&role).is_some_and(|role| passes(role)) {
-                let groups = self.members.keys().filter(|(_, member)| *member == role).map(|(group, _)| *group);
-                let new: Vec<RoleId> = groups.filter(|group| !reached.contains(group)).collect();
-                reached.extend(new);
+            let Some(def) = self.roles.get(&role) else { continue };
+            for ((group, member), membership) in &self.members {
+                if *member == role && passes((def.as_ref(), membership)) && !reached.contains(group) {
+                    reached.push(*group);
+                }
             }
         }
         false

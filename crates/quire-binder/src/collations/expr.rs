@@ -1,6 +1,6 @@
 //! Derives the collations of expressions, and applies them to comparisons and to calls.
 
-use quire_types::{Collation, TextObjectKind};
+use quire_types::{BuiltinLocale, Collation, TextObjectKind};
 
 use super::derivation::{Derivation, needs_deterministic};
 use super::keys::{KEY_FUNCTION, Purpose, arguments, call, cast, is_repeatable};
@@ -176,8 +176,14 @@ impl Binder<'_> {
         if args.first().is_none_or(|first| !first.ty.is_collatable(self.catalog)) {
             return Ok(());
         }
+        let casing =
+            self.catalog.builtin_casing(derivation.collation().as_ref()).filter(|_| !matches!(derivation, Derivation::Conflict(_)));
         match signature.name {
             KEY_FUNCTION if args.len() > 2 => args[0] = self.bare_text(args[0].take()),
+            name @ ("lower" | "upper" | "casefold") if casing == Some(BuiltinLocale::UnicodeFast) => {
+                *expr = call(&format!("quire_collated_{name}"), vec![args[0].take(), Expr::text("und", Type::TEXT)]);
+            }
+            "casefold" if casing == Some(BuiltinLocale::Utf8) => *expr = call("quire_simple_casefold", vec![args[0].take()]),
             name @ ("lower" | "upper") => {
                 // Among the locales of libc, only those with a dotless i have letters of their own.
                 let rules = self.rules_for(derivation, &format!("{name}() function"))?;

@@ -22,7 +22,10 @@ impl Binder<'_> {
     pub(super) fn collation_for_function(&self, call: &Call, arguments: &Derivation) -> Option<Collation> {
         // The collations within BEGIN ATOMIC and RETURN were decided at CREATE FUNCTION.
         let takes_one = matches!(&call.function, Function::User(function) if matches!(function.body, FunctionBody::Text(_)));
-        arguments.collation().filter(|own| takes_one && (own.is_linguistic() || self.catalog.linguistic(None).is_some()))
+        let has_own_casing = |own: &Collation| self.catalog.builtin_casing(Some(own)) != self.catalog.builtin_casing(None);
+        arguments
+            .collation()
+            .filter(|own| takes_one && (own.is_linguistic() || self.catalog.linguistic(None).is_some() || has_own_casing(own)))
     }
 
     /// Passes the collation of a call's arguments to a user-defined function, and inlines the body if inlining was deferred until the

@@ -57,6 +57,7 @@ impl<'a> Binder<'a> {
     pub(crate) fn has_collations(&self) -> bool {
         self.collations.has_seen_collation
             || self.catalog.linguistic(None).is_some()
+            || self.catalog.builtin_casing(None).is_some()
             || self.findings.parameters.iter().any(|ty| self.brings_collation(*ty))
     }
 

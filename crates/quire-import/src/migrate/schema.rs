@@ -18,8 +18,8 @@ use super::source::Source;
 use super::state::{self, Progress};
 use crate::connect::quoted;
 
-/// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10. Of
-/// the two lists of groups, the first omits the memberships that the options of PostgreSQL 16 restrict.
+/// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
+/// Each group comes with the options of PostgreSQL 16 that differ from the defaults. The grants of several grantors add up.
 const ROLES: &str = "
     WITH RECURSIVE used (oid) AS (
         SELECT 10::oid
@@ -27,14 +27,15 @@ const ROLES: &str = "
             WHERE datname = current_database() AND refclassid = 'pg_authid'::regclass
         UNION SELECT member FROM pg_auth_members JOIN used ON used.oid = roleid),
     memberships AS (
-        SELECT member, pg_get_userbyid(roleid) AS name, (to_jsonb(m) ->> 'set_option')::bool IS NOT FALSE AS can_set,
-            (to_jsonb(m) ->> 'inherit_option')::bool IS NOT FALSE AS inherits
-        FROM pg_auth_members m WHERE roleid IN (TABLE used))
+        SELECT member, pg_get_userbyid(roleid) AS name, bool_or((to_jsonb(m) ->> 'set_option')::bool) AS can_set,
+            bool_or((to_jsonb(m) ->> 'inherit_option')::bool) AS inherits
+        FROM pg_auth_members m WHERE roleid IN (TABLE used) GROUP BY member, roleid)
     SELECT rolname,
         concat_ws(' ', CASE WHEN rolsuper THEN 'SUPERUSER' END, CASE WHEN rolbypassrls THEN 'BYPASSRLS' END,
             CASE WHEN NOT rolinherit THEN 'NOINHERIT' END),
-        ARRAY(SELECT name FROM memberships WHERE member = r.oid AND can_set AND (inherits OR NOT rolinherit)),
-        ARRAY(SELECT name FROM memberships WHERE member = r.oid)
+        ARRAY(SELECT name FROM memberships WHERE member = r.oid ORDER BY name),
+        ARRAY(SELECT concat_ws(', ', CASE WHEN inherits <> rolinherit THEN 'INHERIT ' || inherits END,
+            CASE WHEN NOT can_set THEN 'SET false' END) FROM memberships WHERE member = r.oid ORDER BY name)
     FROM pg_roles r WHERE oid IN (TABLE used) AND rolname !~ '^pg_' ORDER BY 1";
 
 /// Creates the source's roles and schema on the target in one transaction, and prints the findings. With `--check` the transaction is
@@ -101,11 +102,9 @@ async fn create_roles(source: &Source, target: &Session, findings: &mut Findings
         let (name, attributes, groups): (String, String, Vec<String>) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
         if !existing.contains(&name) {
             attempt(target, &format!("CREATE ROLE {} NOLOGIN {attributes}", quoted(&name)), findings).await?;
-            grants.extend(groups.iter().map(|group| format!("GRANT {} TO {}", quoted(group), quoted(&name))));
-            for group in row.try_get::<_, Vec<String>>(3)?.iter().filter(|group| !groups.contains(group)) {
-                findings.notes.push(format!(
-                    "role {name} does not become a member of {group}, because Quire has no membership without INHERIT or SET"
-                ));
+            for (group, options) in groups.iter().zip(row.try_get::<_, Vec<String>>(3)?) {
+                let with = if options.is_empty() { "" } else { " WITH " };
+                grants.push(format!("GRANT {} TO {}{with}{options}", quoted(group), quoted(&name)));
             }
             created.push(name);
         }

@@ -82,14 +82,14 @@ impl TryFrom<p::RightsTarget> for t::RightsTarget {
 }
 
 fn grants_to_wire(grants: &Arc<[t::Grant]>) -> p::Grants {
-    let grant = |g: &t::Grant| p::Grant { to: g.to.0, by: g.by.0, rights: g.rights.0, grantable: g.grantable.0 };
-    p::Grants { grants: grants.iter().map(grant).collect() }
+    let grant = |g: t::Grant| p::Grant { to: g.to.0, by: g.by.0, rights: g.rights.0, grantable: g.grantable.0 };
+    p::Grants { grants: grants.iter().copied().map(t::Grant::with_stored_bit_swapped).map(grant).collect() }
 }
 
 fn grants_from_wire(grants: p::Grants) -> Arc<[t::Grant]> {
     let grant =
         |g: p::Grant| t::Grant { to: t::RoleId(g.to), by: t::RoleId(g.by), rights: t::Rights(g.rights), grantable: t::Rights(g.grantable) };
-    grants.grants.into_iter().map(grant).collect()
+    grants.grants.into_iter().map(grant).map(t::Grant::with_stored_bit_swapped).collect()
 }
 
 impl From<&t::RequiredPrivilege> for p::Need {
@@ -134,7 +134,7 @@ fn kind_from_wire(kind: i32) -> Result<t::ObjectKind> {
 
 impl From<&t::AccessChange> for p::AccessChange {
     fn from(change: &t::AccessChange) -> Self {
-        let membership = |m: &t::Membership| Membership { admin: m.admin, grantor: m.grantor.0 };
+        let membership = |m: &t::Membership| Membership { admin: m.admin, grantor: m.grantor.0, inherit: m.inherit, cannot_set: !m.set };
         let change = match change {
             t::AccessChange::Role { was, now } => {
                 Change::Role(Role { was: was.as_deref().map(Into::into), now: now.as_deref().map(Into::into) })
@@ -168,7 +168,8 @@ impl TryFrom<p::AccessChange> for t::AccessChange {
     type Error = Malformed;
 
     fn try_from(change: p::AccessChange) -> Result<Self> {
-        let membership = |m: Membership| t::Membership { admin: m.admin, grantor: t::RoleId(m.grantor) };
+        let membership =
+            |m: Membership| t::Membership { admin: m.admin, grantor: t::RoleId(m.grantor), inherit: m.inherit, set: !m.cannot_set };
         let role = |role: p::RoleDef| Arc::new(t::RoleDef::from(role));
         Ok(match required(change.change, "access_change.change")? {
             Change::Role(Role { was: None, now: None }) => return Err(Malformed("access_change.role")),

@@ -291,7 +291,7 @@ fn access() -> Vec<CatalogChange> {
         settings: vec![("search_path".into(), "a, b".into())],
         ..RoleDef::new(RoleId(16_400), "é")
     };
-    let membership = Membership { admin: true, grantor: RoleId(10) };
+    let membership = Membership { admin: true, ..Membership::granted_by(RoleId(10)) };
     let grant = |to: u32| Grant { to: RoleId(to), by: RoleId(10), rights: Rights::SELECT | Rights::INSERT, grantable: Rights::SELECT };
     let (none, some): (Arc<[Grant]>, Arc<[Grant]>) = (vec![].into(), vec![grant(0), grant(16_400)].into());
     let target = RightsTarget::Column(TableId(20_000), ColumnId(4));

@@ -9,8 +9,8 @@ use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::access::{RoleName, RoleSetting};
 use quire_syntax::statements::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use quire_types::{
-    Access, AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange, Grant,
-    ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
+    Access, AccessChange, BuiltinLocale, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange,
+    Grant, ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
     TypeChange,
 };
 use sqlparser::ast::Ident;
@@ -18,7 +18,7 @@ use sqlparser::ast::Ident;
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::oids::new_oid;
-use crate::ddl::access::role_access::{record_access_change, role_named};
+use crate::ddl::access::role_access::{check_may_give_to, record_access_change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
@@ -83,7 +83,28 @@ fn set_locale(database: &mut DatabaseDef, create: &CreateDatabase, template: Opt
                 .ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ICU locale must be specified"))?,
         ),
     };
-    locale::set_collation(database, icu_locale)
+    match builtin_locale(create, template)? {
+        Some(locale) => {
+            database.settings.push((BuiltinLocale::SETTING.into(), locale.name().into()));
+            Ok(())
+        }
+        None => locale::set_collation(database, icu_locale),
+    }
+}
+
+/// Returns a new database's locale if its provider is `builtin`. Released versions took that provider for libc, and so does this one unless
+/// the statement or the template names a locale that the provider has.
+fn builtin_locale(create: &CreateDatabase, template: Option<&Arc<DatabaseDef>>) -> Result<Option<BuiltinLocale>, SqlError> {
+    let of_template = template.and_then(|template| template.builtin_locale());
+    let is_builtin = create.option("locale_provider").map_or(of_template.is_some(), |provider| provider.eq_ignore_ascii_case("builtin"));
+    match (is_builtin, create.option("builtin_locale")) {
+        (false, None) => Ok(None),
+        (false, Some(_)) => {
+            Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "BUILTIN_LOCALE cannot be specified unless locale provider is builtin"))
+        }
+        (true, Some(name)) => locale::of_builtin_provider(&name).map(Some),
+        (true, None) => Ok(create.option("locale").map_or(of_template, |name| BuiltinLocale::named(&name))),
+    }
 }
 
 pub(crate) async fn create_database(
@@ -105,7 +126,10 @@ pub(crate) async fn create_database(
         match option.as_str() {
             "owner" if value.text().eq_ignore_ascii_case("default") => {}
             "owner" => owner = role_named(cx, &RoleName::Named(value.ident()), transaction.catalog())?,
-            "template" | "as of" | "icu_locale" => {}
+            "template" | "as of" | "icu_locale" | "builtin_locale" => {}
+            "locale"
+                if BuiltinLocale::named(&value.text()).is_some()
+                    && create.option("locale_provider").is_some_and(|provider| provider.eq_ignore_ascii_case("builtin")) => {}
             "locale_provider" if value.text().eq_ignore_ascii_case("icu") => {}
             "locale" | "lc_collate" | "lc_ctype" if locale::language_tag(&value.text()).is_some() => {}
             "locale" if create.option("locale_provider").is_some_and(|provider| provider.eq_ignore_ascii_case("icu")) => {}
@@ -115,10 +139,7 @@ pub(crate) async fn create_database(
         }
     }
 
-    let access = &transaction.catalog().access;
-    if !access.is_member(role, owner) {
-        return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be member of role \"{}\"", access.name_of(owner))));
-    }
+    check_may_give_to(&transaction.catalog().access, role, owner)?;
     let template = create.option("template").filter(|name| name != "template0");
     let source = match (&template, create.option("as of")) {
         (Some(name), as_of) => branch_source(cx, name, as_of.as_deref(), role).await?,
@@ -128,7 +149,8 @@ pub(crate) async fn create_database(
     let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
     set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
     fit_locale_to_level(cx, &mut def).await?;
-    if of_source.is_some_and(|source| source.collation() != def.collation()) {
+    let rules = |database: &DatabaseDef| (database.collation(), database.builtin_locale() == Some(BuiltinLocale::UnicodeFast));
+    if of_source.is_some_and(|source| rules(source) != rules(&def)) {
         return Err(SqlError::new(
             sqlstate::INVALID_PARAMETER_VALUE,
             "new collation is incompatible with the collation of the template database",

@@ -7,7 +7,7 @@ use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::statements::maintenance::{Reindex, ReindexKind, Vacuum};
-use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableDef};
+use quire_types::{Catalog, LockMode, MAINTAINER, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
 use crate::ddl::locks::lock_waits::{missing_table_locks, release};
@@ -21,11 +21,15 @@ use crate::transaction::state::Transaction;
 /// users of the old index, before it is retired and before it is dropped.
 const REINDEX_PHASES: [LockMode; 3] = [LockMode::Share, LockMode::AccessExclusive, LockMode::AccessExclusive];
 
-/// Runs REINDEX, which only checks names and ownership and takes the locks. Indexes need no rebuild, because they are derived from the
+/// Runs REINDEX, which only checks names and privileges and takes the locks. Indexes need no rebuild, because they are derived from the
 /// rows.
 pub(crate) async fn run_reindex(cx: &StatementContext, reindex: &Reindex, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let owned = reindexed(cx, reindex, transaction)?;
-    cx.require(owned, Rights::OWNERSHIP, transaction)?;
+    match owned {
+        RightsTarget::Relation(id) => require_to_maintain(cx, id, transaction)?,
+        _ if transaction.catalog().access.has_rights_of(cx.cell.identity()?.current, MAINTAINER) => {}
+        _ => cx.require(owned, Rights::OWNERSHIP, transaction)?,
+    }
     let scope = transaction.scope();
     let tables: Vec<Arc<TableDef>> = match owned {
         RightsTarget::Relation(id) => scope.catalog.tables.get(&id).map(|table| with_partitions(&scope.catalog, table)).unwrap_or_default(),
@@ -62,7 +66,7 @@ fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction
     }
 }
 
-/// Runs VACUUM or ANALYZE, which only check names and ownership and take the locks. Storage compacts by itself, and statistics are
+/// Runs VACUUM or ANALYZE, which only check names and privileges and take the locks. Storage compacts by itself, and statistics are
 /// collected when segments are written.
 pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
     let (path, scope, what) = (cx.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
@@ -81,7 +85,7 @@ pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, trans
     let owns_database = owns(cx, RightsTarget::Database(scope.catalog.database));
     for whole in &named {
         for table in with_partitions(&scope.catalog, whole) {
-            if !owns_database && !owns(cx, RightsTarget::Relation(table.id)) {
+            if !owns_database && !maintains(cx, table.id) {
                 cx.notice(
                     "WARNING",
                     sqlstate::WARNING,
@@ -132,6 +136,19 @@ async fn lock_in_turn(cx: &StatementContext, scope: &Scope, table: &TableDef, mo
 
 pub(crate) fn owns(cx: &StatementContext, target: RightsTarget) -> bool {
     cx.allows(&[Privilege::whole(target, Rights::OWNERSHIP)]).is_ok()
+}
+
+/// Whether the current role owns a table or has MAINTAIN on it. An owner that has revoked its own MAINTAIN still maintains the table, as in
+/// PostgreSQL 15.
+pub(crate) fn maintains(cx: &StatementContext, table: TableId) -> bool {
+    cx.allows(&[Privilege::whole(RightsTarget::Relation(table), Rights::OWNERSHIP | Rights::MAINTAIN)]).is_ok()
+}
+
+/// Fails with 42501 unless the current role owns a table or has MAINTAIN on it. The commit of an owner does not rely on MAINTAIN, which the
+/// log may not know yet.
+pub(crate) fn require_to_maintain(cx: &StatementContext, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let on = RightsTarget::Relation(table);
+    cx.require(on, if !owns(cx, on) && maintains(cx, table) { Rights::MAINTAIN } else { Rights::OWNERSHIP }, transaction)
 }
 
 pub(crate) fn with_partitions(catalog: &Catalog, table: &Arc<TableDef>) -> Vec<Arc<TableDef>> {

@@ -9,13 +9,14 @@ use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks;
 use quire_syntax::statements::Refresh;
 use quire_table::permits::Purpose;
-use quire_types::{CatalogChange, ConstraintKind, Rights, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
+use quire_types::{CatalogChange, ConstraintKind, TableDef, TableId, ViewDef, ViewOptions};
 use sqlparser::ast::{CreateView, ObjectName};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids;
 use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
+use crate::ddl::maintenance::require_to_maintain;
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
@@ -90,7 +91,7 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
         )
         .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
     }
-    cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+    require_to_maintain(cx, table.id, transaction)?;
     let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(table.id, transaction)?));
     let filled = Box::pin(refill(&mut operation, &table, asked.has_data, transaction)).await;
     cx.end_restricted(&mut operation);

@@ -7,7 +7,7 @@ use quire_syntax::identifiers::{fold, split};
 use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::text_objects::{MappingChange, Options};
 use quire_types::text_search::{DictionaryDef, Mappings, Template, TokenType};
-use quire_types::{Collation, TextObjectDef, TextObjectKind};
+use quire_types::{BuiltinLocale, Collation, TextObjectDef, TextObjectKind};
 use quire_values::{check_dictionary, collation};
 use sqlparser::ast::ObjectName;
 
@@ -46,6 +46,7 @@ fn copied_collation(oid: u32, source: Collation, names: TextNames<'_>) -> Result
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "collation \"default\" cannot be copied"));
         }
         Some(TextObjectDef::Collation { collate, ctype, .. }) => (collate.clone(), ctype.clone()),
+        _ if let Some(locale) = BuiltinLocale::of_predefined(&source) => (locale.name().to_string(), String::new()),
         _ => (locale::of_builtin(&source), locale::of_builtin(&source)),
     };
     Ok(TextObjectDef::Collation { rules: Collation { oid, ..source }, collate, ctype })
@@ -57,9 +58,10 @@ fn new_collation(oid: u32, options: &Options) -> Result<TextObjectDef, SqlError>
     }
     check_known(options, &["locale", "lc_collate", "lc_ctype", "provider", "deterministic"], "collation attribute")?;
     let given = |name: &str| value(options, name).map(|value| value.map(text));
-    let is_icu = match given("provider")?.map(|provider| provider.to_lowercase()).as_deref() {
-        None | Some("libc") => false,
-        Some("icu") => true,
+    let (is_icu, is_builtin) = match given("provider")?.map(|provider| provider.to_lowercase()).as_deref() {
+        None | Some("libc") => (false, false),
+        Some("icu") => (true, false),
+        Some("builtin") => (false, true),
         Some(other) => return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("unrecognized collation provider: {other}"))),
     };
     let deterministic = options.iter().find(|(name, _)| name == "deterministic").and_then(|(_, value)| value.as_ref());
@@ -73,11 +75,16 @@ fn new_collation(oid: u32, options: &Options) -> Result<TextObjectDef, SqlError>
             return Err(SqlError::syntax("conflicting or redundant options")
                 .with_detail("LOCALE cannot be specified together with LC_COLLATE or LC_CTYPE."));
         }
-        _ if is_icu => return Err(missing("locale")),
+        _ if is_icu || is_builtin => return Err(missing("locale")),
         (None, collate, ctype) => (collate.ok_or_else(|| missing("lc_collate"))?, ctype.ok_or_else(|| missing("lc_ctype"))?),
     };
     if !is_deterministic && !is_icu {
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "nondeterministic collations not supported with this provider"));
+    }
+    if is_builtin {
+        let collate = locale::of_builtin_provider(&collate)?.name().to_string();
+        let rules = Collation { oid, locale: "".into(), is_deterministic, is_icu };
+        return Ok(TextObjectDef::Collation { rules, collate, ctype: String::new() });
     }
     let of_libc = |name: &str| {
         locale::language_tag(name)

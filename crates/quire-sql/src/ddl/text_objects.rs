@@ -15,7 +15,7 @@ use sqlparser::ast::ObjectName;
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::oids::new_oid;
-use crate::ddl::access::role_access::role_named;
+use crate::ddl::access::role_access::{check_may_give_to, role_named};
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::UsedObject;
@@ -100,12 +100,7 @@ fn altered_text_object(
         (Alteration::SetSchema(schema), _) => object.schema = schema_for_text_object(cx, Some(&fold(schema)), transaction)?,
         (Alteration::OwnerTo(role), _) => {
             object.owner = role_named(cx, role, names.catalog)?;
-            if !names.catalog.access.is_member(cx.cell.identity()?.current, object.owner) {
-                return Err(SqlError::new(
-                    sqlstate::INSUFFICIENT_PRIVILEGE,
-                    format!("must be member of role \"{}\"", names.catalog.access.name_of(object.owner)),
-                ));
-            }
+            check_may_give_to(&names.catalog.access, cx.cell.identity()?.current, object.owner)?;
         }
         (Alteration::Comment(text), _) => object.comment = text.clone().filter(|text| !text.is_empty()),
         // A collation has no stored version: indexes are made again when ICU changes.

@@ -8,9 +8,11 @@ use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::{quoted, sqlstate};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_settings::{locale, stored_settings};
 use quire_types::{
-    Access, Catalog, ColumnId, FunctionId, Grant, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId, SchemaId, TableId,
+    Access, Catalog, ColumnId, FIRST_ROLE, FunctionId, Grant, MAINTAINER, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId,
+    SchemaId, TableId,
 };
 
 use crate::SqlError;
@@ -48,18 +50,26 @@ fn item(access: &Access, grant: &Grant) -> String {
     format!("{}={rights}/{}", name(grant.to), name(grant.by))
 }
 
-fn items(access: &Access, grants: &[Grant]) -> ScalarValue {
-    texts(grants.iter().map(|grant| item(access, grant)))
+/// Formats grants as an ACL. The clients of PostgreSQL 15 are not shown MAINTAIN.
+fn items(access: &Access, grants: &[Grant], version: PostgresVersion) -> ScalarValue {
+    let known = if version == PostgresVersion::V15 { !Rights::MAINTAIN } else { !Rights::NONE };
+    let shown = grants.iter().map(|grant| Grant { rights: grant.rights & known, ..*grant });
+    texts(shown.filter(|grant| !grant.rights.is_empty()).map(|grant| item(access, &grant)))
+}
+
+/// Returns the ACL of an object other than a relation, which is the same in all versions, or `None` if it has its default privileges.
+pub(super) fn rights_on(catalog: &Catalog, target: RightsTarget) -> Option<ScalarValue> {
+    rights_in_version(catalog, target, PostgresVersion::V18)
 }
 
 /// Returns an object's ACL as a catalog column value, or `None` if the object has only its default privileges.
-pub(super) fn rights_on(catalog: &Catalog, target: RightsTarget) -> Option<ScalarValue> {
+pub(super) fn rights_in_version(catalog: &Catalog, target: RightsTarget, version: PostgresVersion) -> Option<ScalarValue> {
     let is_said = catalog.access.grants.contains_key(&target) || matches!(target, RightsTarget::Schema(id) if id.is_initial());
     let (owner, shown) = (catalog.owner_of(target), shown_owner(catalog, target));
     let as_shown = |role: RoleId| if role == owner { shown } else { role };
     let grants = catalog.grants_on(target);
     let grants: Vec<Grant> = grants.iter().map(|grant| Grant { to: as_shown(grant.to), by: as_shown(grant.by), ..*grant }).collect();
-    is_said.then(|| items(&catalog.access, &grants))
+    is_said.then(|| items(&catalog.access, &grants, version))
 }
 
 /// Returns the owner that the catalogs show for an object: `pg_database_owner` for the schema `public` while the database's owner owns it,
@@ -147,19 +157,30 @@ pub(super) fn groups(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_auth_members`.
-pub(super) fn members(catalog: &Catalog) -> Vec<Row> {
-    let members = catalog.access.members.iter().map(|((group, member), membership)| {
+pub(super) fn members(catalog: &Catalog, version: PostgresVersion) -> Vec<Row> {
+    let access = &catalog.access;
+    let members = access.members.iter().map(|((group, member), membership)| {
+        let is_shown = version == PostgresVersion::V15 || is_restorable_grantor(access, *group, membership.grantor);
+        let grantor = if is_shown { membership.grantor } else { FIRST_ROLE.0 };
         Row::from([
             ("oid", oid(membership_oid(*group, *member))),
             ("roleid", oid(group.0)),
             ("member", oid(member.0)),
-            ("grantor", oid(membership.grantor.0)),
+            ("grantor", oid(grantor.0)),
             ("admin_option", truth(membership.admin)),
-            ("inherit_option", truth(catalog.access.roles.get(member).is_some_and(|role| role.inherits))),
-            ("set_option", truth(true)),
+            ("inherit_option", truth(access.roles.get(member).is_some_and(|role| membership.is_inherited_by(role)))),
+            ("set_option", truth(membership.set)),
         ])
     });
     members.collect()
+}
+
+/// Whether a role has the admin option on a group, by grants that form no circle. PostgreSQL 18 has no other grantors than these and the
+/// bootstrap superuser, and its `pg_dumpall` fails on others.
+fn is_restorable_grantor(access: &Access, group: RoleId, grantor: RoleId) -> bool {
+    let admin = |role: RoleId| access.members.get(&(group, role)).filter(|membership| membership.admin);
+    let chain = std::iter::successors(admin(grantor), |membership| admin(membership.grantor));
+    (1..=access.members.len()).contains(&chain.take(access.members.len() + 1).count())
 }
 
 /// Returns the rows of `pg_db_role_setting`: the initial settings for the sessions of each role and database.
@@ -176,7 +197,7 @@ pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
 }
 
 /// Returns the rows of `pg_default_acl`.
-pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn defaults(catalog: &Catalog, version: PostgresVersion) -> Vec<Row> {
     let rows = catalog.own_defaults().enumerate().map(|(position, (of, grants))| {
         let kind = match of.kind {
             ObjectKind::Sequence => "S",
@@ -191,7 +212,7 @@ pub(super) fn defaults(catalog: &Catalog) -> Vec<Row> {
             ("defaclrole", oid(of.owner.0)),
             ("defaclnamespace", oid(of.schema.map_or(0, |schema| schema.0))),
             ("defaclobjtype", text(kind)),
-            ("defaclacl", items(&catalog.access, grants)),
+            ("defaclacl", items(&catalog.access, grants, version)),
         ])
     });
     rows.collect()
@@ -203,7 +224,7 @@ pub(super) fn visible_to(role: RoleId, catalog: &Catalog) -> Catalog {
     let sees = |id: TableId, kind: ObjectKind| {
         let on = RightsTarget::Relation(id);
         let of_column = |on: &RightsTarget| matches!(on, RightsTarget::Column(of, _) if *of == id);
-        !catalog.rights_of(role, on, kind.rights() | Rights::OWNERSHIP).is_empty()
+        !catalog.rights_of(role, on, kind.rights() & !Rights::MAINTAIN | Rights::OWNERSHIP).is_empty()
             || catalog.access.grants.keys().any(|on| of_column(on) && !catalog.rights_of(role, *on, ObjectKind::Column.rights()).is_empty())
     };
     visible.tables.retain(|id, _| sees(*id, ObjectKind::Table));
@@ -230,7 +251,8 @@ pub(super) fn privileges(catalog: &Catalog, of_columns: bool) -> Vec<Row> {
     for (id, schema, table, columns) in tables.chain(views) {
         let whole = catalog.grants_on(RightsTarget::Relation(id));
         let mut add = |grant: &Grant, column: Option<&str>| {
-            let rights = if column.is_some() { grant.rights & ObjectKind::Column.rights() } else { grant.rights };
+            // The standard's views do not list MAINTAIN.
+            let rights = grant.rights & if column.is_some() { ObjectKind::Column.rights() } else { Rights::TABLE_WITHOUT_MAINTAIN };
             for (right, _, privilege) in rights.each() {
                 // An owner may always grant privileges.
                 let is_grantable = grant.grantable.contains(right) || grant.to == catalog.owner_of(RightsTarget::Relation(id));
@@ -332,10 +354,11 @@ fn role_name(access: &Access, id: i64) -> String {
 fn default_rights(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let kinds = text_of(argument(args, 0)?)?;
     let owners = cast(argument(args, 1)?, &DataType::Int64).map_err(wrong_argument)?;
-    let catalog = cell.catalog();
+    let (catalog, version) = (cell.catalog(), cell.settings().lock().postgres_version());
     let rights = kinds.as_string::<i32>().iter().zip(owners.as_primitive::<Int64Type>()).map(|(kind, owner)| {
         let (everybody, own) = match kind? {
-            "r" => ("", "arwdDxt"),
+            "r" if version == PostgresVersion::V15 => ("", "arwdDxt"),
+            "r" => ("", "arwdDxtm"),
             "s" => ("", "rwU"),
             "d" => ("Tc", "CTc"),
             "f" => ("X", "X"),
@@ -485,7 +508,8 @@ fn on_system_relation(catalog: &Catalog, id: i64, role: RoleId, wanted: &[(Right
     let relation = crate::pg_catalog::row_cache::system_relation(id)?;
     let is_open = secrets_refusal(relation.name).is_none();
     let reads = wanted.iter().any(|(right, grantable)| *right == Rights::SELECT && !grantable);
-    Some(catalog.access.is_superuser(role) || is_open && reads)
+    let maintains = wanted.contains(&(Rights::MAINTAIN, false)) && catalog.access.has_rights_of(role, MAINTAINER);
+    Some(catalog.access.is_superuser(role) || is_open && reads || maintains)
 }
 
 fn on_columns(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
@@ -550,6 +574,7 @@ fn has_role(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef
         let is_admin = || access.is_superuser(role) || access.members.get(&(of, role)).is_some_and(|membership| membership.admin);
         out.push(Some(match upper.as_str() {
             "USAGE" => access.has_rights_of(role, of),
+            "SET" => access.may_become(role, of),
             "MEMBER" => access.is_member(role, of),
             _ if upper.ends_with("WITH GRANT OPTION") || upper.ends_with("WITH ADMIN OPTION") => is_admin(),
             _ => return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{wanted}\""))),

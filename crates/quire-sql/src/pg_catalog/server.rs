@@ -9,6 +9,7 @@ use quire_node::progress::Work;
 use quire_settings::locale::Category;
 use quire_settings::parameter::{Kind, Parameter};
 use quire_settings::parameters;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{Catalog, DatabaseDef, PUBLIC, RightsTarget, RoleId, TEMPLATE_DATABASE, TableDef, ViewDef};
 
 use crate::names::materialized_views::{owner, plain_tables, plain_views};
@@ -21,7 +22,7 @@ use crate::postgres::oids::{database_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
 
 /// Returns the rows of `pg_database`.
-pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn databases(catalog: &Catalog, version: PostgresVersion) -> Vec<Row> {
     let row = |database: &Arc<DatabaseDef>| {
         let on = RightsTarget::Database(database.id);
         let mut row = Row::from([
@@ -39,6 +40,14 @@ pub(super) fn databases(catalog: &Catalog) -> Vec<Row> {
         ]);
         if let Some(locale) = database.setting(quire_types::ICU_LOCALE_SETTING) {
             row.extend(Row::from([("datlocprovider", text("i")), ("daticulocale", text(locale)), ("datlocale", text(locale))]));
+        }
+        match (database.builtin_locale(), version) {
+            (Some(locale), PostgresVersion::V18) => {
+                row.extend(Row::from([("datlocprovider", text("b")), ("datlocale", text(locale.name()))]))
+            }
+            // The clients of PostgreSQL 15 fail on that provider, and would take the order from LC_COLLATE.
+            (Some(_), PostgresVersion::V15) if !Category::Collate.of(database).starts_with('C') => row.insert("datcollate", text("C")),
+            _ => {}
         }
         access::rights_on(catalog, on).into_iter().for_each(|rights| row.insert("datacl", rights));
         row

@@ -171,7 +171,7 @@ fn what_is_written_of_rights_is_what_is_read_again() {
     let role = |id: u32, name: &str| Arc::new(RoleDef::new(RoleId(id), name));
     let (a, b, monitor) = (role(20_100, "a"), role(20_101, "b"), role(3373, "pg_monitor"));
     let is_made = |role: &Arc<RoleDef>| AccessChange::Role { was: None, now: Some(role.clone()) };
-    let membership = Membership { admin: false, grantor: FIRST_ROLE.0 };
+    let membership = Membership::granted_by(FIRST_ROLE.0);
     let joins = |group: u32, was, now| AccessChange::Member { group: RoleId(group), member: b.id, was, now };
     let grants: Arc<[Grant]> = vec![Grant { to: b.id, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE }].into();
     let grant = |on| AccessChange::Grants { on, was: None, now: Some(grants.clone()) };
@@ -215,6 +215,6 @@ fn what_is_written_of_rights_is_what_is_read_again() {
         let access = &catalog.access;
         (access.roles.len(), access.members.len(), access.owners.len(), access.grants.len(), access.defaults.len())
     });
-    let expected = [(7, 2, 0, 0, 0), (9, 4, 0, 0, 0), (9, 4, 2, 4, 2), (9, 4, 2, 3, 2), (9, 4, 0, 1, 1), (8, 2, 0, 1, 0)];
+    let expected = [(8, 2, 0, 0, 0), (10, 4, 0, 0, 0), (10, 4, 2, 4, 2), (10, 4, 2, 3, 2), (10, 4, 0, 1, 1), (9, 2, 0, 1, 0)];
     assert_eq!(left.collect::<Vec<_>>(), expected);
 }

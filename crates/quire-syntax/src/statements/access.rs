@@ -90,9 +90,17 @@ pub struct MembershipStatement {
     pub groups: Vec<Ident>,
     pub members: Vec<RoleName>,
     pub revokes: bool,
-    /// Whether the statement has WITH ADMIN OPTION, or ADMIN OPTION FOR.
-    pub admin: bool,
+    /// The options that a GRANT gives, or the one that REVOKE … OPTION FOR turns off.
+    pub options: MembershipOptions,
     pub by: Option<RoleName>,
+}
+
+/// The options of a membership that a statement names. The others are `None`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MembershipOptions {
+    pub admin: Option<bool>,
+    pub inherit: Option<bool>,
+    pub set: Option<bool>,
 }
 
 #[derive(Clone, Debug)]

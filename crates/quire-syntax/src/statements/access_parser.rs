@@ -8,8 +8,8 @@ use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::statements::access::{
-    AccessStatement, GrantClause, GrantObjects, GrantStatement, Identity, MembershipStatement, OwnedObjectKind, RoleName, RoleOption,
-    RoleSetting, Secret,
+    AccessStatement, GrantClause, GrantObjects, GrantStatement, Identity, MembershipOptions, MembershipStatement, OwnedObjectKind,
+    RoleName, RoleOption, RoleSetting, Secret,
 };
 use crate::statements::reader::{TokenReader, text};
 use crate::statements::routines::RoutineKind;
@@ -198,7 +198,8 @@ impl TokenReader<'_> {
         if adds || self.words(&["DROP", "USER"]) {
             let RoleName::Named(group) = role else { return self.unexpected() };
             let members = self.list(TokenReader::role)?;
-            let statement = MembershipStatement { groups: vec![group], members, revokes: !adds, admin: false, by: None };
+            let statement =
+                MembershipStatement { groups: vec![group], members, revokes: !adds, options: MembershipOptions::default(), by: None };
             return Ok(AccessStatement::Membership(statement));
         }
         Ok(AccessStatement::AlterRole { role, options: self.options()? })
@@ -296,24 +297,48 @@ impl TokenReader<'_> {
     fn grant(&mut self, revokes: bool) -> Result<AccessStatement, SqlError> {
         let names_objects = self.tokens.iter().any(|token| is_word(Some(token), "ON"));
         let option = revokes && names_objects && self.words(&["GRANT", "OPTION", "FOR"]);
-        let admin = revokes && !names_objects && self.words(&["ADMIN", "OPTION", "FOR"]);
         if !names_objects {
-            let groups = self.list(TokenReader::ident)?;
-            self.expect(&[if revokes { "FROM" } else { "TO" }])?;
-            let members = self.list(TokenReader::role)?;
-            let admin = admin || !revokes && self.words(&["WITH", "ADMIN", "OPTION"]);
-            let by = self.granted_by()?;
-            // No membership depends on another, so CASCADE and RESTRICT do the same.
-            if revokes {
-                self.behavior();
-            }
-            return Ok(AccessStatement::Membership(MembershipStatement { groups, members, revokes, admin, by }));
+            return self.membership(revokes).map(AccessStatement::Membership);
         }
         let (rights, columns_of_all) = self.rights()?;
         self.expect(&["ON"])?;
         let on = self.objects()?;
         let grant = self.grantees(rights, columns_of_all, revokes, option)?;
         Ok(AccessStatement::Grant(GrantStatement { on, grant }))
+    }
+
+    /// Parses the GRANT or REVOKE of roles, after its first word.
+    fn membership(&mut self, revokes: bool) -> Result<MembershipStatement, SqlError> {
+        let mut named = vec![];
+        if revokes && is_word(self.tokens.get(self.at + 1), "OPTION") {
+            named.push((self.ident()?, false));
+            self.expect(&["OPTION", "FOR"])?;
+        }
+        let groups = self.list(TokenReader::ident)?;
+        self.expect(&[if revokes { "FROM" } else { "TO" }])?;
+        let members = self.list(TokenReader::role)?;
+        if !revokes && self.word("WITH") {
+            named = self.list(|reader| {
+                let name = reader.ident()?;
+                let is_on = reader.word("OPTION") || reader.word("TRUE");
+                if is_on || reader.word("FALSE") { Ok((name, is_on)) } else { reader.unexpected() }
+            })?;
+        }
+        let mut options = MembershipOptions::default();
+        for (name, is_on) in named {
+            match fold(&name).as_str() {
+                "admin" => options.admin = Some(is_on),
+                "inherit" => options.inherit = Some(is_on),
+                "set" => options.set = Some(is_on),
+                other => return Err(SqlError::syntax(format!("unrecognized role option \"{other}\"")).at_span(name.span)),
+            }
+        }
+        let by = self.granted_by()?;
+        // No membership depends on another, so CASCADE and RESTRICT do the same.
+        if revokes {
+            self.behavior();
+        }
+        Ok(MembershipStatement { groups, members, revokes, options, by })
     }
 
     #[allow(clippy::type_complexity)]

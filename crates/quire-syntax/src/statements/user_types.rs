@@ -169,7 +169,7 @@ fn attribute_type(reader: &mut TokenReader<'_>) -> Result<DataType, SqlError> {
 pub fn check_collation(collation: &ObjectName) -> Result<(), SqlError> {
     let (schema, name) = split(collation)?;
     let refusal = match Collation::builtin(&name).filter(|_| schema.is_none_or(|schema| schema == "pg_catalog")) {
-        Some(known) if !known.is_linguistic() => return Ok(()),
+        Some(known) if !known.is_linguistic() && name != "pg_unicode_fast" => return Ok(()),
         Some(_) => SqlError::unsupported(format!("collation \"{name}\" in a composite or range type")),
         None => {
             SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("collation \"{name}\" for encoding \"UTF8\" does not exist in pg_catalog"))

@@ -17,7 +17,7 @@ use crate::functions::base::overloads::Kind::{self, Bool, Bytea, Text};
 use crate::functions::base::overloads::{Function, ResultType, costly, form, variadic};
 use crate::functions::casts::representations::PINNED;
 
-pub(super) fn udfs() -> [ScalarUDF; 8] {
+pub(super) fn udfs() -> [ScalarUDF; 9] {
     let lower = |call: &Call| recased(call, |text, language| CaseMapper::new().lowercase_to_string(text, language).into_owned());
     let upper = |call: &Call| recased(call, |text, language| CaseMapper::new().uppercase_to_string(text, language).into_owned());
     [
@@ -32,6 +32,7 @@ pub(super) fn udfs() -> [ScalarUDF; 8] {
         Function::udf("quire_collated_lower", vec![form(&[Text, Text], ResultType::Is(Text), lower)]),
         Function::udf("quire_collated_upper", vec![form(&[Text, Text], ResultType::Is(Text), upper)]),
         Function::udf("quire_collated_casefold", vec![form(&[Text, Text], ResultType::Is(Text), |call| recased(call, folded))]),
+        Function::udf("quire_simple_casefold", vec![form(&[Text], ResultType::Is(Text), simply_folded)]),
         Function::udf("quire_collated_choice", vec![form(&[Kind::Array, Text, Bool, Bool], ResultType::Is(Text), chosen)]),
         Function::udf("quire_collation_keys", vec![form(&[Kind::Array, Text], ResultType::List(Bytea), nested_collations::element_keys)]),
         Function::udf("quire_collated_greatest", vec![variadic(&[Text, Kind::Any], PINNED, |call| extreme(call, Ordering::is_ge))]),
@@ -58,6 +59,12 @@ fn folded(text: &str, language: &LanguageIdentifier) -> String {
     let is_turkic = matches!(language.language.as_str(), "tr" | "az");
     let folded = if is_turkic { CaseMapper::new().fold_turkic_string(text) } else { CaseMapper::new().fold_string(text) };
     folded.into_owned()
+}
+
+/// Folds the case of texts letter by letter, as the locale `C.UTF-8` of the provider `builtin` does.
+fn simply_folded(call: &Call) -> Result<ArrayRef> {
+    let fold = |letter| CaseMapper::new().simple_fold(letter);
+    call.texts(call.strict(|row| Ok(Some(call.text(0).value(row).chars().map(fold).collect::<String>()))))
 }
 
 fn recased(call: &Call, change: fn(&str, &LanguageIdentifier) -> String) -> Result<ArrayRef> {

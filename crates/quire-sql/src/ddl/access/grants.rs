@@ -14,6 +14,7 @@ use quire_types::{
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
+use crate::base::errors::client_error;
 use crate::ddl::access::role_access::{grantee, record_access_change, role_named};
 use crate::ddl::databases;
 use crate::names::functions::missing_routine;
@@ -21,6 +22,9 @@ use crate::names::resolver::{Relation, Resolver};
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
+
+/// The feature level of the log from which MAINTAIN may be granted.
+const MAINTAIN_LEVEL: u32 = 10;
 
 /// One GRANT or REVOKE, as an edit of an object's list of grants.
 struct GrantEdit {
@@ -76,13 +80,33 @@ fn invalid(right: Rights, kind: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_GRANT_OPERATION, format!("invalid privilege type {name} for {kind}"))
 }
 
-pub(crate) fn grant(cx: &mut StatementContext, statement: &GrantStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
+/// Returns the privileges that ALL may stand for in a statement. GRANT ALL leaves out MAINTAIN while storage nodes of an earlier version
+/// keep the log from recording it.
+pub(super) async fn all_rights_known(cx: &mut StatementContext, grant: &GrantClause) -> Result<Rights, SqlError> {
+    let grants_all = grant.rights.is_none() && !grant.revokes;
+    let is_too_early = grants_all && Box::pin(cx.engine.client.level()).await.map_err(client_error)? < MAINTAIN_LEVEL;
+    Ok(if is_too_early { !Rights::MAINTAIN } else { !Rights::NONE })
+}
+
+/// Adds MAINTAIN to a REVOKE that lists all other privileges on a table. A client of PostgreSQL 15 undoes GRANT ALL in this way, and would
+/// not see what remains.
+fn with_implied(rights: Rights, grant: &GrantClause) -> Rights {
+    if grant.revokes && rights.contains(Rights::TABLE_WITHOUT_MAINTAIN) { rights | Rights::MAINTAIN } else { rights }
+}
+
+/// Runs GRANT or REVOKE of privileges on objects. ALL stands only for privileges among `known`.
+pub(crate) fn grant(
+    cx: &mut StatementContext,
+    statement: &GrantStatement,
+    known: Rights,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
     let targets = granted_on(cx, &statement.on, transaction)?;
     let grant = &statement.grant;
     let to = grantees(cx, grant, transaction.catalog())?;
     for target in targets {
         let kind = transaction.catalog().kind_of(target);
-        let all = (grant.rights.is_none() && grant.columns_of_all.is_empty()).then_some(kind.rights());
+        let all = (grant.rights.is_none() && grant.columns_of_all.is_empty()).then_some(kind.rights() & known);
         let mut whole = all.unwrap_or_default();
         let mut of_columns: Vec<(ColumnId, Rights)> = vec![];
         let listed = grant.rights.iter().flatten().map(|(right, columns)| (*right, columns));
@@ -156,14 +180,15 @@ fn regrant(
     let catalog = transaction.catalog().clone();
     let current = cx.cell.identity()?.current;
     let by = grantor(cx, grant.by.as_ref(), current, on, rights, &catalog)?;
-    let given = catalog.grantable_by(by, on, rights);
+    let given = catalog.grantable_by(by, on, with_implied(rights, grant));
     if given.is_empty() {
         let any = RequiredPrivilege { role: current, on, any_of: catalog.kind_of(on).rights() };
         if !catalog.allows(&any) {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&any)));
         }
     }
-    if given != rights {
+    // ALL asks for whatever the role may grant.
+    if !given.contains(rights) && (given.is_empty() || grant.rights.is_some()) {
         let (how_many, verb) =
             (if given.is_empty() { "no" } else { "not all" }, if grant.revokes { "could be revoked" } else { "were granted" });
         let (code, name) =
@@ -264,6 +289,7 @@ pub(crate) fn change_defaults(
     schemas: &[Ident],
     kind: ObjectKind,
     grant: &GrantClause,
+    known: Rights,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
@@ -279,7 +305,8 @@ pub(crate) fn change_defaults(
         ));
     }
     let to = grantees(cx, grant, &catalog)?;
-    let rights = grant.rights.as_ref().map_or(kind.rights(), |rights| rights.iter().fold(Rights::NONE, |all, (right, _)| all | *right));
+    let listed = grant.rights.as_ref().map(|rights| rights.iter().fold(Rights::NONE, |all, (right, _)| all | *right));
+    let rights = with_implied(listed.unwrap_or(kind.rights() & known), grant);
     if !kind.rights().contains(rights) {
         return Err(invalid(rights & !kind.rights(), &kind.to_string()));
     }

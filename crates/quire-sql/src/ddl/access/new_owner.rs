@@ -5,7 +5,7 @@ use quire_types::{AccessChange, Catalog, Rights, RightsTarget, RoleId, TableId};
 use sqlparser::ast::Owner as SyntaxOwner;
 
 use crate::SqlError;
-use crate::ddl::access::role_access::{denied, record_access_change, role_named};
+use crate::ddl::access::role_access::{check_may_give_to, record_access_change, role_named};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -25,7 +25,8 @@ pub(crate) fn alter_table_owner(
     transfer_ownership(cx, "ALTER TABLE", RightsTarget::Relation(table), owner, transaction)
 }
 
-/// Changes the owner of an object and of the sequences that it owns. The current role must own the object and be a member of the new owner.
+/// Changes the owner of an object and of the sequences that it owns. The current role must own the object and be able to become
+/// the new owner.
 pub(crate) fn transfer_ownership(
     cx: &mut StatementContext,
     what: &str,
@@ -35,10 +36,7 @@ pub(crate) fn transfer_ownership(
 ) -> Result<(), SqlError> {
     cx.require(target, Rights::OWNERSHIP, transaction)?;
     let current = cx.cell.identity()?.current;
-    let access = &transaction.catalog().access;
-    if !access.is_member(current, owner) {
-        return Err(denied(format!("must be member of role \"{}\"", access.name_of(owner))));
-    }
+    check_may_give_to(&transaction.catalog().access, current, owner)?;
     for target in with_sequences(target, transaction.catalog()) {
         set_owner(what, target, owner, transaction)?;
     }

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_syntax::errors::AtSpan;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::access::RoleName;
-use quire_types::{AccessChange, Catalog, CatalogChange, PUBLIC, RoleId};
+use quire_types::{Access, AccessChange, Catalog, CatalogChange, PUBLIC, RoleId};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
@@ -37,6 +37,15 @@ pub(crate) fn role_named(cx: &StatementContext, name: &RoleName, catalog: &Catal
 /// Resolves the name of a grantee, which is a role or PUBLIC.
 pub(crate) fn grantee(cx: &StatementContext, name: &RoleName, catalog: &Catalog) -> Result<RoleId, SqlError> {
     if matches!(name, RoleName::Public) { Ok(PUBLIC) } else { role_named(cx, name, catalog) }
+}
+
+/// Fails with 42501 unless a role may give an object to `owner`, for which it must be able to SET ROLE to that role.
+pub(crate) fn check_may_give_to(access: &Access, role: RoleId, owner: RoleId) -> Result<(), SqlError> {
+    if access.may_become(role, owner) {
+        return Ok(());
+    }
+    let needed = if access.is_member(role, owner) { "able to SET ROLE" } else { "member of role" };
+    Err(denied(format!("must be {needed} \"{}\"", access.name_of(owner))))
 }
 
 /// Records a change of roles, owners or grants in the transaction.

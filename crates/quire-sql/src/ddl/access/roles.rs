@@ -6,14 +6,16 @@ use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
-use quire_syntax::statements::access::{AccessStatement, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret};
+use quire_syntax::statements::access::{
+    AccessStatement, MembershipOptions, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret,
+};
 use quire_types::{AccessChange, Catalog, FIRST_ROLE, Membership, RightsTarget, RoleDef, RoleId, SqlType, StoredPassword};
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
 use crate::base::oids;
 use crate::base::password::Verifier;
-use crate::ddl::access::grants::{change_defaults, grant};
+use crate::ddl::access::grants::{all_rights_known, change_defaults, grant};
 use crate::ddl::access::ownership::{change_owner, drop_owned, reassign_owned};
 use crate::ddl::access::role_access::{denied, no_role, record_access_change, role_named};
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
@@ -55,11 +57,13 @@ pub(crate) async fn change_access(
             if statement.revokes { "REVOKE ROLE" } else { "GRANT ROLE" }
         }
         AccessStatement::Grant(statement) => {
-            grant(cx, statement, transaction)?;
+            let known = all_rights_known(cx, &statement.grant).await?;
+            grant(cx, statement, known, transaction)?;
             if statement.grant.revokes { "REVOKE" } else { "GRANT" }
         }
         AccessStatement::Defaults { owners, schemas, kind, grant } => {
-            change_defaults(cx, owners, schemas, *kind, grant, transaction)?;
+            let known = all_rights_known(cx, grant).await?;
+            change_defaults(cx, owners, schemas, *kind, grant, known, transaction)?;
             "ALTER DEFAULT PRIVILEGES"
         }
         AccessStatement::Reassign { from, to } => {
@@ -116,7 +120,8 @@ fn add_option_memberships(
             let other = role_named(cx, &named(name), transaction.catalog())?;
             let (group, member) = if matches!(option, RoleOption::In(_)) { (other, role) } else { (role, other) };
             check_admin(group, by, transaction.catalog())?;
-            add_member(cx, group, member, Membership { admin, grantor: by }, transaction)?;
+            let options = MembershipOptions { admin: admin.then_some(true), ..MembershipOptions::default() };
+            add_member(cx, group, member, by, options, transaction)?;
         }
     }
     Ok(())
@@ -270,7 +275,9 @@ fn check_admin(group: RoleId, by: RoleId, catalog: &Catalog) -> Result<(), SqlEr
     let access = &catalog.access;
     let is_maker = access.roles.get(&by).is_some_and(|role| role.creates_roles) && !access.is_superuser(group);
     let mut admins = access.members.iter().filter(|((of, _), membership)| *of == group && membership.admin);
-    if access.is_superuser(by) || is_maker || admins.any(|((_, member), _)| access.is_member(by, *member)) {
+    // The attribute NOINHERIT does not withhold the admin option, as in PostgreSQL 15, but a membership WITH INHERIT FALSE does.
+    let acts_for = |admin: RoleId| access.leads_to(by, admin, |(_, membership)| membership.inherit != Some(false));
+    if access.is_superuser(by) || is_maker || admins.any(|((_, member), _)| acts_for(*member)) {
         return Ok(());
     }
     if access.is_superuser(group) {
@@ -279,11 +286,23 @@ fn check_admin(group: RoleId, by: RoleId, catalog: &Catalog) -> Result<(), SqlEr
     Err(denied(format!("must have admin option on role \"{}\"", access.name_of(group))))
 }
 
+/// Returns a membership with the options that a statement names changed.
+fn with_options(membership: Membership, MembershipOptions { admin, inherit, set }: MembershipOptions) -> Membership {
+    Membership {
+        admin: admin.unwrap_or(membership.admin),
+        grantor: membership.grantor,
+        inherit: inherit.or(membership.inherit),
+        set: set.unwrap_or(membership.set),
+    }
+}
+
+/// Makes a role a member of a group, or changes the options of its membership.
 fn add_member(
     cx: &mut StatementContext,
     group: RoleId,
     member: RoleId,
-    membership: Membership,
+    grantor: RoleId,
+    options: MembershipOptions,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let catalog = transaction.catalog().clone();
@@ -293,12 +312,13 @@ fn add_member(
         return Err(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message));
     }
     let was = access.members.get(&(group, member)).copied();
-    if was.is_some_and(|was| was.admin || !membership.admin) {
+    let now = with_options(was.unwrap_or(Membership::granted_by(grantor)), options);
+    if was == Some(now) {
         let message = format!("role \"{}\" is already a member of role \"{}\"", access.name_of(member), access.name_of(group));
         cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
         return Ok(());
     }
-    record_access_change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(membership) })
+    record_access_change(transaction, "GRANT ROLE", AccessChange::Member { group, member, was, now: Some(Membership { grantor, ..now }) })
 }
 
 fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, transaction: &mut Transaction) -> Result<(), SqlError> {
@@ -313,7 +333,7 @@ fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, tr
         for member in &statement.members {
             let member = role_named(cx, member, transaction.catalog())?;
             if !statement.revokes {
-                add_member(cx, group, member, Membership { admin: statement.admin, grantor: by }, transaction)?;
+                add_member(cx, group, member, by, statement.options, transaction)?;
                 continue;
             }
             let access = transaction.catalog().access.clone();
@@ -322,7 +342,7 @@ fn change_members(cx: &mut StatementContext, statement: &MembershipStatement, tr
                 cx.notice("WARNING", sqlstate::WARNING, message);
                 continue;
             };
-            let now = statement.admin.then_some(Membership { admin: false, ..was });
+            let now = (statement.options != MembershipOptions::default()).then(|| with_options(was, statement.options));
             record_access_change(transaction, "REVOKE ROLE", AccessChange::Member { group, member, was: Some(was), now })?;
         }
     }

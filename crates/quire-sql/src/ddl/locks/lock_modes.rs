@@ -109,7 +109,8 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
             found.change_trigger(name, table);
         }
         PgStatement::Refresh(refresh) => {
-            found.owned(&refresh.view, if refresh.is_concurrent { Exclusive } else { AccessExclusive }, Descendants::Nothing);
+            let mode = if refresh.is_concurrent { Exclusive } else { AccessExclusive };
+            found.named(&refresh.view, Rights::OWNERSHIP | Rights::MAINTAIN, mode, Descendants::Nothing);
             let query = found.table(&refresh.view).and_then(|table| query_of(resolver.catalog, table.id));
             found.read(query.into_iter().flat_map(|query| &query.reads).map(|read| read.id));
         }

@@ -77,7 +77,7 @@ fn mode_of(mode: Option<&LockTableMode>) -> LockMode {
 /// Returns the privileges of which any one allows LOCK TABLE in a mode. As in PostgreSQL 16, a privilege that allows a mode also allows the
 /// weaker modes.
 fn rights_for(mode: LockMode) -> Rights {
-    let for_all = Rights::UPDATE | Rights::DELETE | Rights::TRUNCATE;
+    let for_all = Rights::UPDATE | Rights::DELETE | Rights::TRUNCATE | Rights::MAINTAIN;
     match mode {
         LockMode::AccessShare => for_all | Rights::INSERT | Rights::SELECT,
         LockMode::RowShare | LockMode::RowExclusive => for_all | Rights::INSERT,

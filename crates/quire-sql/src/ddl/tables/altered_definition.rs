@@ -262,7 +262,8 @@ impl<'a> Alteration<'a> {
             new.collation = resolver.collation(&name, ty)?;
         }
         // Keys and CHECKs may not hold under another collation.
-        let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref());
+        let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref())
+            || resolver.catalog.builtin_casing(new.collation.as_ref()) != resolver.catalog.builtin_casing(column.collation.as_ref());
         let domain = new.domain;
         new.default =
             converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;

@@ -8,11 +8,11 @@ use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::maintenance::Cluster;
-use quire_types::{ConstraintDef, LockMode, Rights, RightsTarget, TableDef, TableId};
+use quire_types::{ConstraintDef, LockMode, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::ddl::maintenance::{owns, with_partitions};
+use crate::ddl::maintenance::{maintains, require_to_maintain, with_partitions};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::dml::constraints::deferred_constraints::check_no_pending_events;
@@ -26,13 +26,13 @@ use crate::transaction::state::Transaction;
 const LEVEL_MIN: u32 = 10;
 
 /// Runs CLUSTER: marks an index as the table's order, and rewrites the table in that order. Without a table it rewrites each clustered table
-/// that the role owns.
+/// that the role may maintain.
 pub(crate) async fn run_cluster(cx: &mut StatementContext, cluster: &Cluster, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
     let named = cluster.table.as_ref().map(|name| cx.resolver(transaction, &path).table(name)).transpose()?;
     let mut tables = match &named {
         Some(table) => {
-            cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+            require_to_maintain(cx, table.id, transaction)?;
             with_partitions(&catalog, table)
         }
         None => catalog.tables.values().filter(|table| table.is_clustered()).cloned().collect(),
@@ -40,10 +40,12 @@ pub(crate) async fn run_cluster(cx: &mut StatementContext, cluster: &Cluster, tr
     let index =
         named.as_ref().zip(cluster.index.as_ref()).map(|(table, name)| Ok::<_, SqlError>((table, index_named(table, &fold(name))?)));
     let index = index.transpose()?;
-    tables.retain(|table| owns(cx, RightsTarget::Relation(table.id)));
+    tables.retain(|table| maintains(cx, table.id));
     let locks: Vec<_> = tables.iter().map(|table| (table.id, LockMode::AccessExclusive)).collect();
     transaction.scope().lock_tables(&locks, IfLocked::Wait, Stage::Beginning).await?;
     for table in tables {
+        // MAINTAIN alone permits neither reading nor writing rows.
+        cx.cell.permits.add_owned(table.id);
         let index = index.and_then(|(whole, ordinal)| same_index(whole, ordinal, &table));
         Box::pin(reorder(cx, table.id, index, transaction)).await?;
     }

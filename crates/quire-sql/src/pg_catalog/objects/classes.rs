@@ -66,7 +66,7 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         catalog.views.values().filter_map(|view| Some((owner(view)?, view.options.unpopulated))).collect();
     let mut rows = vec![];
     for table in seen.listed.tables.values() {
-        let mut row = owned(table_class(seen, table), table.id, catalog);
+        let mut row = owned(table_class(seen, table), table.id, seen);
         if let Some((_, unpopulated)) = materialized.iter().find(|(id, _)| *id == table.id) {
             row.insert("relispopulated", truth(!unpopulated));
             row.insert("relkind", text("m"));
@@ -92,18 +92,18 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.push(row);
         }
     }
-    rows.extend(plain_views(seen.listed).map(|view| owned(view_class(view), view.id, catalog)));
+    rows.extend(plain_views(seen.listed).map(|view| owned(view_class(view), view.id, seen)));
     rows.extend(composites(catalog));
     let columns = sequence_relation::COLUMNS.len();
-    rows.extend(seen.listed.sequences.values().map(|s| owned(class(s.id.0.into(), &s.name, s.schema, "S", columns), s.id, catalog)));
+    rows.extend(seen.listed.sequences.values().map(|s| owned(class(s.id.0.into(), &s.name, s.schema, "S", columns), s.id, seen)));
     rows
 }
 
 /// Adds a relation's owner and ACL to its `pg_class` row.
-fn owned(mut row: Row, id: TableId, catalog: &Catalog) -> Row {
-    let target = RightsTarget::Relation(id);
+fn owned(mut row: Row, id: TableId, seen: &VisibleCatalog<'_>) -> Row {
+    let (catalog, target) = (seen.catalog, RightsTarget::Relation(id));
     row.insert("relowner", access::owner(catalog, target));
-    access::rights_on(catalog, target).into_iter().for_each(|rights| row.insert("relacl", rights));
+    access::rights_in_version(catalog, target, seen.version).into_iter().for_each(|rights| row.insert("relacl", rights));
     row
 }
 

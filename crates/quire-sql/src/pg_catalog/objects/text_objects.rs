@@ -6,8 +6,9 @@ use arrow::array::{ArrayRef, AsArray, BooleanArray};
 use arrow::datatypes::Int64Type;
 use quire_binder::text_objects::TextNames;
 use quire_settings::locale;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::text_search::{DictionaryDef, PARSER, Template, UNACCENT, builtin_configurations};
-use quire_types::{Catalog, Collation, SqlType, TextObject, TextObjectDef, TextObjectKind};
+use quire_types::{BuiltinLocale, Catalog, Collation, SqlType, TextObject, TextObjectDef, TextObjectKind};
 
 use crate::SqlError;
 use crate::base::builtin::{OWNER, PG_CATALOG};
@@ -36,16 +37,39 @@ fn identity(object: &TextObject) -> Identity<'_> {
     (object.oid, &object.name, object.schema.0, object.owner.0)
 }
 
-/// Returns the `pg_collation` rows of the built-in linguistic collations and the user-defined collations.
-pub(crate) fn collations(catalog: &Catalog) -> Vec<Row> {
-    let builtin = Collation::builtins().iter().filter(|(_, rules)| rules.is_linguistic());
-    let builtin =
-        builtin.map(|(name, rules)| collation((rules.oid, name, PG_CATALOG.0, OWNER), rules, [locale::of_builtin(rules).as_str(); 2]));
-    let of_users = catalog.own_text_objects().filter_map(|object| match &object.def {
-        TextObjectDef::Collation { rules, collate, ctype } => Some(collation(identity(object), rules, [collate, ctype])),
+/// Returns the `pg_collation` rows of the built-in collations that the fixed rows lack, and of the user-defined collations.
+pub(crate) fn collations(catalog: &Catalog, version: PostgresVersion) -> Vec<Row> {
+    let builtin = Collation::builtins().iter().filter_map(|(name, rules)| {
+        let identity = (rules.oid, name.as_str(), PG_CATALOG.0, OWNER);
+        match BuiltinLocale::of_predefined(rules) {
+            Some(locale) => Some(of_builtin_provider(identity, rules, locale, version)),
+            None => rules.is_linguistic().then(|| collation(identity, rules, [locale::of_builtin(rules).as_str(); 2])),
+        }
+    });
+    let of_users = catalog.own_text_objects().filter_map(|object| match (&object.def, BuiltinLocale::of_definition(&object.def)) {
+        (TextObjectDef::Collation { rules, .. }, Some(locale)) => Some(of_builtin_provider(identity(object), rules, locale, version)),
+        (TextObjectDef::Collation { rules, collate, ctype }, None) => Some(collation(identity(object), rules, [collate, ctype])),
         _ => None,
     });
     builtin.chain(of_users).collect()
+}
+
+/// Returns the row of a collation of the provider `builtin`. The clients of PostgreSQL 15 fail on that provider, and are shown libc.
+fn of_builtin_provider(identity: Identity<'_>, rules: &Collation, locale: BuiltinLocale, version: PostgresVersion) -> Row {
+    if version == PostgresVersion::V15 {
+        return collation(identity, rules, [locale.name(); 2]);
+    }
+    let (id, name, schema, owner) = identity;
+    Row::from([
+        ("oid", oid(id)),
+        ("collname", text(name)),
+        ("collnamespace", oid(schema)),
+        ("collowner", oid(owner)),
+        ("collprovider", text("b")),
+        ("collisdeterministic", truth(true)),
+        ("collencoding", int(UTF8)),
+        ("colllocale", text(locale.name())),
+    ])
 }
 
 fn collation((id, name, schema, owner): Identity<'_>, rules: &Collation, [collate, ctype]: [&str; 2]) -> Row {

@@ -46,7 +46,7 @@ impl Identity {
             None => session,
             Some(name) => named(name)?,
         };
-        if !access.is_member(session, current) {
+        if !access.may_become(session, current) {
             return Err(SqlError::new(
                 sqlstate::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied to set role \"{}\"", access.name_of(current)),
