@@ -2,7 +2,9 @@
 
 use std::any::TypeId;
 
-use sqlparser::ast::{BinaryOperator, CastKind, ColumnOption, Expr, Ident, UnaryOperator, Value};
+use sqlparser::ast::{
+    BinaryOperator, CastKind, CheckConstraint, ColumnOption, Expr, GeneratedAs, GeneratedExpressionMode, Ident, UnaryOperator, Value,
+};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -107,7 +109,8 @@ macro_rules! dialect {
             }
 
             fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
-                no_dropped_column_option(parser).map(|()| None)
+                no_dropped_column_option(parser)?;
+                Ok(generation_expression(parser).or_else(|| uninherited_not_null(parser).map(Ok)).map(|option| option.map(Some)))
             }
 
             fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -181,6 +184,37 @@ fn no_dropped_column_option(parser: &Parser) -> Result<(), ParserError> {
         _ => false,
     };
     if is_dropped { parser.expected_ref("a column option", parser.peek_token_ref()) } else { Ok(()) }
+}
+
+/// Parses `GENERATED ALWAYS AS (…)` with STORED, with VIRTUAL, or with neither, which means VIRTUAL. sqlparser requires STORED.
+fn generation_expression(parser: &mut Parser) -> Option<Result<ColumnOption, ParserError>> {
+    use Keyword as K;
+    if parser.peek_nth_token_ref(3).token != Token::LParen || !parser.parse_keywords(&[K::GENERATED, K::ALWAYS, K::AS]) {
+        return None;
+    }
+    parser.advance_token();
+    let expr = parser.parse_expr().and_then(|expr| parser.expect_token(&Token::RParen).map(|_| expr));
+    Some(expr.map(|expr| {
+        let (generated_as, mode) = match parser.parse_one_of_keywords(&[K::STORED, K::VIRTUAL]) {
+            Some(K::STORED) => (GeneratedAs::ExpStored, GeneratedExpressionMode::Stored),
+            _ => (GeneratedAs::Always, GeneratedExpressionMode::Virtual),
+        };
+        ColumnOption::Generated {
+            generated_as,
+            sequence_options: None,
+            generation_expr: Some(expr),
+            generation_expr_mode: Some(mode),
+            generated_keyword: true,
+        }
+    }))
+}
+
+/// Parses the column option NOT NULL NO INHERIT into its mark.
+fn uninherited_not_null(parser: &mut Parser) -> Option<ColumnOption> {
+    parser.parse_keywords(&[Keyword::NOT, Keyword::NULL, Keyword::NO, Keyword::INHERIT]).then(|| {
+        let expr = Box::new(Expr::Identifier(Ident::with_quote('"', marks::OWN_NOT_NULL)));
+        ColumnOption::Check(CheckConstraint { name: None, expr, enforced: None })
+    })
 }
 
 /// Parses a constant prefixed by its type, such as `mood 'ok'` or `pg_catalog.int4 '1'`. sqlparser accepts only standard type names there.

@@ -134,6 +134,21 @@ pub struct ColumnDef {
     pub had_nulls: bool,
     /// How an identity or generated column gets its values.
     pub generated: Option<Generated>,
+    /// Whether a generated column was declared VIRTUAL. Its values are stored all the same.
+    pub is_virtual: bool,
+    /// The name and the attributes of the column's NOT NULL constraint.
+    pub not_null: NotNullOptions,
+}
+
+/// The name and the attributes that a NOT NULL constraint was declared with.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NotNullOptions {
+    /// The constraint's name. Without one, a name is derived from those of the table and the column.
+    pub name: Option<String>,
+    /// NO INHERIT: the table's children do not get the constraint.
+    pub no_inherit: bool,
+    /// NOT VALID: new rows may not have a NULL, but older ones may. The column is still `nullable`.
+    pub not_valid: bool,
 }
 
 /// Where the values of a generated column come from.
@@ -145,7 +160,7 @@ pub enum Generated {
         /// GENERATED ALWAYS: a statement may not supply a value for the column.
         always: bool,
     },
-    /// GENERATED ALWAYS AS (expression) STORED: the expression as SQL text over the table's column names.
+    /// GENERATED ALWAYS AS (expression), STORED or VIRTUAL: the expression as SQL text over the table's column names.
     Stored(String),
 }
 
@@ -160,6 +175,8 @@ pub struct ConstraintDef {
     pub deferrable: Deferrable,
     /// NOT VALID: rows that existed before the constraint was added need not satisfy it.
     pub not_valid: bool,
+    /// NOT ENFORCED: no row is checked against this CHECK or foreign key. Such a constraint is also `not_valid`.
+    pub not_enforced: bool,
     /// The columns of ON DELETE SET NULL (…) or SET DEFAULT (…), as positions among the foreign key's columns; empty for all columns.
     pub set_on_delete: Vec<u32>,
     /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may be deleted without checks or actions.
@@ -637,6 +654,7 @@ impl ConstraintDef {
             kind,
             deferrable: Deferrable::Not,
             not_valid: false,
+            not_enforced: false,
             set_on_delete: vec![],
             has_disabled_triggers: false,
             is_clustered: false,
@@ -667,7 +685,20 @@ impl ColumnDef {
             missing: None,
             had_nulls: false,
             generated: None,
+            is_virtual: false,
+            not_null: NotNullOptions::default(),
         }
+    }
+
+    /// Whether the column has a NOT NULL constraint, which new rows must satisfy even if it is NOT VALID.
+    #[inline]
+    pub fn refuses_null(&self) -> bool {
+        !self.nullable || self.not_null.not_valid
+    }
+
+    /// Whether the column has a NOT NULL constraint that the table's children inherit.
+    pub fn passes_on_not_null(&self) -> bool {
+        self.refuses_null() && !self.not_null.no_inherit
     }
 }
 

@@ -79,7 +79,9 @@ impl TableDef {
     /// against.
     pub fn earlier_versions_after(&self, new: &TableDef) -> EarlierVersions {
         let Some((kept, added)) = new.constraints.split_at_checked(self.constraints.len()) else { return EarlierVersions::default() };
-        let is_kept = |(old, new): (&ConstraintDef, &ConstraintDef)| old.kind == new.kind && old.deferrable == new.deferrable;
+        let is_kept = |(old, new): (&ConstraintDef, &ConstraintDef)| {
+            old.kind == new.kind && old.deferrable == new.deferrable && old.not_enforced == new.not_enforced
+        };
         if self.columns != new.columns || !self.constraints.iter().zip(kept).all(is_kept) {
             return EarlierVersions::default();
         }

@@ -67,9 +67,10 @@ impl Catalog {
                 (None, Some(view)) => (1..=view.columns.len()).contains(&(column.0 as usize)),
                 (None, None) => false,
             },
-            CommentTarget::Constraint(id, name) => {
-                self.tables.get(id).is_some_and(|table| table.constraints.iter().any(|c| c.is_constraint() && c.name == *name))
-            }
+            CommentTarget::Constraint(id, name) => self.tables.get(id).is_some_and(|table| {
+                table.constraints.iter().any(|c| c.is_constraint() && c.name == *name)
+                    || table.columns.iter().any(|column| column.not_null.name.as_ref() == Some(name))
+            }),
             CommentTarget::Index(id, name) => {
                 self.tables.get(id).is_some_and(|table| table.indexes().any(|(_, index, _)| index == name.as_str()))
             }

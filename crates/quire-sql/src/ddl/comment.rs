@@ -11,11 +11,13 @@ use crate::SqlError;
 use crate::ddl::access::role_access::role_named;
 use crate::ddl::databases;
 use crate::ddl::extensions::comment_on_extension;
+use crate::ddl::tables::not_null_constraints::store_name;
 use crate::ddl::types::domains::not_a_domain;
 use crate::dml::response::Response;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::user_types::missing_type;
+use crate::pg_catalog::objects::not_nulls;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_types;
 use crate::transaction::state::Transaction;
@@ -45,6 +47,9 @@ pub(crate) fn comment_on(
     };
     if let Some(owned) = owned(&target) {
         cx.require(owned, Rights::OWNERSHIP, transaction)?;
+    }
+    if let CommentTarget::Constraint(table, name) = &target {
+        store_name(*table, name, transaction)?;
     }
     // An empty comment means no comment.
     let text = text.filter(|text| !text.is_empty());
@@ -166,7 +171,8 @@ fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Re
 
 fn constraint_of(table: &ObjectName, constraint: &str, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
     let table = resolver.table(table)?;
-    if !table.constraints.iter().any(|c| c.is_constraint() && c.name == constraint) {
+    let is_not_null = not_nulls::named(resolver.catalog, &table, constraint).is_some();
+    if !is_not_null && !table.constraints.iter().any(|c| c.is_constraint() && c.name == constraint) {
         return Err(SqlError::new(
             sqlstate::UNDEFINED_OBJECT,
             format!("constraint \"{constraint}\" for table \"{}\" does not exist", table.name),

@@ -22,6 +22,7 @@ use crate::ddl::collation_level::{fit_collations_to_level, fit_partition_key_to_
 use crate::ddl::relation_checks::{check_creates_in, check_row_type};
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::check_computable;
+use crate::ddl::tables::not_null_constraints::fit_not_null_names_to_level;
 use crate::ddl::tables::partition_bounds::{bound_of, check_partition_key};
 use crate::ddl::tables::partitions::link_to_parents;
 use crate::ddl::tables::{plain_table, table_builder};
@@ -81,6 +82,7 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
     let resolver = cx.resolver(transaction, &path);
     let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &cx.cell)?;
     fit_collations_to_level(cx, &mut new.def.columns).await?;
+    fit_not_null_names_to_level(cx, &mut new.def.columns).await?;
     fit_partition_key_to_level(cx, new.def.inheritance.key.as_mut()).await?;
     if let (Some(bound), Some(parent)) = (&create.for_values, new.def.inheritance.parents.first()) {
         let parent = transaction.catalog().tables.get(parent).ok_or_else(|| SqlError::internal("a new partition has no table"))?;

@@ -277,6 +277,12 @@ fn condition_text(cell: &ScopeCell, create: &CreateTrigger, table: &TableDef, wr
     if bound.relations.iter().any(|row| HiddenColumn::ALL.iter().any(|hidden| ids.contains(&hidden.id(row.id)))) {
         return Err(SqlError::unsupported("a system column in a trigger's WHEN condition"));
     }
+    let mut read = table.columns.iter().zip(&bound.relations[1].columns).filter(|(_, new)| ids.contains(&new.id));
+    if let Some((column, _)) = read.find(|(column, _)| column.is_virtual && create.timing == TriggerTiming::Before) {
+        let message = "BEFORE trigger's WHEN condition cannot reference NEW generated columns";
+        let detail = format!("Column \"{}\" is a generated column.", column.name);
+        return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message).with_detail(detail));
+    }
     let [old, new] = [0, 1].map(|row: usize| bound.relations[row].columns.iter().any(|column| ids.contains(&column.id)));
     check_rows(create, old, new).map(|()| sql)
 }

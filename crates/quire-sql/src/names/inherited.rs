@@ -44,6 +44,7 @@ pub(crate) fn constraints_below(table: &TableDef, child: &TableDef) -> Vec<Optio
             !taken[*place]
                 && other.kind == kind
                 && other.deferrable == constraint.deferrable
+                && (constraint.not_enforced || !other.not_enforced)
                 && (!matches!(kind, ConstraintKind::Check(_)) || other.name == constraint.name)
         };
         let found = child.constraints.iter().enumerate().find(is_it)?.0;

@@ -38,6 +38,7 @@ pub(super) fn rows(seen: &VisibleCatalog<'_>, name: &str, role: RoleId) -> Vec<R
         "element_types" => information_usage::element_types(catalog),
         "attributes" => information_usage::attributes(catalog),
         "user_defined_types" => information_usage::composite_types(catalog),
+        "column_column_usage" => information_usage::columns_of_generated(seen),
         "view_table_usage" => information_usage::tables_of_views(catalog),
         "triggered_update_columns" => information_usage::columns_of_triggers(catalog),
         "character_sets" => vec![Row::from([
@@ -266,7 +267,7 @@ fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             let yes_or_no = |yes: bool| text(if yes { "YES" } else { "NO" });
             row.insert("is_deferrable", yes_or_no(deferrable != Deferrable::Not));
             row.insert("initially_deferred", yes_or_no(deferrable == Deferrable::InitiallyDeferred));
-            row.insert("enforced", text("YES"));
+            row.insert("enforced", yes_or_no(!constraint.not_enforced));
             if kind == "UNIQUE" {
                 row.insert("nulls_distinct", yes_or_no(!is_unique_constraint(&constraint.kind)));
             }

@@ -1,16 +1,34 @@
-//! The views of `information_schema` that list the parts of objects: array elements, attributes of composite types, tables of views and
-//! columns of triggers.
+//! The views of `information_schema` that list the parts of objects: array elements, attributes of composite types, tables of views, and
+//! the columns that triggers and generated columns use.
 
-use quire_types::{Catalog, SchemaId, SqlType, TypeKind};
+use quire_types::{Catalog, Generated, SchemaId, SqlType, TypeKind};
 
 use crate::names::materialized_views::{plain_tables, plain_views};
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::information::{of_type, relation};
 use crate::pg_catalog::rows::{Row, count, text};
+use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::schema_name;
 
 /// Builds a row with an object's database, schema and name, under the three given column names.
 fn named(catalog: &Catalog, schema: SchemaId, name: &str, columns: [&'static str; 3]) -> Row {
     Row::from([(columns[0], text(catalog.own_name())), (columns[1], text(schema_name(catalog, schema))), (columns[2], text(name))])
+}
+
+/// Returns the rows of `information_schema.column_column_usage`: the columns that generated columns read.
+pub(super) fn columns_of_generated(seen: &VisibleCatalog<'_>) -> Vec<Row> {
+    let mut rows = vec![];
+    for table in seen.listed.tables.values() {
+        for generated in &table.columns {
+            let Some(Generated::Stored(sql)) = &generated.generated else { continue };
+            for read in definitions::check_columns(seen.cell, table, sql).into_iter().filter_map(|id| table.column(id)) {
+                let mut row = relation(seen.catalog, table.schema, &table.name);
+                row.extend(Row::from([("column_name", text(&read.name)), ("dependent_column", text(&generated.name))]));
+                rows.push(row);
+            }
+        }
+    }
+    rows
 }
 
 /// Returns the rows of `information_schema.element_types`: the element types of array columns, without their lengths.

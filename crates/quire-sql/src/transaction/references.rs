@@ -27,7 +27,7 @@ pub(crate) struct References(Mutex<Option<(Arc<Catalog>, Arc<ReferencingTables>)
 type ReferencingTables = HashMap<TableId, Vec<TableId>>;
 
 impl References {
-    /// Returns the foreign keys that reference a table, each with its referencing table.
+    /// Returns the enforced foreign keys that reference a table, each with its referencing table.
     pub(crate) fn to(&self, table: TableId, catalog: &Arc<Catalog>) -> Vec<(Arc<TableDef>, ConstraintDef)> {
         let mut found = self.to_itself(table, catalog);
         // A foreign key that references a partitioned table references rows of its partitions.
@@ -52,7 +52,8 @@ impl References {
         // The rows of a partitioned table are its partitions', which have its foreign keys.
         let children = children.filter(|child| !child.is_partitioned());
         let of = |child: &Arc<TableDef>| {
-            let constraints = child.constraints.iter().filter(|constraint| foreign_key_target(constraint) == Some(table));
+            let constraints =
+                child.constraints.iter().filter(|constraint| !constraint.not_enforced && foreign_key_target(constraint) == Some(table));
             constraints.map(|constraint| (child.clone(), constraint.clone())).collect::<Vec<_>>()
         };
         children.flat_map(of).collect()

@@ -623,6 +623,14 @@ impl Transaction {
                 }
             }
         }
+        for column in &def.columns {
+            if let Some(before) = old.column(column.id).and_then(|before| before.not_null.name.clone())
+                && let Some(name) = column.not_null.name.clone().filter(|name| *name != before)
+                && let Some(text) = self.catalog.comments.get(&CommentTarget::Constraint(def.id, before))
+            {
+                moved.push((CommentTarget::Constraint(def.id, name), text.clone()));
+            }
+        }
         moved
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn check(tree: &impl Visit) -> Result<(), SqlError> {
 
 /// Rejects unsupported clauses in the type and constraints of a domain, which are parsed as a column.
 pub(crate) fn check_column(column: &ColumnDef) -> Result<(), SqlError> {
-    tables::column(column)?;
+    tables::domain(column)?;
     column.options.iter().filter_map(|option| tables::expression_of(&option.option)).try_for_each(check)
 }
 

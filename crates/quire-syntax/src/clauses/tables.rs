@@ -9,7 +9,7 @@ use sqlparser::ast::{
 };
 
 use crate::clauses::{expressions, refuse, syntax_error};
-use crate::marks::is_untyped;
+use crate::marks::{is_untyped, not_null};
 
 pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
     let CreateTable {
@@ -142,7 +142,7 @@ fn no_options(options: &CreateTableOptions) -> Result<(), SqlError> {
     if *options == CreateTableOptions::None { Ok(()) } else { Err(syntax_error(options)) }
 }
 
-pub(super) fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> Result<(), SqlError> {
+fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> Result<(), SqlError> {
     expressions::data_type(data_type)?;
     options.iter().try_for_each(|ColumnOptionDef { name: _, option }| match option {
         ColumnOption::Null
@@ -159,7 +159,7 @@ pub(super) fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> R
         ColumnOption::PrimaryKey(key) => primary_key(key),
         ColumnOption::Unique(key) => unique(key),
         ColumnOption::ForeignKey(key) => foreign_key(key),
-        ColumnOption::Check(condition) => check(condition),
+        ColumnOption::Check(CheckConstraint { name: _, expr: _, enforced: _ }) => Ok(()),
         other => Err(syntax_error(other)),
     })
 }
@@ -177,7 +177,7 @@ fn constraint(constraint: &TableConstraint) -> Result<(), SqlError> {
         TableConstraint::PrimaryKey(key) => primary_key(key),
         TableConstraint::Unique(key) => unique(key),
         TableConstraint::ForeignKey(key) => foreign_key(key),
-        TableConstraint::Check(condition) => check(condition),
+        TableConstraint::Check(CheckConstraint { name: _, expr: _, enforced: _ }) => Ok(()),
         TableConstraint::PrimaryKeyUsingIndex(key) | TableConstraint::UniqueUsingIndex(key) => {
             let ConstraintUsingIndex { name: _, index_name: _, characteristics } = key;
             characteristics.iter().try_for_each(enforced)
@@ -231,14 +231,20 @@ fn foreign_key(key: &ForeignKeyConstraint) -> Result<(), SqlError> {
         on_delete: _,
         on_update: _,
         match_kind: _,
-        characteristics,
+        characteristics: _,
     } = key;
-    index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
-    characteristics.iter().try_for_each(enforced)
+    index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))
 }
 
-pub(super) fn check(CheckConstraint { name: _, expr: _, enforced }: &CheckConstraint) -> Result<(), SqlError> {
-    refuse(&[(*enforced == Some(false), "ENFORCED")])
+/// Rejects NOT ENFORCED and NO INHERIT in a constraint of a domain. Only the constraints of tables may have them.
+pub(super) fn check(condition: &CheckConstraint) -> Result<(), SqlError> {
+    refuse(&[(condition.enforced == Some(false), "ENFORCED"), (not_null(condition).is_some(), "INHERIT")])
+}
+
+/// Checks the type and the constraints of a domain, which are parsed as a column.
+pub(super) fn domain(declared: &ColumnDef) -> Result<(), SqlError> {
+    column(declared)?;
+    declared.options.iter().try_for_each(|said| if let ColumnOption::Check(condition) = &said.option { check(condition) } else { Ok(()) })
 }
 
 fn enforced(ConstraintCharacteristics { deferrable: _, initially: _, enforced }: &ConstraintCharacteristics) -> Result<(), SqlError> {

@@ -2,11 +2,14 @@
 
 use quire_error::SqlError;
 use sqlparser::ast::{
-    ColumnDef, ColumnOption, CreateIndex, Expr, ForeignKeyConstraint, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, IndexColumn,
-    ObjectName, Query, SetExpr, TableFactor, TransactionIsolationLevel, TransactionMode, Value,
+    CheckConstraint, ColumnDef, ColumnOption, CreateIndex, Expr, ForeignKeyConstraint, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, IndexColumn, ObjectName, Query, SetExpr, TableFactor, TransactionIsolationLevel, TransactionMode, Value,
 };
 
-use super::{COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, RETURNED, RETYPED, SEQUENCE_NAME, SET_COLUMNS, UNTYPED};
+use super::{
+    COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, NOT_NULL, OWN_NOT_NULL, RETURNED, RETYPED, SEQUENCE_NAME, SET_COLUMNS,
+    UNTYPED,
+};
 use crate::identifiers::{fold, split};
 
 /// Splits the parsed USING clause of ALTER COLUMN … TYPE into the COLLATE name and the USING expression that the user wrote.
@@ -40,6 +43,21 @@ pub fn whole_query(query: Query) -> Box<Query> {
 pub fn referenced_and_set(key: &ForeignKeyConstraint) -> (&[Ident], &[Ident]) {
     let mut lists = key.referred_columns.splitn(2, |name| name.value == SET_COLUMNS);
     (lists.next().unwrap_or_default(), lists.next().unwrap_or_default())
+}
+
+/// A NOT NULL constraint in a form that sqlparser lacks.
+#[derive(Clone, Copy, Debug)]
+pub struct NotNullClause<'a> {
+    /// The folded name of the column; empty if the constraint stands among the column's options.
+    pub column: &'a str,
+    pub no_inherit: bool,
+}
+
+/// Returns the NOT NULL constraint that a parsed CHECK stands for, if it stands for one.
+pub fn not_null(check: &CheckConstraint) -> Option<NotNullClause<'_>> {
+    let Expr::Identifier(mark) = check.expr.as_ref() else { return None };
+    let own = mark.value.strip_prefix(OWN_NOT_NULL);
+    Some(NotNullClause { column: own.or_else(|| mark.value.strip_prefix(NOT_NULL))?, no_inherit: own.is_some() })
 }
 
 /// Returns the SEQUENCE NAME option of an identity column, given the parsed name of the column's constraint.

@@ -19,6 +19,7 @@ mod queries;
 mod select_into;
 mod subscripts;
 mod table;
+pub(crate) mod table_constraints;
 mod views;
 
 use quire_error::SqlError;

@@ -3,7 +3,7 @@
 use quire_error::SqlError;
 use quire_types::Deferrable;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{AlterTable, CreateTable, ForValues, Ident, ObjectName, Statement};
+use sqlparser::ast::{AlterTable, CreateTable, Expr, ForValues, Ident, ObjectName, Statement};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -14,7 +14,7 @@ use crate::statements::reader::TokenReader;
 use crate::statements::sequence_options::SequenceOptions;
 use crate::statements::{exclusions, storage_clauses};
 use crate::storage_parameters::Owner;
-use crate::words::{is, is_word, split_at_commas};
+use crate::words::{closing_parenthesis, is, is_word, split_at_commas};
 use crate::{clauses, rewrite, storage_parameters};
 
 /// An ALTER TABLE statement with at least one action that sqlparser lacks.
@@ -38,9 +38,11 @@ pub enum ExtendedAlterAction {
     /// CLUSTER ON with the name of an index, or SET WITHOUT CLUSTER.
     ClusterOn(Option<Ident>),
     SetSchema(Ident),
+    /// ALTER CONSTRAINT. An attribute that is `None` stays as it is.
     AlterConstraint {
         name: Ident,
-        deferrable: Deferrable,
+        deferrable: Option<Deferrable>,
+        enforced: Option<bool>,
     },
     /// SET GENERATED on an identity column, and changes to the options of its sequence.
     AlterIdentity {
@@ -60,6 +62,11 @@ pub enum ExtendedAlterAction {
     DropExpression {
         column: Ident,
         if_exists: bool,
+    },
+    /// SET EXPRESSION AS, which gives a generated column another expression.
+    SetExpression {
+        column: Ident,
+        expression: Box<Expr>,
     },
     /// A change of partitioning or inheritance, which alters a table's parent.
     Place(Box<InheritanceChange>),
@@ -150,7 +157,7 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>,
     } else if reader.words(&["SET", "SCHEMA"]) {
         ExtendedAlterAction::SetSchema(reader.ident()?)
     } else if reader.words(&["ALTER", "CONSTRAINT"]) {
-        ExtendedAlterAction::AlterConstraint { name: reader.ident()?, deferrable: deferrable(&mut reader)? }
+        alter_constraint(&mut reader)?
     } else if reader.words(&["ATTACH", "PARTITION"]) {
         let partition = reader.name()?;
         let bound = for_values(&tokens[reader.at..])?;
@@ -176,6 +183,37 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>,
     };
     reader.end()?;
     Ok(Some(action))
+}
+
+/// Parses the name and the attributes after ALTER CONSTRAINT.
+fn alter_constraint(reader: &mut TokenReader<'_>) -> Result<ExtendedAlterAction, SqlError> {
+    let name = reader.ident()?;
+    let (mut enforced, mut others) = (None, vec![]);
+    while let Some(token) = reader.next().cloned() {
+        let says_not = reader.words(&["NOT", "ENFORCED"]);
+        if says_not || reader.word("ENFORCED") {
+            if enforced.replace(!says_not) == Some(says_not) {
+                return Err(SqlError::syntax("conflicting constraint properties"));
+            }
+        } else if reader.is("INHERIT") {
+            return Err(SqlError::unsupported("ALTER CONSTRAINT … [NO] INHERIT").with_hint("Drop the constraint and add it again."));
+        } else {
+            others.push(token);
+            reader.at += 1;
+        }
+    }
+    let says_when = enforced.is_none() || !others.is_empty();
+    let deferrable = says_when.then(|| deferrable(&mut TokenReader { tokens: &others, at: 0 })).transpose()?;
+    Ok(ExtendedAlterAction::AlterConstraint { name, deferrable, enforced })
+}
+
+/// Parses an expression in parentheses.
+fn enclosed_expression(reader: &mut TokenReader<'_>) -> Result<Expr, SqlError> {
+    let close = closing_parenthesis(reader.tokens, reader.at).filter(|_| is(reader.next(), &Token::LParen));
+    let Some(close) = close else { return reader.unexpected() };
+    let expression = TokenReader { tokens: &reader.tokens[..close], at: reader.at + 1 }.expression()?;
+    reader.at = close + 1;
+    Ok(expression)
 }
 
 /// Parses a partition bound, `FOR VALUES …` or DEFAULT, by wrapping it in a CREATE TABLE for sqlparser.
@@ -215,6 +253,9 @@ fn of_column(reader: &mut TokenReader<'_>, column: Ident) -> Result<Option<Exten
         ExtendedAlterAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }
     } else if reader.words(&["DROP", "EXPRESSION"]) {
         ExtendedAlterAction::DropExpression { column, if_exists: reader.words(&["IF", "EXISTS"]) }
+    } else if reader.words(&["SET", "EXPRESSION"]) {
+        reader.expect(&["AS"])?;
+        ExtendedAlterAction::SetExpression { column, expression: Box::new(enclosed_expression(reader)?) }
     } else if reader.is("RESTART") || reader.is("SET") && !["DEFAULT", "NOT", "DATA"].iter().any(|word| follows(reader, word)) {
         let (always, options) = identity(reader)?;
         ExtendedAlterAction::AlterIdentity { column, always, options: Box::new(options) }

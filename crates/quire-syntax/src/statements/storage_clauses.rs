@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::identifiers::fold;
 use crate::marks::INCLUDED;
-use crate::rewrite::collations;
+use crate::rewrite::{collations, table_constraints};
 use crate::statements::reader::TokenReader;
 use crate::storage_parameters;
 use crate::storage_parameters::Owner;
@@ -38,6 +38,9 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     reader.words(&["IF", "NOT", "EXISTS"]);
     if reader.name().is_err() || reader.words(&["PARTITION", "OF"]) && reader.name().is_err() {
         return Ok(tokens);
+    }
+    if reader.is("OF") {
+        return Err(SqlError::unsupported("CREATE TABLE … OF a type"));
     }
     let mut kept = tokens[..reader.at].to_vec();
     if let Some([open, elements @ .., close]) = parentheses(&mut reader) {
@@ -169,6 +172,10 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         if has_type && OF_VALUES.iter().any(|(word, choices)| choices.iter().any(|choice| reader.words(&[word, choice]))) {
             continue;
         }
+        if is_word(tokens.get(reader.at + 1), "DEFAULT") && OF_VALUES.iter().any(|(word, _)| reader.is(word)) && follows_type(&kept) {
+            reader.at += 2;
+            continue;
+        }
         if is_key && with_parameters(&mut reader, Owner::Index(IndexMethod::Btree))? {
             continue;
         }
@@ -187,7 +194,19 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
             keep(&mut reader, &mut kept);
         }
     }
-    Ok(kept)
+    table_constraints::rewrite(kept)
+}
+
+/// Whether the tokens are a column's name and type, and nothing else. Elsewhere, `storage DEFAULT` is a name before a column's default.
+fn follows_type(tokens: &[TokenWithSpan]) -> bool {
+    const OPTIONS: [&str; 5] = ["ALTER", "CONSTRAINT", "COLLATE", "DEFAULT", "REFERENCES"];
+    let mut reader = TokenReader { tokens, at: 0 };
+    if reader.word("ADD") {
+        reader.word("COLUMN");
+        reader.words(&["IF", "NOT", "EXISTS"]);
+    }
+    let has_option = || tokens.iter().any(|token| OPTIONS.iter().any(|word| is_word(Some(token), word)));
+    tokens.len() > reader.at + 1 && !is(tokens.last(), &Token::Period) && !has_option()
 }
 
 /// Parses the name of a tablespace, and fails unless it is `pg_default`, the only tablespace.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
-use quire_types::{CatalogChange, TableId, TriggerChange};
+use quire_types::{CatalogChange, ColumnId, TableId, TriggerChange};
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
@@ -81,7 +81,16 @@ pub(crate) async fn drop_column(
         }
         dropped.extend(described.into_iter().chain(further));
     }
+    while let Some(generated) = generated_reader(alteration, column.id)?.filter(|_| cascade) {
+        Box::pin(drop_column(cx, alteration, &generated, false, true, transaction)).await?;
+        dropped.push(format!("column {} of table {table}", generated.value));
+    }
     notice_cascade(cx, &dropped);
     alteration.drop_column(column.id)?;
     drop_owned_sequences(&[(alteration.old.id, Some(column.id))], transaction)
+}
+
+/// Returns the name of a generated column that reads a column, if there is one.
+fn generated_reader(alteration: &Alteration<'_>, column: ColumnId) -> Result<Option<Ident>, SqlError> {
+    Ok(alteration.generated_from(column)?.map(|reader| Ident::with_quote('"', &reader.name)))
 }

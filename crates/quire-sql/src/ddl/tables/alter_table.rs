@@ -9,6 +9,7 @@ use std::sync::Arc;
 use quire_binder::stored::Site;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
+use quire_syntax::marks;
 use quire_syntax::statements::ViewAction;
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::SequenceOptions;
@@ -29,12 +30,13 @@ use crate::ddl::indexes::index_statements::rename_index;
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::sequences::{alter_identity, move_sequence_to, rename_sequence};
 use crate::ddl::tables::alter_table_extras::{alter_further, change_inheritance, use_index};
-use crate::ddl::tables::altered_children::{alter_children, check_inherited};
+use crate::ddl::tables::altered_children::{alter_children, check_further_inherited, check_inherited};
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::fill_added;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::as_written;
 use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
+use crate::ddl::tables::not_null_constraints::{as_column_action, fit_not_null_names_to_level, store_names};
 use crate::ddl::triggers::{self, enable_triggers};
 use crate::ddl::views::{alter_plain_view, move_view};
 use crate::dml::response::Response;
@@ -89,6 +91,8 @@ pub(crate) async fn alter_table_from(
             .with_detail("This operation is not supported for materialized views."));
     }
     if !from_above {
+        operations = operations.into_iter().map(|operation| as_column_action(cx, operation, &table, &catalog)).collect::<Result<_, _>>()?;
+        further.iter().try_for_each(|action| check_further_inherited(action, &table, alter.only, &catalog))?;
         operations.iter().try_for_each(|operation| check_inherited(&cx.cell, operation, &table, alter.only, transaction))?;
     }
     if let [action] = further
@@ -108,7 +112,7 @@ pub(crate) async fn alter_table_from(
     finish_alteration(cx, alteration, transaction).await?;
     if !alter.only && !table.inheritance.children.is_empty() {
         cx.cell.set(transaction.scope());
-        alter_children(cx, &table, &operations, transaction).await?;
+        alter_children(cx, &table, &operations, further, transaction).await?;
     }
     Ok(done)
 }
@@ -154,10 +158,12 @@ async fn alter_step(
         AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) } => {
             let name = split(&to)?.1;
             check_relation_name_free(transaction, alteration.def().schema, &name)?;
+            store_names(cx, alteration).await?;
             alteration.builder.def.name = name;
         }
         AlterTableOperation::OwnerTo { new_owner } => alter_table_owner(cx, alteration.old.id, &new_owner, transaction)?,
         AlterTableOperation::RenameColumn { old_column_name, new_column_name } => {
+            store_names(cx, alteration).await?;
             alteration.rename_column(&old_column_name, &new_column_name)?;
             triggers::rename_column(&cx.cell, &alteration.old, &fold(&old_column_name), &fold(&new_column_name), transaction)?;
         }
@@ -176,6 +182,7 @@ async fn alter_step(
             }
             let id = alteration.add_column(&column_def)?;
             fit_collations_to_level(cx, &mut alteration.builder.def.columns).await?;
+            fit_not_null_names_to_level(cx, &mut alteration.builder.def.columns).await?;
             fill_added(cx, alteration, id).await?;
         }
         AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
@@ -194,6 +201,10 @@ async fn alter_step(
             match &constraint {
                 TableConstraint::PrimaryKeyUsingIndex(declared) => use_index(cx, alteration, declared, true)?,
                 TableConstraint::UniqueUsingIndex(declared) => use_index(cx, alteration, declared, false)?,
+                TableConstraint::Check(check) => match marks::not_null(check) {
+                    Some(clause) => alteration.add_not_null(check.name.as_ref().map(fold), clause, not_valid)?,
+                    None => alteration.builder.constraint(&constraint, not_valid)?,
+                },
                 _ => alteration.builder.constraint(&constraint, not_valid)?,
             }
             alteration.note_constraints();
@@ -252,9 +263,6 @@ fn alter_column(
                 let policy = policies::described(transaction.catalog(), &path, policy);
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
                     .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
-            }
-            if matches!(found.generated, Some(Generated::Stored(_))) {
-                return Err(SqlError::unsupported("ALTER TYPE of a generated column"));
             }
             alteration.set_type(column, &data_type, using)?;
             // PostgreSQL refuses for any trigger that names the column.

@@ -76,21 +76,8 @@ pub(crate) fn alter_further(
         ExtendedAlterAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
         ExtendedAlterAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
         ExtendedAlterAction::ClusterOn(index) => mark_clustered(cx, alteration, index.as_ref().map(fold).as_deref()),
-        ExtendedAlterAction::AlterConstraint { name, deferrable } => {
-            let (table, name) = (alteration.def().name.clone(), fold(name));
-            let found = alteration.builder.def.constraints.iter_mut().find(|c| c.is_constraint() && c.name == name);
-            let wrong = |code, what| Err(SqlError::new(code, format!("constraint \"{name}\" of relation \"{table}\" {what}")));
-            match found {
-                None => wrong(sqlstate::UNDEFINED_OBJECT, "does not exist"),
-                Some(constraint) if !matches!(constraint.kind, ConstraintKind::ForeignKey { .. }) => {
-                    wrong(sqlstate::WRONG_OBJECT_TYPE, "is not a foreign key constraint")
-                }
-                Some(constraint) => {
-                    constraint.deferrable = *deferrable;
-                    Ok(())
-                }
-            }
-        }
+        ExtendedAlterAction::AlterConstraint { name, deferrable, enforced } => alteration.alter_constraint(name, *deferrable, *enforced),
+        ExtendedAlterAction::SetExpression { column, expression } => alteration.set_expression(column, expression),
         ExtendedAlterAction::AlterIdentity { column, always, options } => {
             set_identity(cx, alteration, column, *always, options, transaction)
         }
@@ -108,6 +95,7 @@ pub(crate) fn alter_further(
             }
         }
         ExtendedAlterAction::DropExpression { column, if_exists } => {
+            alteration.check_not_virtual(column)?;
             let is_one = |column: &ColumnDef| matches!(column.generated, Some(Generated::Stored(_)));
             drop_generation(cx, alteration, column, *if_exists, is_one, "a stored generated column").map(|_| ())
         }

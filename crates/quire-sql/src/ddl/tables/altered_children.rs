@@ -6,10 +6,13 @@ use std::sync::Arc;
 use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::identifiers::fold;
+use quire_syntax::marks;
+use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::serial_type;
-use quire_types::{ConstraintKind, SqlType, TableDef, TableId};
+use quire_types::{Catalog, ConstraintKind, SqlType, TableDef, TableId};
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName, TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName,
+    TableConstraint,
 };
 
 use crate::SqlError;
@@ -17,7 +20,8 @@ use crate::ddl::tables::alter_table::alter_table_from;
 use crate::ddl::tables::foreign_key_options::is_all;
 use crate::ddl::tables::inherited_constraints::pass_on_constraints;
 use crate::ddl::tables::partition_bounds::key_columns;
-use crate::names::inherited::constraints_below;
+use crate::dml::generated_columns::stored_expression;
+use crate::names::inherited::{constraint_above, constraints_below};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -27,25 +31,27 @@ pub(crate) async fn alter_children(
     cx: &mut StatementContext,
     old: &Arc<TableDef>,
     operations: &[AlterTableOperation],
+    further: &[ExtendedAlterAction],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let operations = operations.iter().map(|operation| with_sequence_above(operation, old.id, transaction));
-    let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?)];
+    let mut above = vec![(old.clone(), operations.collect::<Result<Vec<_>, _>>()?, further.to_vec())];
     // A table may inherit from another along several paths.
     let mut altered = BTreeSet::new();
-    while let Some((table, operations)) = above.pop() {
+    while let Some((table, operations, further)) = above.pop() {
         for child in &table.inheritance.children {
             let Some(child) = transaction.catalog().tables.get(child).cloned() else { continue };
             let below: Vec<_> = operations.iter().flat_map(|operation| of_child(operation, &table, &child)).collect();
-            if below.is_empty() || !altered.insert(child.id) {
+            let further_below: Vec<_> = further.iter().filter_map(|action| further_of_child(action, &table, &child)).collect();
+            if below.is_empty() && further_below.is_empty() || !altered.insert(child.id) {
                 continue;
             }
             let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
             let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
             let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
-            Box::pin(alter_table_from(cx, alter, &[], true, transaction)).await?;
+            Box::pin(alter_table_from(cx, alter, &further_below, true, transaction)).await?;
             cx.cell.set(transaction.scope());
-            above.push((child, below));
+            above.push((child, below, further_below));
         }
     }
     pass_on_constraints(cx, old, transaction).await
@@ -100,7 +106,30 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
         let id = child.columns.iter().find(|column| column.name == fold(name)).map(|column| column.id);
         !child.is_partition() && id.is_some_and(|id| child.inheritance.own_columns.contains(&id))
     };
+    let keeps_not_null = |name: &Ident| table.columns.iter().any(|column| column.name == fold(name) && column.not_null.no_inherit);
+    let shares_not_null = |name: &Ident| {
+        let own = child.columns.iter().find(|column| column.not_null.name == Some(fold(name)));
+        own.is_some_and(|own| table.columns.iter().any(|column| column.name == own.name && column.passes_on_not_null()))
+    };
     Some(match operation {
+        AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::SetNotNull | AlterColumnOperation::DropNotNull }
+            if keeps_not_null(column_name) =>
+        {
+            return None;
+        }
+        AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(check), not_valid } => {
+            let clause = marks::not_null(check).filter(|clause| !clause.no_inherit)?;
+            // The child's constraint shows the name of the parent's, unless the child has one of its own already.
+            let constraint = TableConstraint::Check(CheckConstraint { name: None, ..check.clone() });
+            let column_name = Ident::with_quote('"', clause.column);
+            match *not_valid {
+                true => AlterTableOperation::AddConstraint { constraint, not_valid: true },
+                false => AlterTableOperation::AlterColumn { column_name, op: AlterColumnOperation::SetNotNull },
+            }
+        }
+        AlterTableOperation::RenameConstraint { old_name, .. } if shares_not_null(old_name) && below(old_name).is_none() => {
+            operation.clone()
+        }
         AlterTableOperation::RenameColumn { .. } => operation.clone(),
         AlterTableOperation::DisableTrigger { name } | AlterTableOperation::EnableTrigger { name }
             if child.is_partition() && is_all(name) =>
@@ -116,6 +145,7 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
                     || matches!(option, ColumnOption::Generated { generation_expr: Some(_), .. })
             };
             column_def.options.retain(|option| is_of_column(&option.option));
+            column_def.options.iter_mut().for_each(|option| option.name = None);
             AlterTableOperation::AddColumn {
                 column_keyword: *column_keyword,
                 if_not_exists: true,
@@ -148,6 +178,55 @@ fn of_child(operation: &AlterTableOperation, table: &TableDef, child: &TableDef)
         AlterTableOperation::ValidateConstraint { name } => AlterTableOperation::ValidateConstraint { name: below(name)?.0 },
         _ => return None,
     })
+}
+
+/// Translates an action that sqlparser does not know for a child table, or returns `None` if it does not apply there.
+fn further_of_child(action: &ExtendedAlterAction, table: &TableDef, child: &TableDef) -> Option<ExtendedAlterAction> {
+    let is_generated = |name: &Ident| child.column_index(&fold(name)).is_some_and(|at| stored_expression(&child.columns[at]).is_some());
+    match action {
+        ExtendedAlterAction::SetExpression { .. } => Some(action.clone()),
+        ExtendedAlterAction::DropExpression { column, .. } if is_generated(column) => Some(action.clone()),
+        ExtendedAlterAction::AlterConstraint { name, deferrable, enforced } if child.is_partition() => {
+            let ordinal = table.constraints.iter().position(|constraint| constraint.name == fold(name))?;
+            let name = Ident::with_quote('"', &child.constraints[constraints_below(table, child)[ordinal]?].name);
+            Some(ExtendedAlterAction::AlterConstraint { name, deferrable: *deferrable, enforced: *enforced })
+        }
+        _ => None,
+    }
+}
+
+/// Fails if an action that sqlparser does not know would make a virtual column, or the enforcement of a foreign key, differ between a
+/// table and its parent or its children.
+pub(crate) fn check_further_inherited(
+    action: &ExtendedAlterAction,
+    table: &TableDef,
+    only: bool,
+    catalog: &Catalog,
+) -> Result<(), SqlError> {
+    let leaves_children = only && !table.inheritance.children.is_empty();
+    let is_virtual = |of: &TableDef, name: &Ident| of.columns.iter().any(|column| column.is_virtual && column.name == fold(name));
+    match action {
+        ExtendedAlterAction::DropExpression { column, .. } if leaves_children && is_virtual(table, column) => {
+            Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "ALTER TABLE / DROP EXPRESSION must be applied to child tables too"))
+        }
+        ExtendedAlterAction::DropExpression { column, .. } if catalog.parents(table).any(|parent| is_virtual(parent.as_ref(), column)) => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot drop generation expression from inherited column"))
+        }
+        ExtendedAlterAction::AlterConstraint { enforced: Some(_), .. } if leaves_children && table.is_partitioned() => {
+            Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "constraint must be altered in child tables too"))
+        }
+        ExtendedAlterAction::AlterConstraint { name, enforced: Some(_), .. } => {
+            let name = fold(name);
+            let ordinal = table.constraints.iter().position(|constraint| constraint.name == name);
+            let Some((parent, above)) = ordinal.and_then(|ordinal| constraint_above(catalog, table, ordinal)) else { return Ok(()) };
+            let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);
+            let source = format!("constraint \"{}\" of relation \"{}\"", parent.constraints[above].name, parent.name);
+            Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail(format!("Constraint \"{name}\" is derived from {source}."))
+                .with_hint("You may alter the constraint it derives from instead."))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails with 42P16 if an ALTER TABLE action would change an inherited column or constraint, or a partition key, or would make a table
@@ -211,7 +290,9 @@ pub(crate) fn check_inherited(
             wrong("cannot recursively add identity column to table that has child tables".into())
         }
         AlterTableOperation::AddColumn { .. } if only && has_children => wrong("column must be added to child tables too".into()),
-        AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(_), .. } if only && has_children => {
+        AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(check), .. }
+            if only && has_children && marks::not_null(check).is_none_or(|clause| !clause.no_inherit) =>
+        {
             wrong("constraint must be added to child tables too".into())
         }
         AlterTableOperation::DropConstraint { name, .. } => {

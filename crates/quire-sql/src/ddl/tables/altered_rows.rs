@@ -266,9 +266,12 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let as_owner = operation.as_deref().unwrap_or(cx);
     let (generated, mut given) = (stored_columns(as_owner, &def)?, def.as_ref().clone());
     given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
+    // The rows need not satisfy a NOT NULL that is NOT VALID.
+    let mut written = def.as_ref().clone();
+    written.columns.iter_mut().for_each(|column| column.not_null.not_valid = false);
     let target = WriteTarget {
         marks: None,
-        table: def.clone(),
+        table: Arc::new(written),
         checks: compile_checks(as_owner, &checked)?,
         keys: Arc::new(unique_keys(cx, &def)?),
         forms: cx.run_forms(&def)?,
@@ -302,7 +305,8 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
 /// to check the rows of its snapshot.
 pub(super) fn is_enforced(table: &TableDef, constraint: &ConstraintDef, transaction: &Transaction) -> bool {
     let Some(committed) = transaction.view().catalog.tables.get(&table.id) else { return false };
-    committed.constraints.iter().any(|old| old.not_valid && old.name == constraint.name && old.kind == constraint.kind)
+    let is_it = |old: &ConstraintDef| old.not_valid && !old.not_enforced && old.name == constraint.name && old.kind == constraint.kind;
+    !constraint.not_enforced && committed.constraints.iter().any(is_it)
 }
 
 /// Builds the expression that converts a column's value to its new type. With `is_label`, the value is a renamed enum label as text, which

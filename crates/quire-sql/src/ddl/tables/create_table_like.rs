@@ -33,13 +33,17 @@ impl TableBuilder<'_> {
         for column in &source.columns {
             let id = self.new_column(column.name.clone(), column.ty)?;
             ids.push((column.id, id));
+            if column.refuses_null() {
+                self.column_not_null(id, column.not_null.name.clone(), column.not_null.no_inherit)?;
+            }
             let new = self.column_mut(id)?;
-            new.nullable = column.nullable;
             new.collation.clone_from(&column.collation);
             (new.domain, new.digits) = (column.domain, column.digits);
             match &column.generated {
                 None if includes("DEFAULTS") => new.default = column.default.clone(),
-                Some(Generated::Stored(_)) if includes("GENERATED") => new.generated = column.generated.clone(),
+                Some(Generated::Stored(_)) if includes("GENERATED") => {
+                    (new.generated, new.is_virtual) = (column.generated.clone(), column.is_virtual)
+                }
                 Some(Generated::Identity { sequence, always }) if includes("IDENTITY") => {
                     let options = self.resolver.catalog.sequences.get(sequence).map(|s| SequenceOptions::like(s)).unwrap_or_default();
                     self.identity(id, *always, options)?;

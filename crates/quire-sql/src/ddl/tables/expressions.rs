@@ -30,7 +30,13 @@ pub(crate) fn default_text(cell: &ScopeCell, name: &str, ty: Type, written: &ast
 /// Binds and validates the expression of a generated column, and returns its stored text.
 pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, written: &ast::Expr) -> Result<String, SqlError> {
     let env = SessionEnvironment::new(cell);
-    let bound = Site::Generated(table, &column.name, Type::of_column(column, &env.catalog)).bind(&env, written)?;
+    let ty = Type::of_column(column, &env.catalog);
+    if column.is_virtual && (column.domain.is_some() || !ty.is_builtin()) {
+        let what = if column.domain.is_some() { "domain" } else { "user-defined" };
+        let message = format!("virtual generated column \"{}\" cannot have a {what} type", column.name);
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
+    }
+    let bound = Site::Generated(table, &column.name, ty).bind(&env, written)?;
     check_hidden_columns(&bound, Clause::Generated)?;
     if let Some(other) = generated_column_in(&bound, table) {
         return Err(SqlError::new(
@@ -42,7 +48,21 @@ pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &Column
     if bound.expr.is_volatile() || builtin_volatility(bound.expr.without_implicit_casts(), &env) != Volatility::Immutable {
         return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
     }
+    if column.is_virtual {
+        check_builtin_only(&bound.expr)?;
+    }
     bound.stored(&env)
+}
+
+/// Fails with 0A000 if the expression of a virtual column uses a user-defined function or type.
+fn check_builtin_only(expr: &Expr) -> Result<(), SqlError> {
+    let calls_user = expr.any(&mut |part| matches!(&part.kind, ExprKind::Call(call) if matches!(call.function, Function::User(_))));
+    if !calls_user && !expr.any(&mut |part| !part.ty.is_builtin()) {
+        return Ok(());
+    }
+    let what = if calls_user { "function" } else { "type" };
+    Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("generation expression uses user-defined {what}"))
+        .with_detail(format!("Virtual generated columns that make use of user-defined {what}s are not yet supported.")))
 }
 
 /// Binds and validates a CHECK or an index predicate, and returns its stored text.
@@ -69,6 +89,9 @@ pub(crate) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, writt
 
 fn checked<'a>(env: &dyn Environment, table: &'a TableDef, clause: Clause, written: &ast::Expr) -> Result<Definition<'a>, SqlError> {
     let bound = Site::Table(table, clause).bind(env, written)?;
+    if clause == Clause::PartitionKey {
+        check_no_virtual_key(&bound, table)?;
+    }
     check_hidden_columns(&bound, clause)?;
     let place = match clause {
         Clause::IndexExpression => "index expression",
@@ -80,6 +103,16 @@ fn checked<'a>(env: &dyn Environment, table: &'a TableDef, clause: Clause, writt
         Volatility::Immutable => Ok(bound),
         _ => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("functions in {place} must be marked IMMUTABLE"))),
     }
+}
+
+/// Fails with 42P17 if the expression of a partition key reads a virtual column, alone or with the whole row.
+fn check_no_virtual_key(bound: &Definition<'_>, table: &TableDef) -> Result<(), SqlError> {
+    let (read, reads_all) = (bound.columns(), bound.ids().contains(&HiddenColumn::WholeRow.id(bound.relations[0].id)));
+    let Some(column) = table.columns.iter().find(|column| column.is_virtual && (reads_all || read.contains(&column.id))) else {
+        return Ok(());
+    };
+    Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use generated column in partition key")
+        .with_detail(format!("Column \"{}\" is a generated column.", column.name)))
 }
 
 /// Returns an expression's volatility, ignoring what Quire accepts in a table's definition and PostgreSQL does not: user-defined functions,
@@ -101,10 +134,14 @@ fn builtin_volatility(expr: &Expr, env: &dyn Environment) -> Volatility {
     rest.volatility(catalog)
 }
 
-/// Rejects system columns and whole-row references in a table's expression: a row has neither before it is written.
+/// Rejects system columns and whole-row references in a table's expression: a row has neither before it is written. A generated column may
+/// read `tableoid`.
 fn check_hidden_columns(bound: &Definition<'_>, clause: Clause) -> Result<(), SqlError> {
     let ids = bound.ids();
-    let Some(hidden) = HiddenColumn::ALL.into_iter().find(|hidden| ids.contains(&hidden.id(bound.relations[0].id))) else { return Ok(()) };
+    let is_refused = |hidden: &HiddenColumn| {
+        ids.contains(&hidden.id(bound.relations[0].id)) && !matches!((hidden, clause), (HiddenColumn::TableOid, Clause::Generated))
+    };
+    let Some(hidden) = HiddenColumn::ALL.into_iter().find(is_refused) else { return Ok(()) };
     Err(match (hidden.name(), clause) {
         (None, Clause::Generated) => {
             SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, "cannot use whole-row variable in column generation expression")

@@ -32,7 +32,7 @@ impl TableBuilder<'_> {
             }
             self.inherit(&parent)?;
         }
-        Ok(())
+        self.check_inherited_expressions(create)
     }
 
     /// Merges a declared column with the inherited column of the same name, and returns its id. Returns `None` if no such column is
@@ -71,8 +71,12 @@ impl TableBuilder<'_> {
             match self.def.columns.iter().find(|own| own.name == column.name) {
                 Some(own) => {
                     check_same_type(own, column)?;
+                    if own.is_virtual != column.is_virtual {
+                        let message = format!("inherited column \"{}\" has a generation conflict", column.name);
+                        return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
+                    }
                     self.notices.push(format!("merging multiple inherited definitions of column \"{}\"", column.name));
-                    let (id, nullable) = (own.id, own.nullable && column.nullable);
+                    let (id, nullable) = (own.id, own.nullable && !column.passes_on_not_null());
                     let own = self.column_mut(id)?;
                     own.nullable = nullable;
                     own.default = own.default.take().or_else(|| column.default.clone());
@@ -81,10 +85,11 @@ impl TableBuilder<'_> {
                     let id = self.new_column(column.name.clone(), column.ty)?;
                     let new = self.column_mut(id)?;
                     (new.nullable, new.domain, new.digits, new.default) =
-                        (column.nullable, column.domain, column.digits, column.default.clone());
+                        (!column.passes_on_not_null(), column.domain, column.digits, column.default.clone());
                     // Identity is not inherited: an insert into the child has to supply a value.
                     new.collation.clone_from(&column.collation);
                     new.generated = column.generated.clone().filter(|generated| matches!(generated, Generated::Stored(_)));
+                    new.is_virtual = column.is_virtual;
                 }
             }
         }
@@ -103,9 +108,15 @@ impl TableBuilder<'_> {
         let kind = kind_in(&constraint.kind, parent, &self.def).ok_or_else(gone)?;
         match kind {
             ConstraintKind::Check(_) => {
-                let has_it = |own: &ConstraintDef| own.name == constraint.name && matches!(own.kind, ConstraintKind::Check(_));
-                if !self.def.constraints.iter().any(has_it) {
-                    self.def.constraints.push(constraint.clone());
+                let has_it = |own: &&ConstraintDef| own.name == constraint.name && matches!(own.kind, ConstraintKind::Check(_));
+                match self.def.constraints.iter().find(has_it).map(|own| own.not_enforced) {
+                    None => self.def.constraints.push(constraint.clone()),
+                    Some(true) if !constraint.not_enforced => {
+                        let (name, table) = (&constraint.name, &self.def.name);
+                        let message = format!("constraint \"{name}\" conflicts with NOT ENFORCED constraint on relation \"{table}\"");
+                        return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
+                    }
+                    Some(_) => {}
                 }
             }
             ConstraintKind::PrimaryKey(columns) => self.primary_key(None, columns, constraint.deferrable)?,

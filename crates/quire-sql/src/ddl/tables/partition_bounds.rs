@@ -98,7 +98,8 @@ impl TableBuilder<'_> {
 
     fn key_part(&self, expr: &Expr) -> Result<KeyPart, SqlError> {
         match expr {
-            Expr::Identifier(ident) => {
+            // The table's own name stands for its whole row.
+            Expr::Identifier(ident) if fold(ident) != self.def.name || self.def.column_index(&self.def.name).is_some() => {
                 let name = fold(ident);
                 let found = self.def.columns.iter().find(|column| column.name == name);
                 let missing =

@@ -19,9 +19,11 @@ use crate::SqlError;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::check_constraint;
 use crate::ddl::tables::apply_alteration::finish_alteration;
+use crate::ddl::tables::generation::check_same_generation;
 use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::inherited_constraints::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::inherited_definitions::check_same_type;
+use crate::ddl::tables::not_null_constraints::check_inherits_not_null;
 use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::partition_constraints;
 use crate::dml::own_queries::{compose, select, stored_rows};
@@ -321,12 +323,8 @@ async fn match_parent_definition(
                 format!("child table \"{}\" has different collation for column \"{}\"", child.name, own.name),
             ));
         }
-        if own.nullable && !column.nullable {
-            return Err(SqlError::new(
-                sqlstate::DATATYPE_MISMATCH,
-                format!("column \"{}\" in child table must be marked NOT NULL", own.name),
-            ));
-        }
+        check_inherits_not_null(own, column, child)?;
+        check_same_generation(own, column, child, as_partition)?;
     }
     share_spellings(cx, parent, child.id, transaction)?;
     let child = &transaction.catalog().tables.get(&child.id).unwrap_or(child).clone();

@@ -75,9 +75,9 @@ pub(crate) struct TableBuilder<'a> {
     /// The column defaults of a new table. They may name its sequences, so they are bound last.
     defaults: Vec<(ColumnId, Expr)>,
     /// New generated columns. They may read later columns, so they are bound last.
-    generated: Vec<(ColumnId, Expr)>,
+    pub(super) generated: Vec<(ColumnId, Expr)>,
     /// The new CHECK constraints of a table, each with its name and whether it is NOT VALID. They are bound after all columns are known.
-    checks: Vec<(Option<String>, Expr, bool)>,
+    checks: Vec<(Option<String>, ast::CheckConstraint, bool)>,
     /// The new foreign keys. They may reference the table itself, so they are resolved last.
     foreign_keys: Vec<DeclaredKey>,
     /// Sequences that new columns own.
@@ -149,6 +149,7 @@ impl<'a> TableBuilder<'a> {
     pub(crate) fn column(&mut self, column: &ast::ColumnDef) -> Result<ColumnId, SqlError> {
         let name = fold(&column.name);
         if let Some(id) = self.merged(&name, column)? {
+            self.check_merged_generation(id, column)?;
             return self.column_options(id, column).map(|()| id);
         }
         if self.def.column_index(&name).is_some() {
@@ -197,6 +198,7 @@ impl<'a> TableBuilder<'a> {
 
     fn column_options(&mut self, id: ColumnId, column: &ast::ColumnDef) -> Result<(), SqlError> {
         let name = fold(&column.name);
+        self.check_value_clauses(column)?;
         for option in &column.options {
             let declared = option.name.as_ref().map(fold);
             match &option.option {
@@ -206,7 +208,8 @@ impl<'a> TableBuilder<'a> {
                     let message = format!("conflicting NULL/NOT NULL declarations for column \"{name}\" of table \"{}\"", self.def.name);
                     return Err(SqlError::syntax(message));
                 }
-                ColumnOption::NotNull => self.column_mut(id)?.nullable = false,
+                ColumnOption::NotNull => self.column_not_null(id, declared, false)?,
+                ColumnOption::Check(check) if marks::not_null(check).is_some() => self.column_not_null(id, declared, true)?,
                 ColumnOption::Default(expr) => {
                     if self.column_mut(id)?.default.is_some() {
                         let message = format!("multiple default values specified for column \"{name}\" of table \"{}\"", self.def.name);
@@ -218,7 +221,7 @@ impl<'a> TableBuilder<'a> {
                     self.primary_key(declared, vec![id], deferrable(key.characteristics.as_ref())?)?;
                 }
                 ColumnOption::Unique(key) => self.declared_unique(declared, (vec![id], vec![]), key)?,
-                ColumnOption::Check(check) => self.checks.push((declared.or(check.name.as_ref().map(fold)), (*check.expr).clone(), false)),
+                ColumnOption::Check(check) => self.checks.push((declared.or(check.name.as_ref().map(fold)), check.clone(), false)),
                 ColumnOption::ForeignKey(key) => self.foreign_keys.push(DeclaredKey {
                     name: declared.or(key.name.as_ref().map(fold)),
                     columns: vec![id],
@@ -226,9 +229,6 @@ impl<'a> TableBuilder<'a> {
                     not_valid: false,
                 }),
                 ColumnOption::Generated { generation_expr: Some(expr), generation_expr_mode, .. } => {
-                    if !matches!(generation_expr_mode, Some(GeneratedExpressionMode::Stored)) {
-                        return Err(SqlError::unsupported("a generated column that is not STORED"));
-                    }
                     self.generated.push((id, expr.clone()));
                     let column = self.column_mut(id)?;
                     if column.default.is_some() {
@@ -236,6 +236,7 @@ impl<'a> TableBuilder<'a> {
                         return Err(SqlError::syntax(format!("{message} \"{}\"", self.def.name)));
                     }
                     column.generated = Some(Generated::Stored(String::new()));
+                    column.is_virtual = !matches!(generation_expr_mode, Some(GeneratedExpressionMode::Stored));
                 }
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     let options = SequenceOptions::of_ast(sequence_options.as_deref().unwrap_or_default())?;
@@ -320,7 +321,11 @@ impl<'a> TableBuilder<'a> {
                 self.declared_unique(key.name.as_ref().map(fold), columns, key)
             }
             TableConstraint::Check(check) => {
-                self.checks.push((check.name.as_ref().map(fold), (*check.expr).clone(), not_valid));
+                let name = check.name.as_ref().map(fold);
+                if let Some(clause) = marks::not_null(check) {
+                    return self.table_not_null(name, clause);
+                }
+                self.checks.push((name, check.clone(), not_valid));
                 Ok(())
             }
             TableConstraint::ForeignKey(key) => {
@@ -372,6 +377,12 @@ impl<'a> TableBuilder<'a> {
             ));
         }
         for column in self.def.columns.iter_mut().filter(|c| columns.contains(&c.id)) {
+            if column.not_null.not_valid {
+                let message = format!("cannot create primary key on column \"{}\"", column.name);
+                return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_detail("The column's NOT NULL constraint is marked NOT VALID.")
+                    .with_hint("You might need to validate it using ALTER TABLE ... VALIDATE CONSTRAINT."));
+            }
             column.nullable = false;
         }
         let name = name.unwrap_or_else(|| self.index_name(&[], "pkey"));
@@ -436,18 +447,34 @@ impl<'a> TableBuilder<'a> {
         bound
     }
 
-    /// Binds the new generated columns and CHECKs.
-    fn bind_expressions(&mut self) -> Result<(), SqlError> {
-        for (id, written) in std::mem::take(&mut self.generated) {
+    /// Binds the expressions of generated columns, in a scope that has the table even if it is new: they may name it as a `regclass`.
+    fn bind_generated(&mut self) -> Result<(), SqlError> {
+        if self.generated.is_empty() {
+            return Ok(());
+        }
+        let (before, mut scope) = (self.cell.get(), self.cell.get());
+        if !scope.catalog.tables.contains_key(&self.def.id) {
+            Arc::make_mut(&mut scope.catalog).apply(&CatalogChange::CreateTable(self.def.clone()));
+        }
+        self.cell.set(scope);
+        let bound = std::mem::take(&mut self.generated).into_iter().try_for_each(|(id, written)| {
             let column = self.column_mut(id)?.clone();
             let sql = generated_text(&self.cell, &self.def, &column, &written)?;
-            self.column_mut(id)?.generated = Some(Generated::Stored(sql));
-        }
-        for (name, written, not_valid) in std::mem::take(&mut self.checks) {
-            let sql = condition_text(&self.cell, &self.def, Clause::Check, &written)?;
+            self.column_mut(id).map(|column| column.generated = Some(Generated::Stored(sql)))
+        });
+        self.cell.set(before);
+        bound
+    }
+
+    /// Binds the new CHECKs.
+    fn bind_checks(&mut self) -> Result<(), SqlError> {
+        for (name, declared, not_valid) in std::mem::take(&mut self.checks) {
+            let sql = condition_text(&self.cell, &self.def, Clause::Check, &declared.expr)?;
+            let not_enforced = declared.enforced == Some(false);
+            let not_valid = not_valid || not_enforced;
             let read = columns_read(&self.cell, &self.def, &sql)?;
             let name = name.unwrap_or_else(|| self.constraint_name(if read.len() == 1 { &read } else { &[] }, "check"));
-            self.def.constraints.push(ConstraintDef { not_valid, ..ConstraintDef::new(name, ConstraintKind::Check(sql)) });
+            self.def.constraints.push(ConstraintDef { not_valid, not_enforced, ..ConstraintDef::new(name, ConstraintKind::Check(sql)) });
         }
         Ok(())
     }
@@ -483,14 +510,25 @@ impl<'a> TableBuilder<'a> {
     /// Binds the pending expressions, resolves the foreign keys, checks that names are unique, and returns the table's definition.
     pub(crate) fn finish(mut self) -> Result<NewTable, SqlError> {
         self.bind_defaults()?;
-        self.bind_expressions()?;
+        self.bind_generated()?;
+        self.bind_checks()?;
         for DeclaredKey { name, columns, declared, not_valid } in std::mem::take(&mut self.foreign_keys) {
             let name = name.unwrap_or_else(|| self.constraint_name(&columns, "fkey"));
             let set_on_delete = set_on_delete(&self.def, &columns, &declared)?;
             let kind = self.foreign_key(&name, columns, &declared)?;
             let deferrable = deferrable(declared.characteristics.as_ref())?;
-            self.def.constraints.push(ConstraintDef { deferrable, not_valid, set_on_delete, ..ConstraintDef::new(name, kind) });
+            let not_enforced = declared.characteristics.as_ref().is_some_and(|said| said.enforced == Some(false));
+            let not_valid = not_valid || not_enforced;
+            self.def.constraints.push(ConstraintDef {
+                deferrable,
+                not_valid,
+                not_enforced,
+                set_on_delete,
+                ..ConstraintDef::new(name, kind)
+            });
         }
+        self.check_virtual_columns_unindexed()?;
+        self.check_uninherited_not_nulls()?;
         check_unique_keys(self.resolver.catalog, &self.def)?;
         check_keys(&self.def)?;
         let mut indexes = BTreeSet::new();

@@ -14,6 +14,7 @@ use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
+use crate::dml::generated_columns::{stored_columns, stored_expression};
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 
@@ -112,6 +113,14 @@ pub(crate) fn partition_constraints(
     }
 }
 
+/// Whether a generated column of a partition may get other values than its parent computes: its expression differs, or may read `tableoid`.
+fn generates_other_values(partition: &TableDef, parent: &TableDef) -> bool {
+    partition.columns.iter().any(|column| {
+        let above = || parent.column_index(&column.name).and_then(|at| stored_expression(&parent.columns[at]));
+        stored_expression(column).is_some_and(|sql| above() != Some(sql) || sql.contains("tableoid"))
+    })
+}
+
 /// Routes rows of a partitioned table to its leaf partitions. Fails with 23514 for a row that fits no partition.
 pub(crate) fn route_to_partitions(
     cx: &StatementContext,
@@ -135,7 +144,10 @@ pub(crate) fn route_to_partitions(
         let partition = catalog.tables.get(&id).ok_or_else(gone)?;
         let places = UInt32Array::from(places);
         let own = take_record_batch(rows, &places).map_err(arrow_error)?;
-        let own = as_rows_of(&own, table, partition)?;
+        let mut own = as_rows_of(&own, table, partition)?;
+        if generates_other_values(partition, table) {
+            own = stored_columns(cx, partition)?.fill(own)?;
+        }
         if !partition.is_partitioned() {
             spread.push(RoutedRows { table: partition.clone(), rows: own, places });
             continue;

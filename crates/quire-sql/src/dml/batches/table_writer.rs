@@ -490,7 +490,7 @@ impl Drop for TableWriter {
 fn check_not_null(target: &WriteTarget, rows: &RecordBatch) -> Result<(), SqlError> {
     let table = &target.table;
     for (column, array) in table.columns.iter().zip(rows.columns()) {
-        if !column.nullable && array.null_count() > 0 {
+        if column.refuses_null() && array.null_count() > 0 {
             let row = (0..array.len()).find(|&i| array.is_null(i)).unwrap_or_default();
             return Err(null_violated(table, column, failing_row(table, rows, row, &target.time_context)));
         }

@@ -40,6 +40,10 @@ impl Reader<'_> {
     }
 
     fn failing_row(&self, table: TableId, values: &[String]) -> Option<String> {
+        let is_virtual = |at: usize| self.catalog.tables.get(&table).and_then(|def| def.columns.get(at)).is_some_and(|own| own.is_virtual);
+        let values: Vec<String> =
+            values.iter().enumerate().map(|(at, value)| if is_virtual(at) { "virtual".into() } else { value.clone() }).collect();
+        let values = values.as_slice();
         let whole = || Some(format!("Failing row contains ({}).", values.join(", ")));
         if self.catalog.access.is_superuser(self.role) {
             return whole();

@@ -83,6 +83,7 @@ impl KeyEffects {
         for (constraint, def) in table.constraints.iter().enumerate() {
             if let ConstraintKind::ForeignKey { columns, full, .. } = &def.kind
                 && !def.has_disabled_triggers
+                && !def.not_enforced
             {
                 let mixed = full.then(|| mixed_nulls(table, &def.name));
                 effects.outgoing.push(OutgoingKeys {

@@ -175,7 +175,8 @@ impl PreparedTable {
         for kind in CHECK_ORDER {
             match kind {
                 ValueConstraint::NotNull => {
-                    if let Some((column, _)) = self.def.columns.iter().zip(row).find(|(column, value)| value.is_null() && !column.nullable)
+                    if let Some((column, _)) =
+                        self.def.columns.iter().zip(row).find(|(column, value)| value.is_null() && column.refuses_null())
                     {
                         return Err(null_violated(&self.def, column, self.shown(cx, row)?));
                     }

@@ -24,9 +24,9 @@ pub(crate) enum ValueConstraint {
 /// constraints follow the table's order.
 pub(crate) const CHECK_ORDER: [ValueConstraint; 3] = [ValueConstraint::NotNull, ValueConstraint::Domain, ValueConstraint::Check];
 
-/// Binds the table's CHECK constraints, in the order in which they are evaluated. Each comes with its ordinal.
+/// Binds the table's enforced CHECK constraints, in the order in which they are evaluated. Each comes with its ordinal.
 pub(crate) fn bound_checks<'a>(cell: &'a ScopeCell, table: &'a TableDef) -> impl Iterator<Item = Result<(usize, BoundRow), SqlError>> {
-    table.constraints.iter().enumerate().filter_map(move |(ordinal, constraint)| {
+    table.constraints.iter().enumerate().filter(|(_, constraint)| !constraint.not_enforced).filter_map(move |(ordinal, constraint)| {
         let ConstraintKind::Check(sql) = &constraint.kind else { return None };
         Some(bind_over(cell, table, &[(sql, Clause::Check)]).map(|bound| (ordinal, bound)))
     })

@@ -18,7 +18,7 @@ use crate::pg_catalog::objects::{extensions, text_objects};
 use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
-use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid};
+use crate::postgres::oids::{composite_class_oid, constraint_oid, database_oid, domain_check_oid, index_oid, not_null_oid};
 use crate::postgres::{fixed_rows, relations};
 use crate::transaction::scope::ScopeCell;
 
@@ -60,8 +60,10 @@ fn place(catalog: &Catalog, target: &CommentTarget) -> Option<CommentAddress> {
         }
         CommentTarget::Constraint(id, name) => {
             let table = catalog.tables.get(id)?;
-            let ordinal = table.constraints.iter().position(|c| c.is_constraint() && c.name == *name)?;
-            (PG_CONSTRAINT, constraint_oid(table, ordinal), 0)
+            let ordinal = table.constraints.iter().position(|c| c.is_constraint() && c.name == *name);
+            let column = || table.columns.iter().position(|column| column.not_null.name.as_ref() == Some(name));
+            let constraint = ordinal.map(|ordinal| constraint_oid(table, ordinal)).or_else(|| Some(not_null_oid(table, column()?)));
+            (PG_CONSTRAINT, constraint?, 0)
         }
         CommentTarget::Index(id, name) => {
             let table = catalog.tables.get(id)?;

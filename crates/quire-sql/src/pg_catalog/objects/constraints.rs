@@ -32,7 +32,7 @@ pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
                 ("connamespace", oid(table.schema.0)),
                 ("conrelid", oid(table.id.0)),
                 ("convalidated", truth(!constraint.not_valid)),
-                ("conenforced", truth(true)),
+                ("conenforced", truth(!constraint.not_enforced)),
                 ("conislocal", truth(true)),
                 ("condeferrable", truth(constraint.deferrable != Deferrable::Not)),
                 ("condeferred", truth(constraint.deferrable == Deferrable::InitiallyDeferred)),
@@ -168,7 +168,8 @@ fn attributes(constraint: &ConstraintDef) -> (&'static str, &'static str) {
         Deferrable::InitiallyImmediate => " DEFERRABLE",
         Deferrable::InitiallyDeferred => " DEFERRABLE INITIALLY DEFERRED",
     };
-    (deferrable, if constraint.not_valid { " NOT VALID" } else { "" })
+    let validity = if constraint.not_valid { " NOT VALID" } else { "" };
+    (deferrable, if constraint.not_enforced { " NOT ENFORCED" } else { validity })
 }
 
 /// Formats the definition of a foreign key to the table `parent`, which is written as `name`. Returns an empty string for any other

@@ -122,7 +122,7 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         rows.extend(parents.map(|parent| row((CLASSES, table.id.0.into(), 0), (CLASSES, parent.0.into(), 0), kind)));
         for (at, column) in table.columns.iter().enumerate() {
             let own = (CLASSES, table.id.0.into(), at + 1);
-            if !column.nullable && lists_not_null {
+            if column.refuses_null() && lists_not_null {
                 rows.push(row((CONSTRAINTS, not_null_oid(table, at), 0), own, "a"));
             }
             rows.extend(user_type(column.ty, column.domain).map(|ty| row(own, ty, "n")));

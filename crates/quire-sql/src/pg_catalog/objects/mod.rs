@@ -7,7 +7,7 @@ pub(super) mod dependencies;
 pub(super) mod domains;
 pub(super) mod extensions;
 pub(crate) mod indexes;
-pub(super) mod not_nulls;
+pub(crate) mod not_nulls;
 pub(crate) mod partitions;
 pub(super) mod policies;
 pub(super) mod procs;
