@@ -11,14 +11,14 @@ import urllib.parse
 from collections.abc import Iterator
 
 import harness
-from clients import isolation
+from clients import isolation, versions
 from clients.packages import Shelf
 from clients.servers import Failed
 from cluster import Cluster, Unfit, running
 from postgres import Postgres
 
-from . import gitea, pg_boss, postgraphile, prefect, procrastinate, synapse
-from .deployment import DATABASE, Application, Deployment, Scenario, logged_errors, psql
+from . import gitea, mediawiki, pg_boss, pgadmin, postgraphile, postgrest, prefect, procrastinate, redmine, synapse
+from .deployment import DATABASE, Application, Deployment, Scenario, expect, logged_errors, psql
 from .relay import Relay
 
 APPLICATIONS = {
@@ -28,6 +28,10 @@ APPLICATIONS = {
     "gitea": gitea.APPLICATION,
     "synapse": synapse.APPLICATION,
     "prefect": prefect.APPLICATION,
+    "redmine": redmine.APPLICATION,
+    "mediawiki": mediawiki.APPLICATION,
+    "pgadmin": pgadmin.APPLICATION,
+    "postgrest": postgrest.APPLICATION,
 }
 PROBLEMS_SHOWN_MAX = 10
 
@@ -41,6 +45,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--packages", type=path, required=True, help="where applications are installed")
     parser.add_argument("--out", type=path, required=True, help="where the logs go")
     parser.add_argument("--on", choices=["quire", "postgres"], default="quire", help="the database")
+    versions.add_option(parser)
     parser.add_argument("--host-network", action="store_true", help="run without a network namespace that has only loopback")
     parser.add_argument("names", nargs="*", metavar="APPLICATION", help=f"{', '.join(APPLICATIONS)}; all if none is named")
     args = parser.parse_args()
@@ -59,8 +64,13 @@ def database(args: argparse.Namespace, work: pathlib.Path, logs: pathlib.Path) -
             yield [server.url]
     else:
         cluster = Cluster(args.quire, work, logs, f"file://{work / 'objects'}", compute_nodes=2)
+        for node in cluster.computes:
+            node.command += ["--postgres-version", str(args.postgres_version)]
         with running(cluster):
             cluster.start()
+            for url in cluster.urls:
+                reported = psql(url, "SELECT current_setting('server_version_num')::int / 10000")
+                expect("the version that a node reports", reported, [str(args.postgres_version)])
             yield cluster.urls
 
 
@@ -94,9 +104,7 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
         return found + (logged_errors(server_logs) if args.on == "quire" else [])
 
 
-def main() -> None:
-    args = arguments()
-    harness.stop_at_signals()
+def run(args: argparse.Namespace) -> None:
     shelf = Shelf(args.packages, {})
     scenarios = {}
     for name in args.names or APPLICATIONS:
@@ -106,14 +114,21 @@ def main() -> None:
         isolation.enter()
     failed = []
     for name, scenario in scenarios.items():
-        out, started = args.out / name / args.on, time.monotonic()
+        out, started = args.out / name / f"{args.on}-{args.postgres_version}", time.monotonic()
         found = problems(APPLICATIONS[name], scenario, args, out)
-        print(f"{name} on {args.on}: {'FAILED' if found else 'ok'} after {time.monotonic() - started:.0f} s", flush=True)
+        print(f"{name} on {args.on} {args.postgres_version}: {'FAILED' if found else 'ok'} after {time.monotonic() - started:.0f} s", flush=True)
         if found:
             failed.append(name)
             print(*list(dict.fromkeys(found))[:PROBLEMS_SHOWN_MAX], f"logs: {out}", sep="\n", flush=True)
     if failed:
         sys.exit(f"applications: {', '.join(failed)} failed")
+
+
+def main() -> None:
+    args = arguments()
+    harness.stop_at_signals()
+    with versions.programs(args.postgres_version) if args.on == "postgres" else contextlib.nullcontext():
+        run(args)
 
 
 if __name__ == "__main__":

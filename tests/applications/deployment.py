@@ -91,9 +91,9 @@ class Deployment:
         process.start()
         return process
 
-    def serve(self, command: Sequence[object], url: str, env: Mapping[str, str] | None = None) -> None:
+    def serve(self, command: Sequence[object], url: str, env: Mapping[str, str] | None = None, name: str = "server") -> None:
         """Starts the application's server, and waits until it answers at the URL."""
-        process = self.start("server", command, env)
+        process = self.start(name, command, env)
 
         def is_ready() -> bool:
             if not process.runs():

@@ -6,11 +6,14 @@ import json
 import pathlib
 import sys
 
-from . import isolation, report
+from . import isolation, report, versions
 from .packages import Shelf
 from .results import Comparison, Outcome, Outcomes
 from .servers import Failed, Kind, Postgres, Quire, running
 from .suites import SUITES, Run, Suite
+
+# Some faults do not show in the first database of a cluster, which is called quire.
+DATABASE = "suite"
 
 
 def source(text: str) -> tuple[str, pathlib.Path]:
@@ -30,6 +33,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--source", type=source, action="append", default=[], metavar="PACKAGE=FOLDER", help="a checkout instead of Debian's source package"
     )
+    versions.add_option(parser)
     parser.add_argument("--again", action="store_true", help="take PostgreSQL's outcomes of an earlier run where there are some")
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"{', '.join(SUITES)}; all of them if none is named")
     args = parser.parse_args()
@@ -41,7 +45,7 @@ def arguments() -> argparse.Namespace:
 def outcomes(suite: Suite, run: Run, kind: Kind, out: pathlib.Path) -> Outcomes:
     """On new servers of that kind."""
     out.mkdir(parents=True, exist_ok=True)
-    with running(kind, suite.servers, out, suite.is_guarded, suite.has_second_node) as servers:
+    with running(kind, suite.servers, out, suite.is_guarded, suite.has_second_node, DATABASE) as servers:
         found = run(servers, out)
     (out / "outcomes.json").write_text(
         json.dumps({name: dataclasses.asdict(outcome) for name, outcome in found.items()}, indent=1)
@@ -79,11 +83,9 @@ def compare(name: str, run: Run, args: argparse.Namespace, kinds: tuple[Kind, Ki
     return Comparison.of(before, outcomes(suite, run, quire, out / quire.name))
 
 
-def main() -> None:
-    args = arguments()
-    args.out = args.out.resolve()
+def compare_all(args: argparse.Namespace, postgres: Postgres) -> None:
     shelf = Shelf(args.packages.resolve(), dict(args.source))
-    kinds = (Postgres(), Quire(args.quire.resolve()))
+    kinds = (postgres, Quire(args.quire.resolve(), "--postgres-version", str(args.postgres_version)))
     results: dict[str, Comparison | str] = {}
     runs = installed(args.suites or list(SUITES), shelf, results)
     # From here on nothing but loopback can be reached.
@@ -97,6 +99,14 @@ def main() -> None:
     print()
     print(report.table(results))
     sys.exit(any(isinstance(result, str) for result in results.values()))
+
+
+def main() -> None:
+    args = arguments()
+    # Outcomes of one version must not be taken for those of the other.
+    args.out = args.out.resolve() / str(args.postgres_version)
+    with versions.programs(args.postgres_version) as programs:
+        compare_all(args, Postgres(programs))
 
 
 if __name__ == "__main__":

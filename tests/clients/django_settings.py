@@ -6,11 +6,11 @@ import os
 def database(port: str) -> dict[str, object]:
     return {
         "ENGINE": "django.db.backends.postgresql",
-        "NAME": "quire",
+        "NAME": os.environ["QUIRE_DATABASE"],
         "USER": "quire",
         "HOST": "127.0.0.1",
         "PORT": port,
-        "TEST": {"NAME": "quire"},
+        "TEST": {"NAME": os.environ["QUIRE_DATABASE"]},
     }
 
 

@@ -1,4 +1,4 @@
-"""A PostgreSQL and a Quire, new and empty for each suite, with a superuser and a database called quire."""
+"""A PostgreSQL and a Quire, new and empty for each suite, with a superuser called quire."""
 
 import dataclasses
 import os
@@ -63,13 +63,14 @@ class Server:
     guard: Guard | None = None
     # Of another compute node of the same database, if there is one.
     second_port: int | None = None
+    database: str = NAME
 
     def url(self, scheme: str = "postgresql") -> str:
-        return f"{scheme}://{NAME}@{HOST}:{self.port}/{NAME}"
+        return f"{scheme}://{NAME}@{HOST}:{self.port}/{self.database}"
 
     def environment(self) -> dict[str, str]:
         """What libpq and its kin read."""
-        common = {"PGPORT": str(self.port), "PGUSER": NAME, "PGDATABASE": NAME}
+        common = {"PGPORT": str(self.port), "PGUSER": NAME, "PGDATABASE": self.database}
         if self.guard is None:
             return {**common, "PGHOST": HOST, "PGSSLMODE": "disable"}
         # The certificate has the name.
@@ -97,12 +98,13 @@ class Kind(Protocol):
 
 
 class Postgres:
-    """Version 15, where Debian has it, or in PATH."""
+    """The server in the folder `programs`. Without one it is version 15, where Debian has it, or the one in PATH."""
 
     name = "postgres"
 
-    def __init__(self) -> None:
-        found = next((path for path in ("/usr/lib/postgresql/15/bin/postgres", shutil.which("postgres")) if path and os.path.exists(path)), None)
+    def __init__(self, programs: pathlib.Path | None = None) -> None:
+        paths: list[pathlib.Path | str | None] = [programs / "postgres"] if programs else ["/usr/lib/postgresql/15/bin/postgres", shutil.which("postgres")]
+        found = next((path for path in paths if path and os.path.exists(path)), None)
         if found is None:
             raise Failed("there is no PostgreSQL 15: apt-get install postgresql-15")
         self.bin = pathlib.Path(found).parent
@@ -140,12 +142,12 @@ class Postgres:
 
 
 class Quire:
-    """One storage and one compute node, in one process."""
+    """One storage and one compute node, in one process. Each compute node gets the `flags`."""
 
     name = "quire"
 
-    def __init__(self, program: pathlib.Path) -> None:
-        self.program = program
+    def __init__(self, program: pathlib.Path, *flags: str) -> None:
+        self.program, self.flags = program, flags
 
     def start(self, work: pathlib.Path, port: int, log: pathlib.Path, guard: Guard | None) -> Process:
         listen = ["--listen", f"{HOST}:{port}", "--http", f"{HOST}:{port + 1}", "--storage-listen", f"{HOST}:{port + 2}"]
@@ -160,7 +162,7 @@ class Quire:
         return self.process(log, command)
 
     def process(self, log: pathlib.Path, command: list[str]) -> Process:
-        return Process(self.name, log, command, {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "warn")})
+        return Process(self.name, log, [*command, *self.flags], {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "warn")})
 
 
 def started(server: Server, process: Process) -> Server:
@@ -187,7 +189,9 @@ def stop(process: Process) -> None:
 
 
 @contextmanager
-def running(kind: Kind, count: int, logs: pathlib.Path, is_guarded: bool, has_second_node: bool = False) -> Iterator[Sequence[Server]]:
+def running(
+    kind: Kind, count: int, logs: pathlib.Path, is_guarded: bool, has_second_node: bool = False, database: str = NAME
+) -> Iterator[Sequence[Server]]:
     """So many servers, each with a database, perhaps with a second compute node; their data goes at the end."""
     with ExitStack() as stack:
         servers = []
@@ -201,6 +205,9 @@ def running(kind: Kind, count: int, logs: pathlib.Path, is_guarded: bool, has_se
             server = started(Server(kind.name, port, guard), process)
             # PostgreSQL keeps the parameter as a user's own, so both servers show the same role.
             server.run(f"ALTER ROLE {NAME} SET quire.strict_sql = on")
+            if database != NAME:
+                server.run(f"CREATE DATABASE {database}")
+                server = dataclasses.replace(server, database=database)
             second_log = logs / f"{kind.name}-{number}-second.log"
             if has_second_node and (second := kind.join(port, second_log)):
                 stack.callback(stop, second)

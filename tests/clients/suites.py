@@ -164,6 +164,7 @@ def django(shelf: Shelf) -> Run:
                 server.run("DROP SCHEMA public CASCADE", "CREATE SCHEMA public")
             file = out / f"{label}.jsonl"
             env = {"PYTHONPATH": str(HERE), "QUIRE_PORTS": ports, "QUIRE_OUTCOMES": str(file), "PYTHONDONTWRITEBYTECODE": "1"}
+            env["QUIRE_DATABASE"] = servers[0].database
             log = out / f"{label}.log"
             program(log, [*call, label], source / "tests", env, PROGRAM_SECONDS_MAX)
             if file.exists():
