@@ -159,6 +159,7 @@ pub const INVALID_FOREIGN_KEY: &str = "42830";
 pub const CANNOT_COERCE: &str = "42846";
 pub const UNDEFINED_FUNCTION: &str = "42883";
 pub const GENERATED_ALWAYS: &str = "428C9";
+pub const INVALID_COLUMN_DEFINITION: &str = "42611";
 pub const RESERVED_NAME: &str = "42939";
 pub const UNDEFINED_TABLE: &str = "42P01";
 pub const UNDEFINED_PARAMETER: &str = "42P02";

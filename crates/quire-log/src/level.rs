@@ -44,7 +44,8 @@ impl Level {
     /// column list.
     pub const NINTH: Level = Level(9);
     /// Feature level 10: the log lists the compute nodes' connections for locks, and followers elect a leader after half a second.
-    /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns.
+    /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns. It may have virtual
+    /// columns, NOT NULL constraints with a name or attributes, and constraints that are NOT ENFORCED.
     /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
     /// `builtin`.
     pub const TENTH: Level = Level(10);
@@ -57,7 +58,10 @@ impl Level {
             LogEntry::Commit(commit) => {
                 let needs = if commit.needs.is_empty() { Level::FIRST } else { Level::SECOND };
                 let tells = if commit.notifications.is_empty() { needs } else { Level::FOURTH };
-                let needed = |change| Level::needed_by_change(change).max(Level::needed_by_place(change));
+                let needed = |change: &CatalogChange| {
+                    let of_collations = if has_collation(change) { Level::NINTH } else { Level::FIRST };
+                    Level::needed_by_change(change).max(Level::needed_by_place(change)).max(of_collations)
+                };
                 let locks = if uses_locks(commit) { Level::SEVENTH } else { tells };
                 let shares = if commit.writes.iter().any(|write| write.share.is_some()) { Level::EIGHTH } else { locks };
                 let has_regions = commit.writes.iter().any(|write| !write.footprint.is_empty())
@@ -76,7 +80,7 @@ impl Level {
         };
         let of_keys = constraint.kind.index_form().map_or(Level::FIRST, |form| form.keys.iter().map(of_key).fold(Level::THIRD, Level::max));
         of_keys.max(match &constraint.kind {
-            _ if constraint.is_clustered => Level::TENTH,
+            _ if constraint.is_clustered || constraint.not_enforced => Level::TENTH,
             _ if constraint.has_disabled_triggers || !constraint.set_on_delete.is_empty() => Level::NINTH,
             ConstraintKind::ForeignKey { full: true, .. } => Level::FOURTH,
             _ if constraint.not_valid => Level::FOURTH,
@@ -90,8 +94,6 @@ impl Level {
         match change {
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::TextObject(_) => Level::NINTH,
-            _ if has_collation(change) => Level::NINTH,
-
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
                 let of_rows = if table.row_security == RowSecurity::default() { Level::FIRST } else { Level::THIRD };
                 let of_rows = if table.inheritance == Inheritance::default() { of_rows } else { Level::FIFTH };
@@ -179,6 +181,9 @@ impl Level {
     }
 
     fn needed_by_column(column: &ColumnDef) -> Level {
+        if column.is_virtual || column.not_null != quire_types::NotNullOptions::default() {
+            return Level::TENTH;
+        }
         let of_digits = if column.digits.is_some() { Level::FIFTH } else { Level::FIRST };
         Level::needed_by_type(column.ty).max(of_digits)
     }

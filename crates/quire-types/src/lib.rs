@@ -53,7 +53,7 @@ pub use grouped_map::{GroupedKey, GroupedMap, Lookup};
 
 mod catalog;
 pub use catalog::{
-    Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, MadeSchemas,
+    Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, MadeSchemas, NotNullOptions,
     ReferentialAction, SchemaDef, TableDef, ViewCheck, ViewDef, ViewOptions, ViewRead,
 };
 
@@ -71,7 +71,7 @@ pub use function::{
 pub mod function_properties;
 
 mod collation;
-pub use collation::{COLLATION_SETTING, Collation, ICU_LOCALE_SETTING};
+pub use collation::{BuiltinLocale, COLLATION_SETTING, Collation, ICU_LOCALE_SETTING};
 
 pub mod text_search;
 
@@ -92,7 +92,7 @@ pub use comment::CommentTarget;
 mod earlier;
 
 mod roles;
-pub use roles::{Access, AccessChange, DefaultsFor, FIRST_ROLE, Membership, PUBLIC, RoleDef, StoredPassword};
+pub use roles::{Access, AccessChange, DefaultsFor, FIRST_ROLE, MAINTAINER, Membership, PUBLIC, RoleDef, StoredPassword};
 
 mod policies;
 pub use policies::{PolicyCommand, PolicyDef, PolicyExpr, RowSecurity};

@@ -27,6 +27,8 @@ fn table() -> TableDef {
         default: default.map(Into::into),
         missing: default.map(|_| Datum::Decimal(700)),
         had_nulls: id == 1,
+        is_virtual: id != 1,
+        not_null: quire_types::NotNullOptions { name: Some(format!("has_{name}")), no_inherit: id == 1, not_valid: id != 1 },
         collation: quire_types::Collation::builtin("de-x-icu").filter(|_| id == 2).cloned(),
         generated: Some(match id {
             1 => Generated::Identity { sequence: TableId(9), always: true },
@@ -59,6 +61,7 @@ fn table() -> TableDef {
                 },
                 deferrable: Deferrable::InitiallyDeferred,
                 not_valid: true,
+                not_enforced: true,
                 set_on_delete: vec![0],
                 has_disabled_triggers: true,
                 is_clustered: false,

@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt};
 use quire_binder::tree::as_table;
 use quire_binder::updatable::has_instead;
 use quire_binder::{Binder, Clause, Options};
-use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header};
+use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
 use quire_error::sqlstate;
 use quire_node::progress::{Progress, ProgressCounts, Work};
 use quire_syntax::identifiers::{fold, split};
@@ -39,6 +39,7 @@ pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Resul
         return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
     }
     let mut options = options(&copy.options)?;
+    options.check_input_options(copy.is_from)?;
     options.skips_other_columns = matches!(&copy.what, CopySubject::Table { columns, .. } if !columns.is_empty());
     if options.format == CopyFormat::Parquet && options.encoding.is_some() {
         return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
@@ -97,7 +98,14 @@ fn condition_on(cx: &StatementContext, table: &Arc<TableDef>, condition: &Expr) 
     let row = binder.add_table(table, None);
     let mut condition = binder.condition(condition, Clause::CopyWhere, "WHERE")?;
     binder.apply_collations(&mut condition)?;
-    compile(cx, &condition.with_columns(&whole_row_expansion(&row)), &row.columns)
+    let condition = condition.with_columns(&whole_row_expansion(&row));
+    let mut read = table.columns.iter().zip(&row.columns).filter(|(_, own)| condition.any(&mut |part| part.as_column() == Some(own.id)));
+    if let Some((column, _)) = read.find(|(column, _)| column.is_virtual) {
+        let message = "generated columns are not supported in COPY FROM WHERE conditions";
+        return Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message)
+            .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+    }
+    compile(cx, &condition, &row.columns)
 }
 
 /// Registers the progress counters of a COPY TO, so that other sessions can see them.
@@ -242,6 +250,10 @@ fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
             "freeze" => drop(option.boolean()?),
             "delimiter" => out.delimiter = Some(option.character()?),
             "null" => out.null = Some(option.text()?),
+            "default" => out.default = Some(option.text()?),
+            "on_error" => out.on_error = Some(option.one_of(&OnError::NAMED)?),
+            "reject_limit" => out.reject_limit = Some(option.positive()?),
+            "log_verbosity" => out.log_verbosity = option.one_of(&LogVerbosity::NAMED)?,
             "header" => out.header = header(option)?,
             "quote" => out.quote = Some(option.character()?),
             "escape" => out.escape = Some(option.character()?),

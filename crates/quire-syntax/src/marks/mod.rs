@@ -113,6 +113,12 @@ pub(crate) const SET_COLUMNS: &str = "quire:set";
 /// The prefix of a constraint name that carries SEQUENCE NAME: `GENERATED … AS IDENTITY (SEQUENCE NAME s)` is `CONSTRAINT "<mark>s"
 /// GENERATED … AS IDENTITY ()`. Written by `rewrite::identity::mark_sequence_names`, read by [`sequence_name`].
 pub(crate) const SEQUENCE_NAME: &str = "quire:sequence ";
+/// The prefix of a name that carries a NOT NULL table constraint: `NOT NULL a` is `CHECK ("<mark>a")`. Written by
+/// `rewrite::table_constraints`, read by [`not_null`].
+pub(crate) const NOT_NULL: &str = "quire:not null ";
+/// The prefix of a name that carries NOT NULL … NO INHERIT: `NOT NULL a NO INHERIT` is `CHECK ("<mark>a")`. Among a column's options the
+/// mark stands alone. Written by `rewrite::table_constraints` and `dialect::uninherited_not_null`, read by [`not_null`].
+pub(crate) const OWN_NOT_NULL: &str = "quire:own not null ";
 /// The qualifier that carries the collation of an index key as an operator class: `(a COLLATE c ops)` is `(a mark.c.ops)`. Written by
 /// `rewrite::indexes::collations`, read by [`collation_and_class`].
 pub(crate) const COLLATED: &str = "quire:collated";

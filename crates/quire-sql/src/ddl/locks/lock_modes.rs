@@ -148,7 +148,8 @@ fn of_further(action: &ExtendedAlterAction) -> (LockMode, Descendants) {
         ExtendedAlterAction::Place(change) if matches!(**change, InheritanceChange::Attach { .. }) => {
             (ShareUpdateExclusive, Descendants::Nothing)
         }
-        ExtendedAlterAction::Exclude(_) => (AccessExclusive, Descendants::Partitions),
+        ExtendedAlterAction::Exclude(_) | ExtendedAlterAction::AlterConstraint { .. } => (AccessExclusive, Descendants::Partitions),
+        ExtendedAlterAction::SetExpression { .. } | ExtendedAlterAction::DropExpression { .. } => (AccessExclusive, Descendants::All),
         _ => (AccessExclusive, Descendants::Nothing),
     }
 }
@@ -331,13 +332,27 @@ impl Collector<'_> {
                     if let Some(ConstraintKind::ForeignKey { references, .. }) = constraint.map(|constraint| &constraint.kind) {
                         self.add(*references, RowShare, Descendants::Partitions);
                     }
+                    // Validating a NOT NULL changes its column, as SET NOT NULL does.
+                    if constraint.is_none() {
+                        self.owned(&alter.name, AccessExclusive, Descendants::All);
+                    }
                 }
                 _ => {}
             }
         }
         for action in further {
-            if let ExtendedAlterAction::Place(change) = action {
-                self.change_place(&table, change);
+            match action {
+                ExtendedAlterAction::Place(change) => self.change_place(&table, change),
+                ExtendedAlterAction::SetExpression { column, .. } => {
+                    table.column_index(&fold(column)).into_iter().for_each(|at| self.convert(table.id, table.columns[at].id));
+                }
+                ExtendedAlterAction::AlterConstraint { name, enforced: Some(_), .. } => {
+                    let constraint = table.constraints.iter().find(|constraint| constraint.name == fold(name));
+                    if let Some(ConstraintKind::ForeignKey { references, .. }) = constraint.map(|constraint| &constraint.kind) {
+                        self.add(*references, ShareRowExclusive, Descendants::Partitions);
+                    }
+                }
+                _ => {}
             }
         }
     }

@@ -9,17 +9,20 @@ use quire_binder::{Binder, Environment, Options, Type};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, relation_exists};
 use quire_syntax::marks::collation_and_using;
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, SqlType, TableDef, sequences_of};
+use quire_types::{
+    ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Deferrable, Generated, NotNullOptions, SqlType, TableDef, sequences_of,
+};
 use sqlparser::ast::{self, DataType, Expr, Ident};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::tables::expressions::{columns_in_texts, rebind_constraint, stored_texts_mut, with_column_renamed};
+use crate::ddl::tables::expressions::{as_written, columns_in_texts, rebind_constraint, stored_texts_mut, with_column_renamed};
 use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
 use crate::ddl::types::type_checks::check_column_type;
 use crate::lower::definitions::columns_read;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Resolver;
+use crate::pg_catalog::objects::not_nulls;
 use crate::transaction::scope::ScopeCell;
 
 /// A table definition that is being altered, with the checks and conversions that its rows will need.
@@ -99,6 +102,9 @@ impl<'a> Alteration<'a> {
     }
 
     pub(crate) fn rename_constraint(&mut self, from: &Ident, to: &Ident) -> Result<(), SqlError> {
+        if self.rename_not_null(from, to)? {
+            return Ok(());
+        }
         let (old, new) = (fold(from), fold(to));
         let table = self.table().to_string();
         let def = &mut self.builder.def;
@@ -125,10 +131,52 @@ impl<'a> Alteration<'a> {
             let message = format!("constraint \"{name}\" of relation \"{table}\" is not a foreign key or check constraint");
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         }
+        if constraint.not_enforced {
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "cannot validate NOT ENFORCED constraint"));
+        }
         if std::mem::take(&mut constraint.not_valid) {
             self.origins[position] = None;
         }
         Ok(())
+    }
+
+    /// Runs ALTER CONSTRAINT. A foreign key that becomes ENFORCED is checked against the rows like a new one.
+    pub(super) fn alter_constraint(
+        &mut self,
+        name: &Ident,
+        deferrable: Option<Deferrable>,
+        enforced: Option<bool>,
+    ) -> Result<(), SqlError> {
+        let name = fold(name);
+        let what = format!("constraint \"{name}\" of relation \"{}\"", self.table());
+        let position = self.def().constraints.iter().position(|c| c.is_constraint() && c.name == name);
+        if position.is_none() && not_nulls::named(self.builder.resolver.catalog, self.def(), &name).is_none() {
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{what} does not exist")));
+        }
+        let Some(position) = position.filter(|at| matches!(self.def().constraints[*at].kind, ConstraintKind::ForeignKey { .. })) else {
+            let message = match deferrable {
+                Some(_) => format!("{what} is not a foreign key constraint"),
+                None => format!("cannot alter enforceability of {what}"),
+            };
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
+        };
+        self.note_constraints();
+        let key = &mut self.builder.def.constraints[position];
+        key.deferrable = deferrable.unwrap_or(key.deferrable);
+        if enforced == Some(key.not_enforced) {
+            key.not_enforced = !key.not_enforced;
+            key.not_valid = key.not_enforced;
+            self.origins[position] = None;
+        }
+        Ok(())
+    }
+
+    /// Gives a generated column an expression, and schedules the computation of its values in all rows.
+    pub(super) fn compute_again(&mut self, id: ColumnId, expression: Expr) {
+        self.builder.generated.push((id, expression));
+        self.conversions.retain(|(column, _)| *column != id);
+        self.conversions.push((id, None));
+        self.rewrite = true;
     }
 
     /// Runs ADD COLUMN on the definition, and returns the new column's id.
@@ -180,7 +228,7 @@ impl<'a> Alteration<'a> {
     }
 
     /// Returns a generated column that reads the column `id`, if there is one.
-    fn generated_from(&self, id: ColumnId) -> Result<Option<&ColumnDef>, SqlError> {
+    pub(crate) fn generated_from(&self, id: ColumnId) -> Result<Option<&ColumnDef>, SqlError> {
         for column in &self.def().columns {
             if let Some(Generated::Stored(sql)) = &column.generated
                 && columns_read(&self.builder.cell, &self.old, sql)?.contains(&id)
@@ -223,6 +271,7 @@ impl<'a> Alteration<'a> {
     pub(crate) fn forbid_null(&mut self, id: ColumnId) -> Result<(), SqlError> {
         let column = self.builder.column_mut(id)?;
         column.nullable = false;
+        column.not_null.not_valid = false;
         if !self.not_null.contains(&id) {
             self.not_null.push(id);
         }
@@ -241,6 +290,7 @@ impl<'a> Alteration<'a> {
         let column = self.builder.column_mut(column.id)?;
         column.nullable = true;
         column.had_nulls = false;
+        column.not_null = NotNullOptions::default();
         self.not_null.retain(|id| *id != column.id);
         Ok(())
     }
@@ -265,6 +315,18 @@ impl<'a> Alteration<'a> {
         let has_other_rules = resolver.catalog.linguistic(new.collation.as_ref()) != resolver.catalog.linguistic(column.collation.as_ref())
             || resolver.catalog.builtin_casing(new.collation.as_ref()) != resolver.catalog.builtin_casing(column.collation.as_ref());
         let domain = new.domain;
+        if let Some(Generated::Stored(sql)) = &column.generated {
+            if using.is_some() {
+                return Err(SqlError::new(
+                    sqlstate::INVALID_COLUMN_DEFINITION,
+                    "cannot specify USING when altering type of generated column",
+                )
+                .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
+            }
+            let site = Site::Generated(&self.old, &column.name, Type::of_column(&column, resolver.catalog));
+            let expression = as_written(&self.builder.cell, site, sql)?;
+            self.compute_again(column.id, expression);
+        }
         new.default =
             converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;
         *self.builder.column_mut(column.id)? = new;

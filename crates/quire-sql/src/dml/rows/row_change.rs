@@ -93,6 +93,14 @@ impl RowChange {
             // Only the batch writer keeps the rows that ON CONFLICT replaces, and the source rows of what a MERGE inserts.
             Action::Insert(..) if !change.found_values().is_empty() => false,
             Action::Merge(_) if change.returning.is_some() => false,
+            // A partition may compute a generated column by an expression of its own, after the row has been routed.
+            Action::Insert(..)
+                if def.is_partitioned()
+                    && change.returning.is_some()
+                    && crate::dml::generated_columns::stored_positions(def).next().is_some() =>
+            {
+                false
+            }
             Action::Insert(_, conflict) => {
                 !def.is_partitioned() || conflict.is_none() && change.checks.is_empty() && !has_triggers(def, &catalog)
             }

@@ -243,7 +243,10 @@ pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
                 row.insert("attidentity", text(if *always { "a" } else { "d" }));
             }
             if let Some(Generated::Stored(_)) = &column.generated {
-                row.insert("attgenerated", text("s"));
+                row.insert("attgenerated", text(if column.is_virtual && seen.version != PostgresVersion::V15 { "v" } else { "s" }));
+            }
+            if column.not_null.not_valid && seen.version != PostgresVersion::V15 {
+                row.insert("attnotnull", truth(true));
             }
             access::rights_on(catalog, RightsTarget::Column(table.id, column.id))
                 .into_iter()
