@@ -100,8 +100,8 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
         except (Failed, Unfit) as error:
             found.append(str(error))
         found += database_errors(application, relay, out / "errors.sql") + logged_errors(logs, application.harmless_log)
-        # PostgreSQL logs each error of a client as ERROR; Quire only its own.
-        return found + (logged_errors(server_logs) if args.on == "quire" else [])
+        # PostgreSQL logs each error of a client as ERROR; Quire only its own. A logged statement may contain that word.
+        return found + (logged_errors(server_logs, '"level":"INFO"') if args.on == "quire" else [])
 
 
 def run(args: argparse.Namespace) -> None:

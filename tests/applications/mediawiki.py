@@ -16,6 +16,7 @@ from .relay import HOST
 PACKAGES = ["mediawiki", "php-cli", "php-pgsql"]
 EXTENSIONS = ["ctype", "dom", "fileinfo", "iconv", "intl", "mbstring", "pgsql", "posix", "tokenizer", "xml", "xmlreader"]
 EDITS_PER_CLIENT = 4
+SUCCESSIVE_EDITS = 8
 PASSWORD = "only for this test"
 SETTINGS = """
 $wgRateLimits = [];
@@ -66,9 +67,19 @@ def write(user: User, turn: threading.Lock, revisions: list[int]) -> None:
             revisions.append(user.edit("Shared", appendtext=f"\nline {number} of {user.name}"))
 
 
-def check_history(user: User, revisions: list[int]) -> None:
-    # Each request has a connection of its own, so the edits went to both nodes.
+def check_order(deployment: Deployment, user: User) -> None:
+    """MediaWiki takes the revision with the higher number for the later one, whichever node has stored it."""
+    revisions = []
+    for number in range(SUCCESSIVE_EDITS):
+        if number % 2:
+            # The relay takes the nodes in turn. Without this connection, requests that open two would all write on one node.
+            deployment.sql("SELECT 1")
+        revisions.append(user.edit("Diary", text=f"day {number}"))
     expect("the numbers of successive revisions", revisions, sorted(revisions))
+
+
+def check_history(user: User, revisions: list[int]) -> None:
+    expect("the numbers of the shared page's revisions", revisions, sorted(revisions))
     history = user.history("Shared")
     expect("the history", [(revision["parentid"], revision["revid"]) for revision in history], list(zip([0, *revisions], revisions)))
     lines = [f"line {number} of User{client}" for number in range(EDITS_PER_CLIENT) for client in CLIENTS]
@@ -78,7 +89,7 @@ def check_history(user: User, revisions: list[int]) -> None:
 def check_pages(admin: User) -> None:
     pages = [f"Page {number} of User{client}" for number in range(EDITS_PER_CLIENT) for client in CLIENTS]
     expect("the links to a page", admin.titles("backlinks", bltitle="Shared", bllimit="max"), pages)
-    expect("the pages of a category", admin.titles("categorymembers", cmtitle="Category:Notes", cmlimit="max"), pages)
+    expect("the pages of a category", admin.titles("categorymembers", cmtitle="Category:Notes", cmlimit="max"), ["Index", *pages])
     expect("the hits of a search", admin.titles("search", srsearch="topic1", srwhat="text"), [page for page in pages if "Page 1" in page])
 
     history = admin.history("Shared")
@@ -125,9 +136,13 @@ def install(shelf: Shelf) -> Scenario:
             deployment.serve(server, f"{urls[client]}/api.php?format=json", env, f"server-{client}")
 
         admin, turn = User(urls[0], "Admin"), threading.Lock()
+        users = [User(urls[client], f"User{client}") for client in CLIENTS]
+        # MediaWiki adds a category by UPDATE and then INSERT, so two first members at once violate its key.
+        admin.edit("Index", text="[[Category:Notes]]")
         revisions = [admin.edit("Shared", text="A page for everybody.")]
-        each_client(lambda client: write(User(urls[client], f"User{client}"), turn, revisions))
+        each_client(lambda client: write(users[client], turn, revisions))
         check_history(admin, revisions)
+        check_order(deployment, admin)
         maintain("jobs", "runJobs.php")
         check_pages(admin)
         expect("the exceptions that MediaWiki logged", exceptions.read_text() if exceptions.exists() else "", "")

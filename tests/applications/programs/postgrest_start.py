@@ -166,12 +166,16 @@ def origins(trees: list[tuple[int, str]], names: dict[tuple[int, int], str]) -> 
 
 
 def main(url: str) -> None:
-    with psycopg.connect(url, cursor_factory=psycopg.RawCursor) as connection:
+    with psycopg.connect(url, autocommit=True, cursor_factory=psycopg.RawCursor) as connection:
         connection.read_only = True
-        connection.execute("SET LOCAL SCHEMA ''")
 
         def rows(query: str) -> list[Any]:
-            return list(connection.execute(query, ["{api}"] if "$1" in query else None, prepare=True, binary=True))
+            try:
+                with connection.transaction():
+                    connection.execute("SET LOCAL SCHEMA ''")
+                    return list(connection.execute(query, ["{api}"] if "$1" in query else None, prepare=True, binary=True))
+            except psycopg.Error as error:
+                sys.exit(f"{query}\n{error.sqlstate} {error}")
 
         base_types = BASE_TYPES_17 if connection.info.server_version >= 170000 else BASE_TYPES_15
         expected = {**EXPECTED, base_types: [("store.code", "character varying")]}
