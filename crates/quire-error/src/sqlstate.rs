@@ -98,6 +98,7 @@ pub const READ_ONLY_SQL_TRANSACTION: &str = "25006";
 pub const NO_ACTIVE_SQL_TRANSACTION: &str = "25P01";
 pub const IN_FAILED_SQL_TRANSACTION: &str = "25P02";
 pub const IDLE_IN_TRANSACTION_SESSION_TIMEOUT: &str = "25P03";
+pub const TRANSACTION_TIMEOUT: &str = "25P04";
 
 // Class 26: invalid SQL statement name.
 pub const INVALID_SQL_STATEMENT_NAME: &str = "26000";
@@ -158,6 +159,7 @@ pub const INVALID_FOREIGN_KEY: &str = "42830";
 pub const CANNOT_COERCE: &str = "42846";
 pub const UNDEFINED_FUNCTION: &str = "42883";
 pub const GENERATED_ALWAYS: &str = "428C9";
+pub const INVALID_COLUMN_DEFINITION: &str = "42611";
 pub const RESERVED_NAME: &str = "42939";
 pub const UNDEFINED_TABLE: &str = "42P01";
 pub const UNDEFINED_PARAMETER: &str = "42P02";

@@ -27,6 +27,8 @@ fn table() -> TableDef {
         default: default.map(Into::into),
         missing: default.map(|_| Datum::Decimal(700)),
         had_nulls: id == 1,
+        is_virtual: id != 1,
+        not_null: quire_types::NotNullOptions { name: Some(format!("has_{name}")), no_inherit: id == 1, not_valid: id != 1 },
         collation: quire_types::Collation::builtin("de-x-icu").filter(|_| id == 2).cloned(),
         generated: Some(match id {
             1 => Generated::Identity { sequence: TableId(9), always: true },
@@ -59,6 +61,7 @@ fn table() -> TableDef {
                 },
                 deferrable: Deferrable::InitiallyDeferred,
                 not_valid: true,
+                not_enforced: true,
                 set_on_delete: vec![0],
                 has_disabled_triggers: true,
                 is_clustered: false,
@@ -291,7 +294,7 @@ fn access() -> Vec<CatalogChange> {
         settings: vec![("search_path".into(), "a, b".into())],
         ..RoleDef::new(RoleId(16_400), "é")
     };
-    let membership = Membership { admin: true, grantor: RoleId(10) };
+    let membership = Membership { admin: true, ..Membership::granted_by(RoleId(10)) };
     let grant = |to: u32| Grant { to: RoleId(to), by: RoleId(10), rights: Rights::SELECT | Rights::INSERT, grantable: Rights::SELECT };
     let (none, some): (Arc<[Grant]>, Arc<[Grant]>) = (vec![].into(), vec![grant(0), grant(16_400)].into());
     let target = RightsTarget::Column(TableId(20_000), ColumnId(4));
