@@ -3,7 +3,7 @@
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
 use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
-use quire_types::{Catalog, Collation, TextObjectDef, TextObjectKind};
+use quire_types::{BuiltinLocale, Catalog, Collation, TextObjectDef, TextObjectKind};
 use sqlparser::ast::ObjectName;
 
 use crate::names::{schema_named, searched};
@@ -23,10 +23,12 @@ pub struct TextNames<'a> {
 impl TextNames<'_> {
     /// Looks up the oid of a collation or text search object by name.
     pub fn find(self, kind: TextObjectKind, schema: Option<&str>, name: &str) -> Option<u32> {
-        let found = searched(self.path, schema).find_map(|schema| match schema {
-            SYSTEM => builtin(kind, name),
-            _ => Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid),
-        });
+        let of_users = |schema| Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid);
+        // A user's collation comes before a built-in one that PostgreSQL 15 lacks.
+        let is_later = kind == TextObjectKind::Collation && Collation::builtin(name).and_then(BuiltinLocale::of_predefined).is_some();
+        let first = is_later.then(|| searched(self.path, schema).find_map(of_users)).flatten();
+        let found =
+            first.or_else(|| searched(self.path, schema).find_map(|own| if own == SYSTEM { builtin(kind, name) } else { of_users(own) }));
         // Like the functions of the extension `unaccent`, its dictionary is always available.
         found.or((kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT))
     }

@@ -4,7 +4,7 @@
 //! back, fails or restarts. Values that a node had left become a gap. Blocks carry the sequence's epoch: `setval` and ALTER SEQUENCE begin
 //! the next epoch, and the first statement whose snapshot shows that discards the older block.
 //!
-//! Blocks put the values of different nodes out of order. With `quire.ordered_sequences` each call reserves just its own values in the log.
+//! Blocks put the values of different nodes out of order. With `quire.ordered_sequences` only the values of waiting calls are reserved.
 //!
 //! A sequence that the transaction itself has created or altered is not in the log yet: the session advances it, and the commit carries its
 //! final position.
@@ -16,13 +16,14 @@ use quire_client::{IfLocked, StorageClient, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::task;
 use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId};
+use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::errors::{client_error, outcome_error};
 use crate::transaction::locks::transaction_locks::OwnedLocks;
 use crate::transaction::scope::{Scope, ScopeCell};
-use crate::transaction::sequence_blocks::{Blocks, identity};
+use crate::transaction::sequence_blocks::{Blocks, Identity, identity};
 use crate::transaction::state::Transaction;
 
 /// The maximum number of attempts to reserve or set sequence values. Each failed attempt means that another node succeeded at the same
@@ -35,11 +36,19 @@ pub(crate) struct Sequences {
     blocks: Mutex<Blocks>,
     /// Serializes the reservation of new sequence values.
     refill: tokio::sync::Mutex<()>,
+    calls: Mutex<Vec<OrderedCall>>,
+}
+
+/// A call of `nextval` that waits for the next reservation of ordered values.
+struct OrderedCall {
+    sequence: Identity,
+    count: usize,
+    sender: oneshot::Sender<Vec<i64>>,
 }
 
 impl Sequences {
     pub(crate) fn new(client: StorageClient) -> Sequences {
-        Sequences { client, blocks: Mutex::default(), refill: tokio::sync::Mutex::default() }
+        Sequences { client, blocks: Mutex::default(), refill: tokio::sync::Mutex::default(), calls: Mutex::default() }
     }
 
     /// Returns the next `count` values of a committed sequence, reserving a new block if needed. `seen` is the definition in the
@@ -66,15 +75,39 @@ impl Sequences {
     }
 
     /// Reserves the next `count` values of a sequence directly in the log, so that they follow all values that any node has handed out.
+    /// Calls that wait at the same time share a reservation.
     async fn next_ordered(&self, seen: &SequenceDef, count: usize) -> Result<Vec<i64>, SqlError> {
-        let _one = self.refill.lock().await;
         let mut values = Vec::with_capacity(count);
         while values.len() < count {
-            let missing = (count - values.len()) as u64;
-            let (sequence, (first, taken)) = self.take(seen, move |_| missing).await?;
-            values.extend(std::iter::successors(Some(first), |value| value.checked_add(sequence.increment)).take(taken as usize));
+            let (sender, mut given) = oneshot::channel();
+            self.calls.lock().push(OrderedCall { sequence: identity(seen), count: count - values.len(), sender });
+            let _one = self.refill.lock().await;
+            if given.is_empty() {
+                self.serve_calls(seen).await?;
+            }
+            // A call gets too few values at the sequence's end, and none if the call that served it has failed.
+            values.extend(given.try_recv().unwrap_or_default());
         }
         Ok(values)
+    }
+
+    /// Reserves values for all waiting calls of a sequence, and hands them out in the order of the calls.
+    async fn serve_calls(&self, seen: &SequenceDef) -> Result<(), SqlError> {
+        let calls: Vec<OrderedCall> = {
+            let mut waiting = self.calls.lock();
+            waiting.retain(|call| !call.sender.is_closed());
+            waiting.extract_if(.., |call| call.sequence == identity(seen)).collect()
+        };
+        let wanted = calls.iter().map(|call| call.count as u64).sum();
+        if wanted > 0 {
+            let (sequence, (first, taken)) = self.take(seen, move |_| wanted).await?;
+            let mut values = std::iter::successors(Some(first), |value| value.checked_add(sequence.increment)).take(taken as usize);
+            for call in calls {
+                // The values of a cancelled call become a gap.
+                let _cancelled = call.sender.send(values.by_ref().take(call.count).collect());
+            }
+        }
+        Ok(())
     }
 
     /// Reserves sequence values with a separate log entry, at most as many as `wanted` returns for the newest definition. Returns that
