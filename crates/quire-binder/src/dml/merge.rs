@@ -4,14 +4,15 @@ use quire_error::sqlstate;
 use quire_syntax::marks;
 use sqlparser::ast;
 
+use super::updatable::is_materialized;
 use crate::scope::ValueKind;
-use crate::tree::{Action, Change, FromItem, Insert, MatchKind, MergeAction, MergeClause, Relation, Returning};
+use crate::tree::{Action, Change, FromItem, Insert, MatchKind, MergeAction, MergeClause, Relation, Returning, Source};
 use crate::{Binder, Clause, Result, SqlError, Visibility};
 
 impl Binder<'_> {
     pub(super) fn merge_statement(&mut self, merge: &ast::Merge) -> Result<Change> {
         check_clauses(merge)?;
-        let target = self.changed_factor(&merge.table)?;
+        let target = self.merge_target(&merge.table)?;
         let from = vec![self.source(&merge.source)?];
         if matches!(&from[0], FromItem::Relation(source) if source.name == target.name) {
             return Err(SqlError::new(sqlstate::DUPLICATE_ALIAS, format!("name \"{}\" specified more than once", target.name))
@@ -29,6 +30,17 @@ impl Binder<'_> {
         self.show_sides(MatchKind::Matched, &target, &visibilities);
         let returning = self.merge_returning(merge, &target)?;
         Ok(Change { from, filter, returning, ..Change::new(target, Action::Merge(clauses)) })
+    }
+
+    fn merge_target(&mut self, factor: &ast::TableFactor) -> Result<Relation> {
+        let target = self.target_factor(factor)?;
+        let (name, kinds) = match &target.source {
+            Source::Table(table) if is_materialized(&table.def, self.catalog) => (&table.def.name, "materialized views"),
+            Source::Sequence(sequence) => (&sequence.name, "sequences"),
+            _ => return self.changeable(target),
+        };
+        Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot execute MERGE on relation \"{name}\""))
+            .with_detail(format!("This operation is not supported for {kinds}.")))
     }
 
     /// Hides the side of the join that a kind of clause has no row of. The other items of the scope get their `visibilities` back.

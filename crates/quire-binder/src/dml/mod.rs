@@ -75,15 +75,26 @@ impl Binder<'_> {
     }
 
     fn changed_factor(&mut self, factor: &ast::TableFactor) -> Result<Relation> {
+        let target = self.target_factor(factor)?;
+        self.changeable(target)
+    }
+
+    /// Adds the relation that a statement names as its target to the scope, whatever its kind.
+    fn target_factor(&mut self, factor: &ast::TableFactor) -> Result<Relation> {
         let ast::TableFactor::Table { name, alias, .. } = factor else {
             return Err(SqlError::syntax("a table's name is expected"));
         };
-        self.changed_relation(name, alias.as_ref().map(|alias| &alias.name), marks::is_only(factor))
+        self.add_target(name, alias.as_ref().map(|alias| &alias.name), marks::is_only(factor))
     }
 
     /// Resolves the table or view that a statement modifies, and adds it to the scope.
     fn changed_relation(&mut self, name: &ast::ObjectName, alias: Option<&ast::Ident>, only: bool) -> Result<Relation> {
         let target = self.add_target(name, alias, only)?;
+        self.changeable(target)
+    }
+
+    /// Returns a statement's target, unless it is of a kind whose rows cannot be changed.
+    fn changeable(&self, target: Relation) -> Result<Relation> {
         let refused = |kind: &str, name: &str| Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot change {kind} \"{name}\"")));
         match &target.source {
             Source::Table(table) if updatable::is_materialized(&table.def, self.catalog) => refused("materialized view", &table.def.name),
