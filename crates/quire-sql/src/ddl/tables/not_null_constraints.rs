@@ -140,7 +140,8 @@ pub(super) fn as_column_action(
         AlterTableOperation::DropConstraint { name, if_exists, .. } => {
             // Scripts for PostgreSQL 15 give such names to passing CHECKs, and do not mean the column's NOT NULL when they clean up.
             let takes_generated = !*if_exists || cx.cell.settings().lock().postgres_version() != PostgresVersion::V15;
-            match named(name).filter(|found| takes_generated || table.columns[found.place].not_null.name.is_some()) {
+            let is_given = |found: &NotNull| found.parents == 0 && table.columns[found.place].not_null.name.is_some();
+            match named(name).filter(|found| takes_generated || is_given(found)) {
                 Some(found) if found.parents > 0 => {
                     return inherited(format!("cannot drop inherited constraint \"{}\" of relation \"{}\"", found.name, table.name));
                 }
@@ -190,6 +191,21 @@ pub(super) async fn store_names(cx: &mut StatementContext, alteration: &mut Alte
         }
     }
     Ok(())
+}
+
+/// Stores the generated names of a table's NOT NULL constraints before it is attached as a partition, so that it does not show its
+/// parent's.
+pub(super) async fn store_names_of_partition(
+    cx: &mut StatementContext,
+    table: TableId,
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let Some(table) = transaction.catalog().tables.get(&table).cloned() else { return Ok(()) };
+    let mut def = table.as_ref().clone();
+    for own in not_nulls::of_table(transaction.catalog(), &table) {
+        def.columns[own.place].not_null.name.get_or_insert(own.name);
+    }
+    if def != *table && log_keeps_names(cx).await? { record_table_version("ALTER TABLE", def, transaction) } else { Ok(()) }
 }
 
 /// Whether all storage nodes are new enough to store the names of NOT NULL constraints.

@@ -23,7 +23,7 @@ use crate::ddl::tables::generation::check_same_generation;
 use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::inherited_constraints::{pass_on_constraints, share_spellings};
 use crate::ddl::tables::inherited_definitions::check_same_type;
-use crate::ddl::tables::not_null_constraints::check_inherits_not_null;
+use crate::ddl::tables::not_null_constraints::{check_inherits_not_null, store_names_of_partition};
 use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::partition_constraints;
 use crate::dml::own_queries::{compose, select, stored_rows};
@@ -157,6 +157,7 @@ pub(crate) async fn attach_partition(
     }
     let bound = bound_of(cx, parent, &child.name, bound, transaction.catalog())?;
     match_parent_definition(cx, parent, &child, true, transaction).await?;
+    store_names_of_partition(cx, child.id, transaction).await?;
     let above = parent.id;
     edit_inheritance(transaction, WHAT, child.id, &|inheritance| {
         inheritance.parents = vec![above];
