@@ -47,7 +47,7 @@ impl Level {
     /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns. It may have virtual
     /// columns, NOT NULL constraints with a name or attributes, and constraints that are NOT ENFORCED.
     /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
-    /// `builtin`.
+    /// `builtin`. A column may have a table's row type.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -181,7 +181,8 @@ impl Level {
     }
 
     fn needed_by_column(column: &ColumnDef) -> Level {
-        if column.is_virtual || column.not_null != quire_types::NotNullOptions::default() {
+        let has_row_type = matches!(column.ty.element().unwrap_or(column.ty), SqlType::Composite(id) if id.relation().is_some());
+        if has_row_type || column.is_virtual || column.not_null != quire_types::NotNullOptions::default() {
             return Level::TENTH;
         }
         let of_digits = if column.digits.is_some() { Level::FIFTH } else { Level::FIRST };

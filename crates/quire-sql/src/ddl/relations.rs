@@ -25,6 +25,7 @@ use crate::ddl::tables::expressions::check_computable;
 use crate::ddl::tables::not_null_constraints::fit_not_null_names_to_level;
 use crate::ddl::tables::partition_bounds::{bound_of, check_partition_key};
 use crate::ddl::tables::partitions::link_to_parents;
+use crate::ddl::tables::row_type_columns::use_row_types;
 use crate::ddl::tables::{plain_table, table_builder};
 use crate::ddl::types::type_checks::check_column_type;
 use crate::ddl::views;
@@ -94,6 +95,7 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
         cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice);
     }
     check_references(&new.def, transaction.catalog())?;
+    use_row_types("CREATE TABLE", &new.def, transaction)?;
     check_computable(cx, &new.def)?;
     if let Some(on_commit) = create.on_commit {
         transaction.on_commit(new.def.id, on_commit);
@@ -165,6 +167,7 @@ pub(crate) async fn table_of_query(
     fit_collations_to_level(cx, &mut columns).await?;
     let query = query::plan(&cx.context, &cx.cell, query).await?;
     let def = plain_table::plain_table(schema, name, columns)?;
+    use_row_types(what, &def, transaction)?;
     let id = def.id;
     transaction.change(what, CatalogChange::CreateTable(def))?;
     let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;

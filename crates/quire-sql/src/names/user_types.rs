@@ -3,7 +3,7 @@
 use quire_binder::Type;
 use quire_error::{ErrorFields, sqlstate};
 use quire_syntax::identifiers::split;
-use quire_types::{Catalog, TypeDef, TypeId, UserTypes, row_types_named_in};
+use quire_types::{Catalog, FunctionType, SqlType, TableId, TypeDef, TypeId, UserTypes, row_types_named_in};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
@@ -13,6 +13,17 @@ use crate::postgres::oids::schema_name;
 /// Returns a domain's default, or else the default of its nearest base domain that has one.
 pub(crate) fn domain_default(types: &UserTypes, id: TypeId) -> Option<String> {
     types.domains(id).iter().rev().find_map(|ty| ty.domain()?.default.clone())
+}
+
+/// Returns the relation whose rows are the values, or the array elements, of a type.
+pub(crate) fn row_relation(ty: SqlType) -> Option<TableId> {
+    FunctionType::Value(ty, None).relation()
+}
+
+/// Whether a column of a table has the row type of a table that has been dropped.
+pub(crate) fn has_column_of_dropped_rows(catalog: &Catalog) -> bool {
+    let mut used = catalog.tables.values().flat_map(|table| &table.columns).filter_map(|column| row_relation(column.ty));
+    used.any(|id| !catalog.tables.contains_key(&id))
 }
 
 /// A type's name as PostgreSQL shows it: with its schema when the search path does not find it.

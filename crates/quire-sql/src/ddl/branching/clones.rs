@@ -21,6 +21,7 @@ use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::relation_checks::check_row_type;
 use crate::dml::response::Response;
 use crate::names::resolver::Resolver;
+use crate::names::user_types::row_relation;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::owns;
 use crate::transaction::state::Transaction;
@@ -130,7 +131,8 @@ pub(crate) fn source_of(all: &View, objects: Catalog) -> View {
 pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, now: &Catalog) -> Result<Vec<CatalogChange>, SqlError> {
     let changes = ids.definitions(objects);
     let mut columns = objects.tables.values().flat_map(|table| &table.columns);
-    let changed = || columns.find_map(|column| changed_type(column.ty, column.domain, then, now)).map(RightsTarget::Type);
+    let target_of = |id: TypeId| id.relation().map_or(RightsTarget::Type(id), RightsTarget::Relation);
+    let changed = || columns.find_map(|column| changed_type(column.ty, column.domain, then, now)).map(target_of);
     let Some(needed) = ids.take_missing(then, now).or_else(changed) else { return Ok(changes) };
     let (kind, name) = then.called(needed);
     Err(SqlError::new(
@@ -143,6 +145,15 @@ pub(crate) fn definitions(objects: &Catalog, ids: &Renumbering, then: &Catalog, 
 /// Returns a user-defined type within a column's type whose values from the earlier catalog `then` may be invalid in the current catalog
 /// `now`.
 fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catalog) -> Option<TypeId> {
+    if let Some(rows) = row_relation(ty).map(TypeId::of_rows) {
+        let old = then.attributes(rows)?;
+        if now.attributes(rows).is_none_or(|new| new != old) {
+            return Some(rows);
+        }
+        if let Some(inner) = old.iter().find_map(|part| changed_type(part.ty, part.domain, then, now)) {
+            return Some(inner);
+        }
+    }
     let id = domain.or(ty.of_user())?;
     match (&then.types.get(id)?.kind, &now.types.get(id)?.kind) {
         (TypeKind::Enum(old), TypeKind::Enum(new)) if old.iter().all(|label| new.contains(label)) => None,

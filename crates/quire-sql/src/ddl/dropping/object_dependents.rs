@@ -26,7 +26,7 @@ use crate::names::dependencies::{described, read_by_body};
 use crate::names::functions::signature;
 use crate::names::materialized_views::relation_of;
 use crate::names::resolver::Resolver;
-use crate::names::user_types::shown;
+use crate::names::user_types::{has_column_of_dropped_rows, shown};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -337,8 +337,10 @@ pub(crate) async fn drop_users_of_rows(
     }
     drop_functions(cx, &left.iter().map(|(id, ..)| *id).collect(), true, transaction).await?;
     let mut dropped: Vec<String> = left.into_iter().map(|(_, function, _)| function).collect();
-    // Few catalogs have a cast to a row type, and one search saves a search for each dropped relation.
-    if !Dependents::of(transaction.catalog(), UsedObject::RowTypes, &BTreeSet::new()).is_empty() {
+    // Few catalogs have a column of a row type or a cast to one, and one search saves a search for each dropped relation.
+    if has_column_of_dropped_rows(transaction.catalog())
+        || !Dependents::of(transaction.catalog(), UsedObject::RowTypes, &BTreeSet::new()).is_empty()
+    {
         let gone: Vec<TableId> = before.tables.keys().chain(before.views.keys()).copied().filter(is_gone).collect();
         for id in gone {
             dropped.extend(

@@ -9,6 +9,7 @@ use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
 use crate::ddl::tables::cluster::unmark_if_too_early;
 use crate::ddl::tables::expressions::{check_computable, evaluate_constants};
+use crate::ddl::tables::row_type_columns::{check_row_type_kept, use_row_types};
 use crate::ddl::tables::table_builder::NewTable;
 use crate::dml::constraints::deferred_constraints::check_no_pending_events;
 use crate::planner::statement_context::StatementContext;
@@ -46,6 +47,8 @@ pub(crate) async fn finish_alteration(
     if def == *old && sequences.is_empty() && !rewrite {
         return Ok(());
     }
+    check_row_type_kept(&old, &def, transaction.catalog())?;
+    use_row_types("ALTER TABLE", &def, transaction)?;
     def.version = old.version + 1;
     let rewrite =
         rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));

@@ -12,7 +12,7 @@ use sqlparser::ast;
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::types::type_checks::check_column_type;
+use crate::ddl::types::type_checks::check_part_type;
 use crate::lower::definitions::{collation_of, columns_read, compile_default, compile_generated, compile_stored};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
@@ -83,7 +83,7 @@ pub(crate) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, writt
         _ => {}
     }
     let ty = ColumnType::of(bound.expr.ty, env.catalog())?.ty;
-    check_column_type("row", ty)?;
+    check_part_type("row", ty)?;
     Ok(KeyPart::Expression { sql: bound.stored(&env)?, ty })
 }
 

@@ -14,7 +14,7 @@ use crate::SqlError;
 use crate::ddl::access::policies::record_table_version;
 use crate::ddl::rewritten_definitions::ExpressionRewrite;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::types::type_checks::{check_column_type, check_key_attributes, key_types};
+use crate::ddl::types::type_checks::{check_key_attributes, check_part_type, key_types};
 use crate::lower::environment::SessionEnvironment;
 use crate::names::dependencies::described;
 use crate::names::resolver::Resolver;
@@ -41,7 +41,7 @@ pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver:
 
 fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Result<AttributeDef, SqlError> {
     let ColumnType { ty, domain, .. } = ColumnType::named(data_type, resolver)?;
-    check_column_type(&name, ty)?;
+    check_part_type(&name, ty)?;
     Ok(AttributeDef { ty, domain, name, is_dropped: false })
 }
 

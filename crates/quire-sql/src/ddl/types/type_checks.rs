@@ -6,19 +6,26 @@ use quire_values::keys::has_unique_text;
 
 use crate::SqlError;
 use crate::ddl::indexes::index_forms::type_of;
+use crate::names::user_types::row_relation;
 
-/// Checks that a column may have a type. Fails with 42P16 for `record` or `void`, and with 0A000 for a relation's row type.
+/// Checks that a column may have a type. Fails with 42P16 for `record` or `void`.
 pub(crate) fn check_column_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
     match ty.element().unwrap_or(ty) {
         SqlType::Composite(TypeId::RECORD) | SqlType::Void => {
             Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, format!("column \"{name}\" has pseudo-type {}", ty.name())))
         }
-        SqlType::Composite(id) if !id.is_defined() => {
-            let error = SqlError::unsupported("a column of the type of a relation's rows");
-            Err(error.with_hint("Make a composite type of the same columns: CREATE TYPE."))
-        }
         _ => Ok(()),
     }
+}
+
+/// Checks the type of a composite type's attribute or of a computed key like that of a column. Fails with 0A000 for a relation's row type.
+pub(crate) fn check_part_type(name: &str, ty: SqlType) -> Result<(), SqlError> {
+    check_column_type(name, ty)?;
+    if row_relation(ty).is_some() {
+        let error = SqlError::unsupported("an attribute or a computed key of a relation's row type");
+        return Err(error.with_hint("Make a composite type of the same columns: CREATE TYPE."));
+    }
+    Ok(())
 }
 
 /// Fails with 0A000 for a unique key's type whose equal values may be stored as different texts, because keys are compared by their stored

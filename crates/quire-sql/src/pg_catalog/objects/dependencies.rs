@@ -17,6 +17,7 @@ use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
 use crate::names::materialized_views::relation_of;
 use crate::names::user_calls;
+use crate::names::user_types::row_relation;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::objects::extensions;
@@ -91,7 +92,7 @@ fn user_collation(collation: Option<&Collation>) -> Option<ObjectAddress> {
 
 /// Returns the `pg_depend` address of a column's type or a domain's base type, if that type is user-defined.
 fn user_type(ty: SqlType, domain: Option<TypeId>) -> Option<ObjectAddress> {
-    domain.or_else(|| ty.of_user()).map(|id| (TYPES, id.0.into(), 0))
+    domain.or_else(|| ty.of_user()).or_else(|| row_relation(ty).map(TypeId::of_rows)).map(|id| (TYPES, id.0.into(), 0))
 }
 
 /// Returns the rows of `pg_depend`. Relations depend on their schemas, sequences on the columns that own them, row types on tables, tables

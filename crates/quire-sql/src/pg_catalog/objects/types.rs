@@ -10,7 +10,7 @@ use quire_types::{Catalog, RightsTarget, SchemaId, SqlType, TypeDef, TypeId, Typ
 
 use crate::SqlError;
 use crate::names::extension_types;
-use crate::names::user_types::shown;
+use crate::names::user_types::{row_relation, shown};
 use crate::pg_catalog::access;
 use crate::pg_catalog::functions::udf::{argument, wrong_argument};
 use crate::pg_catalog::objects::classes::DEFAULT_COLLATION;
@@ -179,10 +179,13 @@ pub(crate) fn of_column(catalog: &Catalog, ty: SqlType) -> Option<Row> {
             ("udt_name", text(if is_array { format!("_{}", known.name()) } else { known.name() })),
         ]));
     }
-    let ty = catalog.types.get(ty.of_user()?)?;
+    let (schema, name) = match row_relation(ty) {
+        Some(id) => catalog.tables.get(&id).map(|table| (table.schema, &table.name))?,
+        None => catalog.types.get(ty.of_user()?).map(|ty| (ty.schema, &ty.name))?,
+    };
     Some(Row::from([
         ("data_type", text(if is_array { "ARRAY" } else { "USER-DEFINED" })),
-        ("udt_schema", text(schema_name(catalog, ty.schema))),
-        ("udt_name", text(if is_array { format!("_{}", ty.name) } else { ty.name.clone() })),
+        ("udt_schema", text(schema_name(catalog, schema))),
+        ("udt_name", text(if is_array { format!("_{name}") } else { name.clone() })),
     ]))
 }
