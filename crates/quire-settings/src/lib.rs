@@ -14,6 +14,7 @@ pub mod parameter;
 pub mod parameters;
 mod postgres_parameters;
 pub mod postgres_version;
+pub mod public_owner;
 pub mod settings;
 pub mod stored_settings;
 mod time_zone;

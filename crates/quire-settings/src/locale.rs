@@ -81,16 +81,16 @@ pub fn set_collation(database: &mut DatabaseDef, icu_locale: Option<String>) -> 
     Ok(())
 }
 
-/// Whether a name is one of the settings in which a database's locale is stored.
+/// Whether a name is one of the settings in which a database's locale, or the owner of its schema `public`, is stored.
 pub fn is_stored_name(name: &str) -> bool {
     Category::ALL
         .map(Category::stored_name)
         .into_iter()
-        .chain([COLLATION_SETTING, ICU_LOCALE_SETTING, BuiltinLocale::SETTING])
+        .chain([COLLATION_SETTING, ICU_LOCALE_SETTING, BuiltinLocale::SETTING, crate::public_owner::SETTING])
         .any(|stored| stored.eq_ignore_ascii_case(name))
 }
 
-/// Returns the settings that ALTER DATABASE … SET has stored, without those that hold the locale.
+/// Returns the settings that ALTER DATABASE … SET has stored, without those that [`is_stored_name`] lists.
 pub fn other_settings(database: &DatabaseDef) -> impl Iterator<Item = &(String, String)> {
     database.settings.iter().filter(|(name, _)| !is_stored_name(name))
 }

@@ -1,7 +1,7 @@
 //! Names and ids of the built-in database, owner, schemas and extensions.
 
 pub(crate) use quire_binder::names::{TEMP_ALIAS, TEMP_SCHEMA};
-use quire_types::SchemaId;
+use quire_types::{RoleId, SchemaId};
 
 /// The name of the first database, which the planner also uses for every session's database.
 pub(crate) const DATABASE: &str = quire_types::FIRST_DATABASE.1;
@@ -64,3 +64,7 @@ pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
 /// The system schemas that every database has. `pg_toast` is always empty.
 pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
     [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];
+
+/// The oid and name of `pg_database_owner`, whose only member is the database's owner. The log treats the role as that owner, and no other
+/// role can be a member.
+pub(crate) const DATABASE_OWNER: (RoleId, &str) = (RoleId(6171), "pg_database_owner");

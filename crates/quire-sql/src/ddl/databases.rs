@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_settings::locale::{self, Category};
+use quire_settings::public_owner;
 use quire_syntax::identifiers::fold;
 use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::access::{RoleName, RoleSetting};
@@ -157,6 +158,7 @@ pub(crate) async fn create_database(
         )
         .with_hint("Use the same collation as in the template database, or use template0 as template."));
     }
+    public_owner::set_named(&mut def, of_source.is_some_and(|source| public_owner::is_named(source)));
     def.origin = template.zip(source.as_ref().map(|source| source.lsn));
     let id = def.id;
     transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(def)) }))?;

@@ -9,14 +9,14 @@ use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::{quoted, sqlstate};
 use quire_settings::postgres_version::PostgresVersion;
-use quire_settings::{locale, stored_settings};
+use quire_settings::{locale, public_owner, stored_settings};
 use quire_types::{
     Access, Catalog, ColumnId, FIRST_ROLE, FunctionId, Grant, MAINTAINER, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId,
     SchemaId, TableId,
 };
 
 use crate::SqlError;
-use crate::base::builtin::{INFORMATION_SCHEMA, PG_CATALOG};
+use crate::base::builtin::{DATABASE_OWNER, INFORMATION_SCHEMA, PG_CATALOG};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::required_rights::secrets_refusal;
 use crate::pg_catalog::functions::object_names;
@@ -27,10 +27,6 @@ use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::database_oid;
 use crate::postgres::oids::{database_of_oid, membership_oid, schema_name};
 use crate::transaction::scope::ScopeCell;
-
-/// The oid and name of `pg_database_owner`, whose only member is the database's owner. The log treats the role as that owner, and no other
-/// role can be a member.
-const DATABASE_OWNER: (RoleId, &str) = (RoleId(6171), "pg_database_owner");
 
 /// Resolves a role name in an `aclitem` to its id.
 pub(super) fn role_of_name(access: &Access, name: &str) -> Option<RoleId> {
@@ -73,11 +69,12 @@ pub(super) fn rights_in_version(catalog: &Catalog, target: RightsTarget, version
 }
 
 /// Returns the owner that the catalogs show for an object: `pg_database_owner` for the schema `public` while the database's owner owns it,
-/// and otherwise the actual owner.
+/// unless ALTER SCHEMA has named an owner, and otherwise the actual owner.
 fn shown_owner(catalog: &Catalog, target: RightsTarget) -> RoleId {
     let owner = catalog.owner_of(target);
     let is_public = |id: &SchemaId| catalog.schemas.get(id).is_some_and(|schema| schema.name == "public");
-    let is_first = matches!(&target, RightsTarget::Schema(id) if is_public(id));
+    let is_first = matches!(&target, RightsTarget::Schema(id) if is_public(id))
+        && !catalog.databases.get(&catalog.database).is_some_and(|database| public_owner::is_named(database));
     if is_first && owner == catalog.owner_of(RightsTarget::Database(catalog.database)) { DATABASE_OWNER.0 } else { owner }
 }
 

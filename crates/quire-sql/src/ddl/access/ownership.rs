@@ -5,16 +5,18 @@ use std::collections::BTreeSet;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{missing_relation, not_a, split};
 use quire_syntax::statements::access::{OwnedObjectKind, RoleName};
-use quire_types::{Catalog, FIRST_ROLE, RightsTarget, RoleId};
+use quire_types::{Catalog, DEFAULT_SCHEMA, FIRST_ROLE, RightsTarget, RoleId};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
 use crate::ddl::access::grants::revoke_all_of_role;
 use crate::ddl::access::new_owner::{set_owner, transfer_ownership};
 use crate::ddl::access::policies::remove_role_from_policies;
+use crate::ddl::access::public_schema::change_public_owner;
 use crate::ddl::access::role_access::{denied, role_named};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
+use crate::ddl::dropping::object_dependents::drop_users_of_rows;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
 use crate::ddl::sequences::drop_sequences;
@@ -23,11 +25,11 @@ use crate::ddl::types::user_types::drop_types;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
-use crate::names::user_types::missing_type;
+use crate::names::user_types::{has_column_of_dropped_rows, missing_type};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-pub(super) fn change_owner(
+pub(super) async fn change_owner(
     cx: &mut StatementContext,
     kind: OwnedObjectKind,
     name: &ObjectName,
@@ -104,8 +106,12 @@ pub(super) fn change_owner(
             _ => Err(missing_relation(name)),
         };
     };
-    let owner = role_named(cx, owner, transaction.catalog())?;
-    transfer_ownership(cx, tag, target, owner, transaction)?;
+    if kind == OwnedObjectKind::Schema && bare == DEFAULT_SCHEMA.1 {
+        change_public_owner(cx, target, owner, transaction).await?;
+    } else {
+        let owner = role_named(cx, owner, transaction.catalog())?;
+        transfer_ownership(cx, tag, target, owner, transaction)?;
+    }
     Ok(Response::Complete(tag.into()))
 }
 
@@ -207,5 +213,8 @@ pub(super) async fn drop_relations_of(
     drop_types(cx, &types, true, cascade, transaction).await?;
     drop_text_objects(cx, &|object| object.owner == role, cascade, transaction).await?;
     drop_schemas(cx, &schemas, true, cascade, transaction).await?;
+    if has_column_of_dropped_rows(transaction.catalog()) {
+        Box::pin(drop_users_of_rows(cx, &catalog, cascade, transaction)).await?;
+    }
     Ok(())
 }

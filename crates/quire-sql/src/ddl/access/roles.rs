@@ -75,7 +75,7 @@ pub(crate) async fn change_access(
             "DROP OWNED"
         }
         AccessStatement::Owner { kind, name, if_exists, owner } => {
-            return change_owner(cx, *kind, name, *if_exists, owner, transaction);
+            return Box::pin(change_owner(cx, *kind, name, *if_exists, owner, transaction)).await;
         }
         AccessStatement::SetIdentity { .. } => return Err(SqlError::internal("who a session is has nothing to do with the catalog")),
     };
