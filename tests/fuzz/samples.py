@@ -113,4 +113,10 @@ REGULAR_EXPRESSIONS = [
     r"***=a.b",
     r"%\"[[:upper:]_]{2}\"_+",
 ]
+XPATH_DOCUMENT = '<a xmlns:p="urn:p" xml:lang="en"><p:b p:c="1">é&lt;<![CDATA[d]]></p:b><!--e--><?f g?><h xmlns="urn:h"><i>2.5</i></h></a>'
+XPATHS = [
+    "(/a/p:*[@p:c = 1 and position() != last()]/text() | //comment() | /)[2]/..",
+    "//*[lang('en')]/preceding-sibling::node()[1]/following::*/ancestor-or-self::*/processing-instruction('f')",
+    "concat(substring(., -1.5, 1e2), translate(name(*), 'aé', 'b'), round(sum(//@*) div 3) mod 2, $v)",
+]
 TIME_ZONES = ["Europe/Berlin", "-5.5", "<+03>-3", "CET-1CEST,M3.5.0,M10.5.0/3", "A167B-2:30:15,J60/-25,365", "interval '2 hours'"]

@@ -16,6 +16,8 @@ from .samples import (
     STATEMENTS,
     TIME_ZONES,
     VALUES,
+    XPATH_DOCUMENT,
+    XPATHS,
     pgp_messages,
     slt_statements,
 )
@@ -283,6 +285,8 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "time-zones": parameter(b"SELECT timezone($1, now()), timezone($1, localtimestamp), set_config('timezone', $1, true)", TIME_ZONES),
     "pgp-messages": parameter(b"SELECT pgp_sym_decrypt(decode($1, 'hex'), 'key')", pgp_messages()),
     "pgp-armor": parameter(b"SELECT dearmor($1), pgp_armor_headers($1)", [PGP_ARMOR]),
+    "xpaths": parameter(b"SELECT xpath($1, '%s', '{{p,urn:p}}')" % XPATH_DOCUMENT.encode(), XPATHS),
+    "xpath-documents": parameter(b"SELECT xpath('//node() | //@*', $1::text::xml)", [XPATH_DOCUMENT, *VALUES["xml"]]),
     "statements": statements,
     "templates": templates,
 }

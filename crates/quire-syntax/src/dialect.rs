@@ -72,6 +72,7 @@ macro_rules! dialect {
                 typed_constant(parser)
                     .or_else(|| constant_or_column(parser))
                     .or_else(|| sql_json::function(parser))
+                    .or_else(|| xml_exists(parser))
                     .or_else(|| plain_name(parser))
                     .or_else(|| negated_name(parser))
                     .or_else(|| prefix_operation(parser))
@@ -282,6 +283,34 @@ fn plain_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
             | Token::Placeholder(_)
     );
     (!says_more).then(|| parser.parse_identifier().map(Expr::Identifier))
+}
+
+/// Parses `XMLEXISTS(path PASSING [BY REF] document [BY REF])` into a call of the built-in function. BY VALUE means the same as BY REF.
+fn xml_exists(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    use Keyword as K;
+    let Token::Word(word) = &parser.peek_token_ref().token else { return None };
+    if word.quote_style.is_some() || !word.value.eq_ignore_ascii_case("xmlexists") || parser.peek_nth_token_ref(1).token != Token::LParen {
+        return None;
+    }
+    // A call without PASSING may be of a user's function.
+    let mut depth = 1;
+    let stop = ahead(parser).skip(2).find(|token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        depth == 0 || (depth == 1 && keyword(token) == K::PASSING)
+    });
+    let has_passing = stop.is_some_and(|token| keyword(token) == K::PASSING);
+    has_passing.then(|| {
+        let span = parser.next_token().span;
+        parser.advance_token();
+        let path = parser.parse_expr()?;
+        parser.expect_keyword_is(K::PASSING)?;
+        let _ = parser.parse_keywords(&[K::BY, K::REF]) || parser.parse_keywords(&[K::BY, K::VALUE]);
+        let document = parser.parse_expr()?;
+        let _ = parser.parse_keywords(&[K::BY, K::REF]) || parser.parse_keywords(&[K::BY, K::VALUE]);
+        parser.expect_token(&Token::RParen)?;
+        let name = vec![Ident::with_span(span, "pg_catalog"), Ident::with_span(span, "xmlexists")];
+        Ok(Expr::Function(marks::plain_call(name, vec![path, document])))
+    })
 }
 
 /// Parses `NOT exists` where `exists` is the name of a column or variable.

@@ -16,6 +16,7 @@ pub(crate) mod trigram_terms;
 pub(crate) mod trigrams;
 pub(crate) mod unicode;
 mod xml;
+mod xpath;
 
 pub use patterns::{like_pattern, similar_pattern};
 
@@ -31,6 +32,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(unicode::udfs());
     all.extend(strings::udfs());
     all.extend(xml::udfs());
+    all.extend(xpath::udfs());
     all.extend(text_search::udfs());
     all.extend(search_parts::udfs());
     all.extend(collations::udfs());
