@@ -55,6 +55,11 @@ def features(args: argparse.Namespace) -> str:
     return f"{len(args.features)} schemas have moved"
 
 
+def has_equal_rows(stage: Stage, view: str) -> bool:
+    query = f"SELECT whole::text FROM {view} whole"
+    return sorted(stage.source.values(query)) == sorted(stage.target.values(query))
+
+
 def adventureworks(args: argparse.Namespace) -> str:
     """Nothing may be left out, unless SKIP_UNSUPPORTED=on allows it for objects other than tables, rows, constraints and indexes."""
     require(args.adventureworks, "no package has AdventureWorks: name its script, as in ADVENTUREWORKS=install.sql")
@@ -67,6 +72,8 @@ def adventureworks(args: argparse.Namespace) -> str:
         stage.expect_equal()
         constraints, views = (sorted(set(source.values(query)) - set(target.values(query))) for query in (CONSTRAINTS, VIEWS))
         require(not constraints, f"Quire lacks {', '.join(constraints)}")
+        differing = [view for view in source.values(VIEWS) if view not in views and not has_equal_rows(stage, view)]
+        require(not differing, f"other rows in {', '.join(differing)}")
         tables = source.values(TABLES)
         rows = sum(source.values(f"SELECT count(*) FROM ONLY {table}")[0] for table in tables)
     return f"{len(tables)} tables with {rows} rows are equal; views left out: {', '.join(views) or 'none'}"
