@@ -23,7 +23,7 @@ use crate::ddl::tables::cluster::run_cluster;
 use crate::ddl::tables::partitions::attach_index;
 use crate::ddl::text_objects::change_text_object;
 use crate::ddl::triggers::change_trigger;
-use crate::ddl::types::domains::{alter_domain, create_domain};
+use crate::ddl::types::domains::{alter_domain, create_domain, drop_domains};
 use crate::ddl::types::user_types::alter_type_further;
 use crate::ddl::views::alter_view;
 use crate::dml::constraints::set_constraints::set_constraints;
@@ -62,6 +62,9 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::AlterTable(alter) => Box::pin(alter_table_further(cx, alter, transaction)).await,
         PgStatement::CreateDomain(create) => Box::pin(create_domain(cx, create, transaction)).await,
         PgStatement::AlterDomain { name, action } => Box::pin(alter_domain(cx, name, action, transaction)).await,
+        PgStatement::DropDomains { names, if_exists, cascade } => {
+            Box::pin(drop_domains(cx, names, *if_exists, *cascade, transaction)).await
+        }
         PgStatement::AlterType { name, action } => alter_type_further(cx, name, action, transaction),
         PgStatement::DropIndexes(drop) => drop_indexes(cx, drop, transaction),
         PgStatement::AlterIndex { name, if_exists, action } => alter_index(cx, name, *if_exists, action, transaction),

@@ -25,7 +25,6 @@ use crate::ddl::pg_statements::run_pg;
 use crate::ddl::relations::{create_schema, create_table, create_view};
 use crate::ddl::tables::alter_table::alter_table;
 use crate::ddl::tables::truncate::truncate_tables;
-use crate::ddl::types::domains::drop_domain;
 use crate::ddl::types::user_types::{alter_type, create_type};
 use crate::dml::call_statement::{bind_call, call_in, call_procedure};
 use crate::dml::constraints::error_values::with_readable_values;
@@ -248,7 +247,6 @@ impl Session {
         cancel::check()?;
         match statement {
             Statement::Lock(lock) => Box::pin(lock_tables(&mut self.statement, &lock, transaction)).await,
-            Statement::DropDomain(dropped) => Box::pin(drop_domain(&mut self.statement, dropped, transaction)).await,
             Statement::CreateTable(create) => Box::pin(create_table(&mut self.statement, create, transaction)).await,
             Statement::CreateIndex(create) => Box::pin(create_index(&mut self.statement, create, transaction)).await,
             Statement::CreateView(create) if create.materialized => {

@@ -109,6 +109,12 @@ pub enum PgStatement {
         name: ObjectName,
         action: DomainAction,
     },
+    /// DROP DOMAIN, for which sqlparser takes only one name.
+    DropDomains {
+        names: Vec<ObjectName>,
+        if_exists: bool,
+        cascade: bool,
+    },
     AlterType {
         name: ObjectName,
         action: TypeAction,
@@ -421,6 +427,9 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
         PgStatement::CreateDomain(Box::new(user_types::create_domain(&mut reader)?))
     } else if begins(["ALTER", "DOMAIN"]) {
         PgStatement::AlterDomain { name: reader.name()?, action: user_types::alter_domain(&mut reader)? }
+    } else if begins(["DROP", "DOMAIN"]) {
+        let if_exists = reader.words(&["IF", "EXISTS"]);
+        PgStatement::DropDomains { names: reader.list(TokenReader::name)?, if_exists, cascade: reader.is_cascade() }
     } else if begins(["ALTER", "TYPE"]) {
         let name = reader.name()?;
         match user_types::alter_type(&mut reader)? {

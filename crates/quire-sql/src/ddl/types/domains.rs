@@ -11,7 +11,7 @@ use quire_syntax::statements::user_types::{CreateDomain, DomainAction};
 use quire_types::{
     CatalogChange, ColumnDef, ColumnId, CommentTarget, DomainDef, Rights, RightsTarget, TableDef, TypeChange, TypeDef, TypeKind,
 };
-use sqlparser::ast::{ColumnOption, DropBehavior, DropDomain, Expr, Ident, ObjectName};
+use sqlparser::ast::{ColumnOption, Expr, Ident, ObjectName};
 
 use crate::SqlError;
 use crate::ddl::collation_level::log_keeps_collations;
@@ -257,17 +257,19 @@ async fn check_values(cx: &mut StatementContext, table: &TableDef, column: &Colu
     Ok(())
 }
 
-pub(crate) async fn drop_domain(
+pub(crate) async fn drop_domains(
     cx: &mut StatementContext,
-    dropped: DropDomain,
+    names: &[ObjectName],
+    if_exists: bool,
+    cascade: bool,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
-    let cascade = dropped.drop_behavior == Some(DropBehavior::Cascade);
     let path = cx.search_path();
-    let names: [ObjectName; 1] = [dropped.name];
-    if let Some(ty) = cx.resolver(transaction, &path).find_type(&names[0])?.filter(|ty| ty.domain().is_none()) {
-        return Err(not_a_domain(&ty.name));
+    for name in names {
+        if let Some(ty) = cx.resolver(transaction, &path).find_type(name)?.filter(|ty| ty.domain().is_none()) {
+            return Err(not_a_domain(&ty.name));
+        }
     }
-    drop_types(cx, &names, dropped.if_exists, cascade, transaction).await?;
+    drop_types(cx, names, if_exists, cascade, transaction).await?;
     Ok(Response::Complete("DROP DOMAIN".into()))
 }
