@@ -419,7 +419,8 @@ fn checks(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         for constraint in &table.constraints {
             let ConstraintKind::Check(sql) = &constraint.kind else { continue };
             let mut row = constraint_name(catalog, table, &constraint.name);
-            row.insert("check_clause", text(format!("({})", definitions::condition(seen.cell, table, sql, false))));
+            let condition = definitions::condition(seen.cell, table, sql, false);
+            row.insert("check_clause", text(if seen.version == PostgresVersion::V18 { condition } else { format!("({condition})") }));
             rows.push(row);
         }
         for (name, column) in not_null_checks(seen, table) {
