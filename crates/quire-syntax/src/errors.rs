@@ -26,6 +26,8 @@ pub fn parser_error(error: &ParserError, sql: &str) -> SqlError {
 }
 
 const AT_END: &str = "syntax error at end of input";
+/// The start of the parser's message about an unknown name after FORMAT JSON ENCODING, which is not a syntax error.
+pub(crate) const UNKNOWN_JSON_ENCODING: &str = "unrecognized JSON encoding: ";
 
 /// Converts a sqlparser error to 42601, at the line and column that sqlparser reports.
 pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
@@ -36,6 +38,9 @@ pub(crate) fn syntax_error(error: &ParserError) -> SqlError {
     // After a cancellation the parser may have backtracked and failed with another message.
     if quire_kit::cancel::check().is_err() {
         return SqlError::cancelled();
+    }
+    if text.starts_with(UNKNOWN_JSON_ENCODING) {
+        return SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, text);
     }
     let found = text.split("found: ").nth(1).map(|f| f.split(" at Line").next().unwrap_or(f).trim().to_string());
     let message = match found.as_deref() {

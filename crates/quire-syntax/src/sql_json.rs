@@ -7,6 +7,7 @@ use sqlparser::ast::{DataType, Expr, Function, FunctionArgumentClause, FunctionA
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use crate::errors::UNKNOWN_JSON_ENCODING;
 use crate::marks::{self, ParsedJsonPart as Part};
 
 type Result<T> = std::result::Result<T, ParserError>;
@@ -175,7 +176,7 @@ fn value(parser: &mut Parser) -> Result<Part> {
 fn format(parser: &mut Parser, part: &mut Part) -> Result<()> {
     let encodings = [("UTF8", JsonOption::Utf8), ("UTF16", JsonOption::WideEncoding), ("UTF32", JsonOption::WideEncoding)];
     if choose(parser, part, &[("FORMAT JSON", JsonOption::Format)]) && take(parser, "ENCODING") && !choose(parser, part, &encodings) {
-        return parser.expected_ref("an encoding", parser.peek_token_ref());
+        return Err(ParserError::ParserError(format!("{UNKNOWN_JSON_ENCODING}{}", name(parser)?.unwrap_or_default())));
     }
     Ok(())
 }

@@ -194,7 +194,7 @@ impl Binder<'_> {
         Ok([options, name, Expr::text(&held.name(), Type::TEXT), typed, path, on_empty, on_error])
     }
 
-    /// Binds the expression after DEFAULT for an event, as a value of the result's base type.
+    /// Binds the expression after DEFAULT for an event, as a value of the result's base type or as `jsonb`, which the kernel converts.
     fn json_default(&mut self, part: &JsonPart, event: JsonEvent, ty: Type) -> Result<Expr> {
         let (Some(JsonBehavior::Default), Some(written)) = (part.options.behavior(event), part.defaults[event as usize]) else {
             return Ok(no_value());
@@ -211,7 +211,18 @@ impl Binder<'_> {
         if self.set_call_in(&value).is_some() {
             return Err(at.error(sqlstate::DATATYPE_MISMATCH, "DEFAULT expression must not return a set"));
         }
-        let context = if self.can_coerce(from, base, CastContext::Assignment) { CastContext::Assignment } else { CastContext::Explicit };
+        if from.is(Type::JSONB) {
+            return Ok(value);
+        }
+        // The kernel checks the result's domain, and only for a row that needs the default.
+        let value = match value.kind {
+            ExprKind::Cast(inner, _) if from == ty && inner.ty == base => *inner,
+            kind @ ExprKind::Cast(..) if from == ty => Expr { kind, ty: base, at },
+            kind => Expr { kind, ty: from, at },
+        };
+        // An explicit cast would cut a string or a bit string that is too long.
+        let assigns = matches!(base.category(self.catalog), b'S' | b'V') || self.can_coerce(from, base, CastContext::Assignment);
+        let context = if assigns { CastContext::Assignment } else { CastContext::Explicit };
         self.coerce(value, base, context)?.ok_or_else(|| {
             let (from, to) = (self.shown(from), self.shown(ty));
             at.error(sqlstate::CANNOT_COERCE, format!("cannot cast behavior expression of type {from} to {to}"))

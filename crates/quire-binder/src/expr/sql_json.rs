@@ -173,6 +173,10 @@ impl Binder<'_> {
         else {
             return Err(malformed());
         };
+        let not_one_column = || at.error(sqlstate::SYNTAX_ERROR, "subquery must return only one column");
+        if rows.body.as_select().is_some_and(|select| select.projection.is_empty()) {
+            return Err(not_one_column());
+        }
         let ast::SetExpr::Select(select) = outer.body.as_mut() else { return Err(malformed()) };
         let select = select.as_mut();
         let (Some(ast::SelectItem::UnnamedExpr(element)), Some(ast::TableFactor::Derived { subquery, .. })) =
@@ -192,7 +196,7 @@ impl Binder<'_> {
                 width.is_none()
             });
         }
-        if width == Some(1) { Ok(value.at(at)) } else { Err(at.error(sqlstate::SYNTAX_ERROR, "subquery must return only one column")) }
+        if width == Some(1) { Ok(value.at(at)) } else { Err(not_one_column()) }
     }
 }
 

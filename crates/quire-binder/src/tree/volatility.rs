@@ -1,8 +1,8 @@
 //! Computes the volatility of expressions.
 
-use quire_types::Catalog;
 use quire_types::function_properties::Property;
-use quire_types::json::sql_json::JsonFunction;
+use quire_types::json::sql_json::{ENTRY_WIDTH, JsonFunction, JsonOption, JsonOptions};
+use quire_types::{Catalog, SqlType};
 
 use crate::Type;
 use crate::builtins::{self, Signature, type_info};
@@ -40,22 +40,49 @@ impl Expr {
 }
 
 fn of_builtin(signature: &Signature, args: &[Expr], catalog: &Catalog) -> Volatility {
-    let is_sql_json = JsonFunction::computed_by(signature.name).is_some();
-    if !signature.properties.has(Property::CastsToText) && !is_sql_json {
-        return signature.volatility;
+    match JsonFunction::computed_by(signature.name) {
+        Some(function @ (JsonFunction::Exists | JsonFunction::Value | JsonFunction::Query | JsonFunction::Table)) => {
+            of_json_paths(function, args, catalog)
+        }
+        None if !signature.properties.has(Property::CastsToText) => signature.volatility,
+        // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed. The constructors of SQL/JSON
+        // also convert their arguments through text, and have a NULL of their result's type among them.
+        _ => args.iter().map(|arg| of_cast(arg.ty, Type::TEXT, catalog)).fold(Volatility::Immutable, Ord::max),
     }
-    if is_sql_json && args.iter().any(may_read_time_zone) {
-        return Volatility::Stable;
-    }
-    // PostgreSQL inlines these functions, which only add a cast to `text`. So `id || 'x'` may be indexed. The constructs of SQL/JSON also
-    // convert their arguments through text, and have a NULL of their result's type among them.
-    args.iter().map(|arg| of_cast(arg.ty, Type::TEXT, catalog)).fold(Volatility::Immutable, Ord::max)
 }
 
-/// Whether an argument is a JSON path that may convert a date or time by the session's time zone.
-fn may_read_time_zone(argument: &Expr) -> bool {
-    let is_plain = |path: &str| [".datetime(", ".date(", ".time(", ".time_tz(", ".timestamp"].iter().all(|method| !path.contains(method));
-    argument.ty.is(Type::JSONPATH) && !matches!(argument.as_constant(), Some(Constant::Text(path)) if is_plain(path))
+/// Returns the volatility of an SQL/JSON construct with a path. It is stable if it may compare a date or time that has a time zone with one
+/// that has none, or if it may show one in the session's style.
+fn of_json_paths(function: JsonFunction, args: &[Expr], catalog: &Catalog) -> Volatility {
+    let (mut greatest, mut moments) = (Volatility::Immutable, vec![]);
+    for entry in args.get(1..).unwrap_or_default().chunks(ENTRY_WIDTH) {
+        let [options, _, _, value, path, ..] = entry else { return Volatility::Stable };
+        let is_variable = matches!(options.as_constant(), Some(Constant::Integer(bits)) if JsonOptions(*bits).has(JsonOption::Passing));
+        match value.ty.sql_type(catalog) {
+            Some(SqlType::Date | SqlType::Time | SqlType::Timestamp) if is_variable => moments.push(Some(false)),
+            Some(SqlType::Timetz | SqlType::Timestamptz) if is_variable => moments.push(Some(true)),
+            _ => greatest = greatest.max(of_cast(value.ty, Type::TEXT, catalog)),
+        }
+        if path.ty.is(Type::JSONPATH) {
+            let Some(Constant::Text(path)) = path.as_constant() else { return Volatility::Stable };
+            if [".date(", ".time(", ".time_tz(", ".timestamp(", ".timestamp_tz("].iter().any(|method| path.contains(method)) {
+                return Volatility::Stable;
+            }
+            moments.extend(path.split(".datetime(").skip(1).map(has_time_zone));
+        }
+    }
+    let are_alike = moments.windows(2).all(|pair| pair[0].is_some() && pair[0] == pair[1]);
+    let shows_moments = matches!(function, JsonFunction::Value | JsonFunction::Table) && !moments.is_empty();
+    if are_alike && !shows_moments { greatest } else { Volatility::Stable }
+}
+
+/// Whether the values of the method `.datetime()` have a time zone, by the text of a path after the method's opening parenthesis. Returns
+/// `None` if the method's pattern does not tell.
+fn has_time_zone(rest: &str) -> Option<bool> {
+    let pattern = rest.strip_prefix('"')?.split_once('"')?.0.to_uppercase();
+    let has_zone = pattern.contains("TZ") || pattern.contains("OF");
+    // A backslash may escape the quote that seems to end the pattern.
+    (!pattern.contains('\\') && (!has_zone || pattern.contains("HH"))).then_some(has_zone)
 }
 
 fn of_cast(from: Type, to: Type, catalog: &Catalog) -> Volatility {

@@ -132,7 +132,10 @@ fn array(call: &Call) -> Result<ArrayRef> {
 fn joined<'m>(members: impl Iterator<Item = (Option<&'m str>, Option<&'m str>)>, is_unique: bool, is_jsonb: bool) -> Row<String> {
     let (mut seen, mut shown) = (HashSet::new(), vec![]);
     for (key, value) in members {
-        let key = key.ok_or_else(|| SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"))?;
+        let key = key.ok_or_else(|| match is_jsonb {
+            true => SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "field name must not be null"),
+            false => SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"),
+        })?;
         if is_unique && !seen.insert(key) {
             return Err(duplicate_key(Some(key).filter(|_| !is_jsonb)));
         }
@@ -173,27 +176,29 @@ fn gathered_array(call: &Call) -> Result<ArrayRef> {
 }
 
 /// Returns what JSON_OBJECTAGG gathers: a letter for the options, the key, and the value on a further line unless it is left out. A NULL
-/// key gives NULL, and fails only if the row passes the aggregate's FILTER.
+/// key is left out, and fails only if the row passes the aggregate's FILTER.
 fn member(call: &Call) -> Result<ArrayRef> {
     let letter = match (has(call, JsonOption::UniqueKeys), returns_jsonb(call)) {
-        (false, _) => '-',
+        (false, false) => '-',
+        (false, true) => 'j',
         (true, false) => 'u',
         (true, true) => 'b',
     };
     let null = (!has(call, JsonOption::AbsentOnNull)).then_some("null");
     call.texts(keys(call, FIRST)?.into_iter().zip(values(call, FIRST + 1)?).map(|(key, value)| {
         let value = value.as_deref().or(null).map(|value| format!("\n{value}")).unwrap_or_default();
-        Ok(key.map(|key| format!("{letter}{key}{value}")))
+        Ok(Some(format!("{letter}{}{value}", key.unwrap_or_default())))
     }))
 }
 
 fn gathered_object(call: &Call) -> Result<ArrayRef> {
     call.texts(each1(list_of_texts(&call.arrays[0])?, |gathered| {
         let letter = gathered.iter().flatten().next().and_then(|member| member.chars().next());
-        let members = gathered.iter().map(|member| match member.as_deref().and_then(|member| member.get(1..)) {
-            Some(member) => member.split_once('\n').map_or((Some(member), None), |(key, value)| (Some(key), Some(value))),
-            None => (None, None),
+        let members = gathered.iter().map(|member| {
+            let member = member.as_deref().and_then(|member| member.get(1..)).unwrap_or_default();
+            let (key, value) = member.split_once('\n').map_or((member, None), |(key, value)| (key, Some(value)));
+            (Some(key).filter(|key| !key.is_empty()), value)
         });
-        Ok(joined(members, letter != Some('-'), letter == Some('b'))?.map(|members| format!("{{ {members} }}")))
+        Ok(joined(members, matches!(letter, Some('u' | 'b')), matches!(letter, Some('j' | 'b')))?.map(|members| format!("{{ {members} }}")))
     }))
 }

@@ -16,6 +16,7 @@ mod strict_aggregates;
 
 pub use building::as_json;
 pub use document_parts::{MemberOfDocument, member_of_document, members_contained, part_of_document};
+pub use json_path::queries::{DomainCheck, json_paths_within_domains};
 pub use path_conditions::path_by_members;
 
 /// Returns the scalar functions of `json`, `jsonb` and `hstore`.

@@ -32,7 +32,7 @@ impl Lowering<'_> {
             args.insert(0, Value::text(signature.name));
             return self.named(VARIADIC, false, args, ty);
         }
-        self.builtin(Builtin::of(signature), args, &call.columns, ty)
+        self.builtin(Builtin::of(signature), args, &call.columns, ty).and_then(|value| self.with_json_domains(call, value))
     }
 
     /// Lowers an operator that [`crate::lower::expr`] does not compute itself to a call of its kernel.

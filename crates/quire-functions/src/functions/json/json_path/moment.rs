@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use quire_error::SqlError;
+use quire_types::SqlType;
 use quire_values::datetime::{days_from_civil, local_to_utc, write_date, write_time};
 use quire_values::json::MomentType;
 use quire_values::{Style, TimeContext};
@@ -118,6 +119,16 @@ impl Moment {
         let (Date(micros) | Time(micros) | Timetz(micros, _) | Timestamp(micros) | Timestamptz(micros, _)) = &mut self;
         *micros = micros.saturating_add(step / 2).div_euclid(step) * step;
         self
+    }
+
+    pub(super) fn sql_type(self) -> SqlType {
+        match self {
+            Date(_) => SqlType::Date,
+            Time(_) => SqlType::Time,
+            Timetz(..) => SqlType::Timetz,
+            Timestamp(_) => SqlType::Timestamp,
+            Timestamptz(..) => SqlType::Timestamptz,
+        }
     }
 
     pub(super) fn type_name(self) -> &'static str {

@@ -4,20 +4,20 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray, new_null_array};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::Result;
-use datafusion::logical_expr::{ScalarUDF, Volatility};
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_types::json::sql_json::{ENTRY_WIDTH, JsonBehavior, JsonEvent, JsonFunction, JsonOption, JsonOptions};
 use quire_values::json::{self, Path, array, canonical, kind, object, plain, quoted};
-use quire_values::{TimeContext, parse_text};
+use quire_values::{TimeContext, parse_text, text_of};
 
 use super::moment::Moment;
 use super::run::{Item, PathError, Patterns, Run};
 use crate::functions::base::column_builders::Row;
-use crate::functions::base::native::{Call, sql_error};
+use crate::functions::base::native::{Call, invoke, sql_error};
 use crate::functions::base::overloads::{Function, Kind, ResultType, variadic};
 use crate::functions::json::building::as_json;
 use crate::functions::json::input_texts::input_text;
@@ -26,21 +26,39 @@ use crate::functions::text::basic::outputs;
 /// The most bytes of rows that JSON_TABLE makes of one document. Nested paths can multiply the rows, and all are held at once.
 const TABLE_BYTES_MAX: usize = 256 << 20;
 
+/// Checks values against the constraints of the domains in their type.
+pub type DomainCheck = Box<dyn Fn(&ArrayRef) -> std::result::Result<(), SqlError> + Send + Sync>;
+
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let function = |name: &'static str, gives: ResultType, run: fn(&Call) -> Result<ArrayRef>| {
         Function::of(name, Volatility::Stable, vec![variadic(&[Kind::Jsonb, Kind::Any], gives, run)])
     };
-    let of_value = |construct: JsonFunction| function(construct.internal_name(), ResultType::Is(Kind::Text), value);
+    let of_value = |construct: JsonFunction| function(construct.internal_name(), ResultType::Is(Kind::Text), |call| value(call, &[]));
     vec![
         of_value(JsonFunction::Exists),
         of_value(JsonFunction::Value),
         of_value(JsonFunction::Query),
-        function("quire_rows_of_quire_sql_json_table", ResultType::List(Kind::Text), table),
+        function("quire_rows_of_quire_sql_json_table", ResultType::List(Kind::Text), |call| table(call, &[])),
     ]
+}
+
+/// Runs the kernel of a construct whose results have domains, so that ON ERROR also covers their constraints. `checks` has an item for
+/// each entry.
+pub fn json_paths_within_domains(
+    function: JsonFunction,
+    args: &ScalarFunctionArgs,
+    checks: &[Option<DomainCheck>],
+) -> Result<ColumnarValue> {
+    invoke(args, Volatility::Stable, |mut call| {
+        call.arrays[0] = arrow::compute::cast(&call.arrays[0], &DataType::Utf8View)?;
+        if function == JsonFunction::Table { table(&call, checks) } else { value(&call, checks) }
+    })
 }
 
 /// One entry of a call, with its arguments for all rows of the batch.
 struct Entry {
+    /// The entry's index among all entries of its call.
+    place: usize,
     options: JsonOptions,
     /// The name of a variable, or of a column of JSON_TABLE.
     name: Option<String>,
@@ -51,6 +69,8 @@ struct Entry {
     paths: StringViewArray,
     /// The texts of the defaults for ON EMPTY and ON ERROR.
     defaults: [StringViewArray; 2],
+    /// Whether each default is `jsonb`, which is converted like a selected item.
+    are_defaults_jsonb: [bool; 2],
 }
 
 fn text_at(texts: &StringViewArray, row: usize) -> Option<&str> {
@@ -71,13 +91,18 @@ fn entries(call: &Call) -> Result<Vec<Entry>> {
         };
         let options = JsonOptions(options.values().first().copied().unwrap_or_default());
         let (value, field) = (&call.arrays[at + 3], &call.fields[at + 3]);
+        // A path has no time zone to show a `timestamptz` in, so it uses UTC.
+        let utc = TimeContext::unknown();
+        let shown_in = if SqlType::of_field(field) == Some(SqlType::Timestamptz) { &utc } else { call.time_context };
         Ok(Entry {
+            place: at / ENTRY_WIDTH,
             options,
             name: text_at(&texts(at + 1)?, 0).map(String::from),
             ty: text_at(&texts(at + 2)?, 0).and_then(SqlType::parse_name).or_else(|| SqlType::of_field(field)).unwrap_or(SqlType::Text),
-            values: if options.has(JsonOption::Passing) { as_json(value, field, call.time_context)? } else { vec![] },
+            values: if options.has(JsonOption::Passing) { as_json(value, field, shown_in)? } else { vec![] },
             paths: texts(at + 4)?,
             defaults: [default(at + 5)?, default(at + 6)?],
+            are_defaults_jsonb: [at + 5, at + 6].map(|at| SqlType::of_field(&call.fields[at]) == Some(SqlType::Jsonb)),
         })
     };
     (1..call.arrays.len()).step_by(ENTRY_WIDTH).map(entry).collect()
@@ -91,11 +116,12 @@ struct Evaluation<'a> {
     variables: &'a str,
     moments: &'a [(&'a str, Moment)],
     patterns: &'a Patterns,
+    checks: &'a [Option<DomainCheck>],
     time_context: &'a TimeContext<'a>,
 }
 
 /// Calls `of` for each row that has a document, with the entries that are no variables.
-fn each<R>(call: &Call, of: impl Fn(&Evaluation<'_>, &[Entry], &str) -> Row<R>) -> Result<Vec<Option<R>>> {
+fn each<R>(call: &Call, checks: &[Option<DomainCheck>], of: impl Fn(&Evaluation<'_>, &[Entry], &str) -> Row<R>) -> Result<Vec<Option<R>>> {
     let (variables, entries): (Vec<Entry>, Vec<Entry>) =
         entries(call)?.into_iter().partition(|entry| entry.options.has(JsonOption::Passing));
     let names: Vec<&str> = variables.iter().map(|variable| variable.name.as_deref().unwrap_or_default()).collect();
@@ -118,8 +144,15 @@ fn each<R>(call: &Call, of: impl Fn(&Evaluation<'_>, &[Entry], &str) -> Row<R>) 
         let values = canonical(&object(members)).map_err(sql_error)?;
         let moments: Vec<(&str, Moment)> =
             names.iter().zip(&variables).filter_map(|(name, variable)| Some((*name, moment_of(variable, row)?))).collect();
-        let evaluation =
-            Evaluation { row, paths: &paths, variables: &values, moments: &moments, patterns: &patterns, time_context: call.time_context };
+        let evaluation = Evaluation {
+            row,
+            paths: &paths,
+            variables: &values,
+            moments: &moments,
+            patterns: &patterns,
+            checks,
+            time_context: call.time_context,
+        };
         rows.push(of(&evaluation, &entries, document).map_err(sql_error)?);
     }
     Ok(rows)
@@ -131,14 +164,15 @@ fn moment_of(variable: &Entry, row: usize) -> Option<Moment> {
     Moment::read(&plain(variable.values[row].as_deref().filter(|_| is_moment)?))
 }
 
-fn value(call: &Call) -> Result<ArrayRef> {
-    let rows = each(call, |evaluation, entries, document| entries.first().map_or(Ok(None), |entry| evaluation.value(entry, document)))?;
+fn value(call: &Call, checks: &[Option<DomainCheck>]) -> Result<ArrayRef> {
+    let rows =
+        each(call, checks, |evaluation, entries, document| entries.first().map_or(Ok(None), |entry| evaluation.value(entry, document)))?;
     call.texts(rows.into_iter().map(Ok))
 }
 
 /// Computes the rows of JSON_TABLE. Each is a JSON array with the input text of each column.
-fn table(call: &Call) -> Result<ArrayRef> {
-    let rows = each(call, |evaluation, entries, document| {
+fn table(call: &Call, checks: &[Option<DomainCheck>]) -> Result<ArrayRef> {
+    let rows = each(call, checks, |evaluation, entries, document| {
         let raises = entries.first().is_some_and(|root| root.options.behavior(JsonEvent::Error) == Some(JsonBehavior::Error));
         let mut table = Table { entries, raises, cells: vec![None; entries.len()], rows: vec![], bytes: 0 };
         table.add_rows(evaluation, 0, document)?;
@@ -149,6 +183,11 @@ fn table(call: &Call) -> Result<ArrayRef> {
 
 fn soft(error: SqlError) -> PathError {
     PathError { error, is_fatal: false }
+}
+
+/// Whether ON ERROR leaves an error alone. The classes from 50 on are those of cancellations and limits.
+fn is_uncaught(fault: &PathError) -> bool {
+    fault.is_fatal || fault.error.code.starts_with('5')
 }
 
 impl Evaluation<'_> {
@@ -167,23 +206,31 @@ impl Evaluation<'_> {
         } else {
             match run.all() {
                 Ok(found) if found.is_empty() => return self.behave(entry, JsonEvent::Empty, no_item(entry)),
-                Ok(found) if entry.options.has(JsonOption::Value) => scalar(entry, found).map_err(soft),
+                Ok(found) if entry.options.has(JsonOption::Value) => scalar(entry, found, self.time_context).map_err(soft),
                 Ok(found) => self.query(entry, found).map_err(soft),
                 Err(fault) => Err(fault),
             }
         };
-        match selected.and_then(|text| self.checked(text, entry.ty).map_err(soft)) {
+        match selected.and_then(|text| self.checked(text, entry)) {
             Ok(text) => Ok(text),
-            // The classes from 50 on are those of cancellations and limits.
-            Err(fault) if fault.is_fatal || fault.error.code.starts_with('5') => Err(fault.error),
+            Err(fault) if is_uncaught(&fault) => Err(fault.error),
             Err(fault) => self.behave(entry, JsonEvent::Error, fault.error),
         }
     }
 
-    /// Fails if a text is no valid input of its type.
-    fn checked(&self, text: Option<String>, ty: SqlType) -> Row<String> {
-        if let Some(text) = text.as_deref().filter(|_| ty != SqlType::Text) {
-            parse_text(ty, text, self.time_context)?;
+    /// Fails if a text is no valid input of its entry's type, or if the value breaks a constraint of a domain.
+    fn checked(&self, text: Option<String>, entry: &Entry) -> std::result::Result<Option<String>, PathError> {
+        let check = self.checks.get(entry.place).and_then(Option::as_ref);
+        if check.is_none() && (text.is_none() || entry.ty == SqlType::Text) {
+            return Ok(text);
+        }
+        let value = match &text {
+            Some(text) => parse_text(entry.ty, text, self.time_context).map_err(|error| soft(error.into()))?,
+            None => new_null_array(&entry.ty.arrow(), 1),
+        };
+        if let Some(check) = check {
+            // A condition that cannot be computed is not a violation, which has the class 23.
+            check(&value).map_err(|error| PathError { is_fatal: !error.code.starts_with("23"), error })?;
         }
         Ok(text)
     }
@@ -205,10 +252,27 @@ impl Evaluation<'_> {
 
     /// Converts JSON to input text of a type. Only arrays and rows are not read from the JSON text itself.
     fn input(&self, value: &str, ty: SqlType) -> Row<String> {
-        if matches!(ty, SqlType::Array(_) | SqlType::Composite(_)) && kind(value) != json::Kind::String {
-            return Ok(input_text(value, ty, self.time_context)?);
+        match (ty, kind(value)) {
+            (SqlType::Array(_), json::Kind::Array) | (SqlType::Composite(_), json::Kind::Object) => {
+                Ok(input_text(value, ty, self.time_context)?)
+            }
+            (SqlType::Array(_), _) => Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, "expected JSON array")),
+            (SqlType::Composite(_), found) => {
+                let what = if found == json::Kind::Array { "an array" } else { "a scalar" };
+                Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("cannot call populate_composite on {what}")))
+            }
+            _ => Ok(Some(value.to_string())),
         }
-        Ok(Some(value.to_string()))
+    }
+
+    /// Returns the input text of an entry's expression after DEFAULT.
+    fn default_of(&self, entry: &Entry, event: JsonEvent) -> Row<String> {
+        let Some(text) = text_at(&entry.defaults[event as usize], self.row) else { return Ok(None) };
+        if !entry.are_defaults_jsonb[event as usize] || matches!(entry.ty, SqlType::Json | SqlType::Jsonb) {
+            return Ok(Some(text.to_string()));
+        }
+        let omits_quotes = entry.options.has(JsonOption::Value) || entry.options.has(JsonOption::OmitQuotes);
+        if omits_quotes && kind(text) == json::Kind::String { Ok(Some(plain(text).into_owned())) } else { self.input(text, entry.ty) }
     }
 
     /// Returns what an entry yields for an event. `error` is raised if the behavior is ERROR.
@@ -217,15 +281,18 @@ impl Evaluation<'_> {
         let behavior = entry.options.behavior(event).unwrap_or(usual);
         let text = match behavior {
             JsonBehavior::Error => return Err(error),
-            JsonBehavior::Null | JsonBehavior::Unknown => return Ok(None),
-            JsonBehavior::Default => return Ok(text_at(&entry.defaults[event as usize], self.row).map(String::from)),
+            JsonBehavior::Null | JsonBehavior::Unknown => Ok(None),
+            JsonBehavior::Default => self.default_of(entry, event),
             JsonBehavior::True | JsonBehavior::False => Ok(Some(truth(behavior == JsonBehavior::True, entry.ty))),
             JsonBehavior::EmptyArray => self.input("[]", entry.ty),
             JsonBehavior::EmptyObject => self.input("{}", entry.ty),
         };
-        text.and_then(|text| self.checked(text, entry.ty)).map_err(|cause| {
+        text.map_err(soft).and_then(|text| self.checked(text, entry)).map_err(|cause| {
+            if is_uncaught(&cause) || entry.options.behavior(JsonEvent::Error) == Some(JsonBehavior::Error) {
+                return cause.error;
+            }
             let message = format!("could not coerce {} expression ({}) to the RETURNING type", event.words(), behavior.words());
-            SqlError::new(sqlstate::DATATYPE_MISMATCH, message).with_detail(cause.into_fields().message)
+            SqlError::new(sqlstate::DATATYPE_MISMATCH, message).with_detail(cause.error.into_fields().message)
         })
     }
 }
@@ -245,19 +312,20 @@ fn no_item(entry: &Entry) -> SqlError {
 }
 
 /// Converts the items that the path of JSON_VALUE has selected, which must be one scalar, to input text.
-fn scalar(entry: &Entry, mut found: Vec<Item<'_>>) -> Row<String> {
+fn scalar(entry: &Entry, mut found: Vec<Item<'_>>, time_context: &TimeContext<'_>) -> Row<String> {
     let refused = |code| SqlError::new(code, format!("JSON path expression {} must return single scalar item", place(entry, "VALUE")));
     let (Some(item), true) = (found.pop(), found.is_empty()) else { return Err(refused(sqlstate::MORE_THAN_ONE_SQL_JSON_ITEM)) };
-    let (is_moment, has_zone) =
-        (matches!(item, Item::Moment(_)), matches!(item, Item::Moment(Moment::Timetz(..) | Moment::Timestamptz(..))));
+    let moment_type = if let Item::Moment(moment) = &item { Some(moment.sql_type()) } else { None };
     let value = item.into_json();
     Ok(Some(match kind(&value) {
         json::Kind::Array | json::Kind::Object => return Err(refused(sqlstate::SQL_JSON_SCALAR_REQUIRED)),
         json::Kind::Null => return Ok(None),
         _ if matches!(entry.ty, SqlType::Json | SqlType::Jsonb) => value.into_owned(),
-        json::Kind::String if is_moment => {
-            let text = plain(&value).replacen('T', " ", 1);
-            text.strip_suffix(":00").filter(|_| has_zone).unwrap_or(&text).to_string()
+        json::Kind::String if let Some(ty) = moment_type => {
+            // Only a string shows the session's DateStyle. Other types read ISO 8601, whose offset is never ambiguous.
+            let iso = TimeContext::new(time_context.zone(), 0);
+            let shown_in = if matches!(entry.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) { time_context } else { &iso };
+            text_of(&parse_text(ty, &plain(&value), &iso)?, ty, shown_in)?.as_string_view().value(0).to_string()
         }
         json::Kind::String => plain(&value).into_owned(),
         json::Kind::Bool => value[..1].to_string(),
