@@ -103,6 +103,7 @@ impl Binder<'_> {
         let mut values = args.values;
         let form = CallForm {
             has_keywords: false,
+            is_identity: false,
             is_variadic: args.is_variadic && function.is_variadic(),
             named: places[places.len() - args.names.len()..].to_vec(),
             defaulted: (0..parameters.len()).filter(|place| !places.contains(place)).collect(),

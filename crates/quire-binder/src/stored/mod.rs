@@ -124,7 +124,10 @@ impl Binder<'_> {
         let ty = Type::of_column(column, self.catalog);
         match (&column.generated, &column.default) {
             (Some(Generated::Identity { sequence, .. }), _) => {
-                let next = self.call("nextval", vec![Expr::integer(sequence.0.into(), Type::REGCLASS)], Position::default())?;
+                let mut next = self.call("nextval", vec![Expr::integer(sequence.0.into(), Type::REGCLASS)], Position::default())?;
+                if let ExprKind::Call(call) = &mut next.kind {
+                    call.form.is_identity = true;
+                }
                 self.assign(next, ty, &column.name).map(Some)
             }
             (_, Some(sql)) => self.stored_value(sql, Clause::Default, ty, &column.name).map(Some),

@@ -174,6 +174,8 @@ pub struct CallForm {
     pub named: Vec<usize>,
     /// The indexes of the arguments that were filled in from defaults.
     pub defaulted: Vec<usize>,
+    /// Whether the call is the `nextval` that an identity column stands for. Nobody wrote it, and it needs no privilege on the sequence.
+    pub is_identity: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -29,7 +29,9 @@ const DECIMAL: SqlType = SqlType::Numeric { precision: 38, scale: 16 };
 /// Resolves a call of a DataFusion function for [`quire_binder::Environment::foreign_function`]. Only a stored definition asks for a name
 /// that PostgreSQL has. Internal kernels trust their arguments, so they cannot be called this way.
 pub(crate) fn foreign_signature(state: &SessionState, name: &str, args: &[Expr]) -> Option<ForeignSignature> {
-    if name.starts_with("quire_") || scalar_function(name).is_some() && builtins::functions_named(name).is_empty() {
+    // A second argument of `nextval` is lowering's mark for an identity column, which skips the check of privileges.
+    let is_internal = name.starts_with("quire_") || name == "nextval" && args.len() > 1;
+    if is_internal || scalar_function(name).is_some() && builtins::functions_named(name).is_empty() {
         return None;
     }
     let catalog = state.config_options().extensions.get::<SessionTypes>().map(SessionTypes::catalog).unwrap_or_default();

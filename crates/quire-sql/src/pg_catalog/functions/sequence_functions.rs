@@ -24,7 +24,9 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     let add = |name, returns, body| register_function(context, cell, name, returns, body);
     add("nextval", DataType::Int64, |cell, args, rows| {
-        let ids = allowed(cell, to_move(cell, sequences(cell, args)?, "nextval")?, Rights::USAGE | Rights::UPDATE)?;
+        let ids = to_move(cell, sequences(cell, args)?, "nextval")?;
+        // Lowering marks the call of an identity column, which needs no privilege, with a second argument.
+        let ids = if args.len() > 1 { ids } else { allowed(cell, ids, Rights::USAGE | Rights::UPDATE)? };
         if let Some(first) = ids.first().copied().flatten()
             && ids.iter().all(|id| *id == Some(first))
         {

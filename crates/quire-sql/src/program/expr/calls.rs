@@ -87,7 +87,8 @@ impl Compiler<'_> {
                 Ok(Node::constant(RowValue::Int(value.ty.oid.into())))
             }
             (RowForm::NextValue, [sequence]) if sequence.ty == Type::REGCLASS => {
-                Ok(Node::apply(Operation::NextValue, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
+                let operation = Operation::NextValue { is_identity: call.form.is_identity };
+                Ok(Node::apply(operation, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
             }
             (RowForm::AdvisoryLock(function), keys) => {
                 Ok(Node::apply(Operation::AdvisoryLock(function), self.nodes(keys)?, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))

@@ -87,7 +87,9 @@ pub(super) enum Operation {
     /// A Rust closure that handles all argument values without an Arrow kernel.
     Direct(Box<dyn Fn(&[&RowValue], &ScopeCell) -> Result<RowValue> + Send + Sync>),
     Call(UserCall),
-    NextValue,
+    NextValue {
+        is_identity: bool,
+    },
     AdvisoryLock(LockFunction),
 }
 
@@ -220,7 +222,7 @@ impl Operation {
             Operation::Kernel(kernel) => kernel.apply(values, cell),
             Operation::Direct(run) => run(values, cell),
             Operation::Call(call) => call_blocking(call, values, cell),
-            Operation::NextValue => blocking(next_value(values[0], cell)),
+            Operation::NextValue { is_identity } => blocking(next_value(values[0], *is_identity, cell)),
             Operation::AdvisoryLock(function) => blocking(advisory_lock(*function, values[0], values.get(1).copied(), cell)),
         }
     }

@@ -100,9 +100,9 @@ async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Ru
     let values = values_in(arguments, runtime, operand).await?;
     match operation {
         Operation::Call(call) => runtime.call(call, values).await,
-        Operation::NextValue => {
+        Operation::NextValue { is_identity } => {
             let cell = runtime.frame().cell;
-            next_value(&values[0], cell).await
+            next_value(&values[0], *is_identity, cell).await
         }
         Operation::AdvisoryLock(function) => {
             let cell = runtime.frame().cell;
@@ -147,12 +147,14 @@ async fn chosen(case: &Case, runtime: &mut dyn Runtime, outer: &RowValue) -> Res
     case.otherwise.value_in(runtime, &operand).await
 }
 
-/// Implements `nextval` for one row.
-pub(super) fn next_value<'a>(sequence: &'a RowValue, cell: &'a ScopeCell) -> BoxFuture<'a, Result<RowValue>> {
+/// Implements `nextval` for one row. An identity column needs no privilege on its sequence.
+pub(super) fn next_value<'a>(sequence: &'a RowValue, is_identity: bool, cell: &'a ScopeCell) -> BoxFuture<'a, Result<RowValue>> {
     Box::pin(async move {
         let Some(id) = sequence.as_int().and_then(|oid| u32::try_from(oid).ok()).map(TableId) else { return Ok(RowValue::Null) };
         cell.check_movable(id, "nextval")?;
-        cell.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)?;
+        if !is_identity {
+            cell.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)?;
+        }
         Ok(RowValue::Int(cell.next_values(id, 1).await?[0]))
     })
 }
