@@ -144,11 +144,13 @@ fn found<'a>(seen: &VisibleCatalog<'a>, oid: i64) -> Option<&'a FunctionDef> {
     seen.catalog.functions.get(FunctionId(u32::try_from(oid).ok()?)).map(AsRef::as_ref)
 }
 
-fn shown(seen: &VisibleCatalog<'_>, arguments: &[&ArgumentDef], with_modes: bool, with_defaults: bool) -> String {
+/// Formats some of a routine's arguments. The mode IN is written out only for a procedure.
+fn shown(seen: &VisibleCatalog<'_>, function: &FunctionDef, arguments: &[&ArgumentDef], with_defaults: bool) -> String {
     let argument = |argument: &&ArgumentDef| {
         let mode = match argument.mode {
-            ArgumentMode::Out if with_modes => "OUT ",
-            ArgumentMode::InOut if with_modes => "INOUT ",
+            ArgumentMode::In if function.is_procedure() => "IN ",
+            ArgumentMode::Out => "OUT ",
+            ArgumentMode::InOut => "INOUT ",
             ArgumentMode::Variadic => "VARIADIC ",
             _ => "",
         };
@@ -170,7 +172,7 @@ pub(crate) fn result(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid).filter(|function| !function.is_procedure())?;
     let columns: Vec<&ArgumentDef> = function.arguments.iter().filter(|argument| argument.mode == ArgumentMode::Table).collect();
     if !columns.is_empty() {
-        return Some(format!("TABLE({})", shown(seen, &columns, false, false)));
+        return Some(format!("TABLE({})", shown(seen, function, &columns, false)));
     }
     let set = if function.returns_set { "SETOF " } else { "" };
     Some(format!("{set}{}", shown_type(seen.catalog, seen.path, function.returns)))
@@ -178,15 +180,16 @@ pub(crate) fn result(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
 
 /// Implements `pg_get_function_arguments` for user-defined functions.
 pub(crate) fn arguments(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
-    let arguments: Vec<_> = found(seen, oid)?.arguments.iter().filter(|argument| argument.mode != ArgumentMode::Table).collect();
-    Some(shown(seen, &arguments, true, true))
+    let function = found(seen, oid)?;
+    let arguments: Vec<_> = function.arguments.iter().filter(|argument| argument.mode != ArgumentMode::Table).collect();
+    Some(shown(seen, function, &arguments, true))
 }
 
 /// Implements `pg_get_function_identity_arguments` for user-defined functions.
 pub(crate) fn identity(seen: &VisibleCatalog<'_>, oid: i64) -> Option<String> {
     let function = found(seen, oid)?;
     let is_shown = |argument: &&ArgumentDef| argument.mode != ArgumentMode::Table;
-    Some(shown(seen, &function.arguments.iter().filter(is_shown).collect::<Vec<_>>(), true, false))
+    Some(shown(seen, function, &function.arguments.iter().filter(is_shown).collect::<Vec<_>>(), false))
 }
 
 /// Implements `pg_get_function_arg_default`.
