@@ -44,6 +44,35 @@ async fn each_has_tables_of_its_own() -> Result<()> {
 }
 
 #[tokio::test]
+async fn its_own_name_may_qualify_names_in_strings_and_bodies() -> Result<()> {
+    let quire = Quire::builder().start().await?;
+    quire.connect().await?.batch_execute("CREATE DATABASE shop").await?;
+    let shop = quire.connect_in(0, "shop").await?;
+    shop.batch_execute(
+        "CREATE TABLE t (id serial); CREATE TYPE mood AS ENUM ('glad');
+         CREATE FUNCTION counted() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM shop.public.t';
+         DO $$ BEGIN INSERT INTO shop.public.t DEFAULT VALUES; END $$",
+    )
+    .await?;
+    for (value, expected) in [
+        ("'shop.public.t'::regclass", "t"),
+        ("to_regclass('shop.public.t')", "t"),
+        ("'shop.public.mood'::regtype", "mood"),
+        ("nextval('shop.public.t_id_seq') > 1", "true"),
+        ("has_table_privilege('shop.public.t', 'SELECT')", "true"),
+        ("pg_relation_size('shop.public.t') >= 0", "true"),
+        ("pg_get_serial_sequence('shop.public.t', 'id')", "public.t_id_seq"),
+        ("pg_input_is_valid('glad', 'shop.public.mood')", "true"),
+        ("counted()", "1"),
+    ] {
+        ensure!(one(&shop, &format!("SELECT ({value})::text")).await? == expected, "{value}");
+    }
+    ensure!(refused(&shop, "SELECT 'quire.public.t'::regclass").await? == "0A000");
+    ensure!(refused(&shop, "DO $$ BEGIN PERFORM FROM quire.public.t; END $$").await? == "0A000");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_database_goes_with_all_that_is_in_it() -> Result<()> {
     let mut quire = Quire::builder().compute_nodes(2).start().await?;
     let first = quire.connect().await?;
