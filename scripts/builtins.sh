@@ -84,6 +84,7 @@ rows pg_proc "pronamespace = 'pg_catalog'::regnamespace"
 # The types from 12000 on are the rows of views.
 rows pg_type "typnamespace = 'pg_catalog'::regnamespace AND oid < 12000"
 write quire-sql/src/postgres/rows/keywords.tsv "SELECT * FROM pg_get_keywords()"
+url=$url_of_18 credit=${credit/15/18} write quire-sql/src/postgres/rows/keywords_18.tsv "SELECT * FROM pg_get_keywords()"
 
 # relations URL: one line for each system relation, with its columns after semicolons.
 relations() {

@@ -209,7 +209,10 @@ impl<'a> Printer<'a> {
         if let Some(constant) = shown.as_constant() {
             return self.constant(constant, shown.ty, true);
         }
+        let qualifies = self.qualifies;
+        self.qualifies |= self.column_name(key).is_some_and(|name| self.shadowing.contains(&name));
         let text = self.with_implicit_casts(key);
+        self.qualifies = qualifies;
         let is_call = match &shown.kind {
             _ if self.is_stored() || self.column_name(key).is_some() || self.is_whole_row(key) => return text,
             ExprKind::Cast(value, _) => builtins::cast(value.ty, shown.ty).is_some_and(|cast| !cast.is_binary),

@@ -65,6 +65,11 @@ pub struct Printer<'a> {
     indent: i32,
     /// Whether columns are printed qualified by their relations.
     qualifies: bool,
+    /// Whether the outermost query leaves its columns unqualified if it reads one relation. Printing that query resets it.
+    omits_sole_relation: bool,
+    /// The printed names of the unqualified query's result columns that are not the relation's column of that name. A key with such a name
+    /// stays qualified, or it would mean the result column.
+    shadowing: Vec<String>,
     referents: HashMap<Id, Referent<'a>>,
     /// The unique printed name of each relation, and the printed names of its columns.
     relations: HashMap<Id, (String, Vec<String>)>,
@@ -114,6 +119,11 @@ impl<'a> Printer<'a> {
     /// Sets whether unneeded parentheses are omitted.
     pub fn pretty(self, pretty: bool) -> Self {
         Printer { style: if pretty { Style::Pretty } else { Style::Plain }, ..self }
+    }
+
+    /// Sets whether a view over one relation has unqualified columns, as from PostgreSQL 16 on.
+    pub fn omitting_sole_relation(self, omits_sole_relation: bool) -> Self {
+        Printer { omits_sole_relation, ..self }
     }
 
     /// Registers columns to be printed by their unqualified names.
@@ -175,6 +185,8 @@ impl<'a> Printer<'a> {
             wrap: 0,
             indent: 0,
             qualifies: false,
+            omits_sole_relation: false,
+            shadowing: vec![],
             referents: HashMap::new(),
             relations: HashMap::new(),
             taken: HashSet::new(),

@@ -5,7 +5,8 @@ use quire_syntax::marks;
 use super::calls::direction;
 use super::{BREAK, Printer, Referent, STEP, Style, when};
 use crate::tree::{
-    Body, Column, Constant, Cte, Distinct, Expr, Grouping, GroupingSet, Id, LockWait, Query, Select, SetOperation, SetOperator, Statement,
+    Body, Column, Constant, Cte, Distinct, Expr, FromItem, Grouping, GroupingSet, Id, LockWait, Query, Select, SetOperation, SetOperator,
+    Statement,
 };
 
 impl<'a> Printer<'a> {
@@ -22,6 +23,9 @@ impl<'a> Printer<'a> {
     pub(super) fn query(&mut self, query: &'a Query, names: &[String], has_names: bool) -> String {
         self.nested(|printer| {
             let select = if let Body::Select(select) = &query.body { Some(select.as_ref()) } else { None };
+            if std::mem::take(&mut printer.omits_sole_relation) {
+                printer.qualifies = !select.is_some_and(|select| matches!(select.from.as_slice(), [FromItem::Relation(_)]));
+            }
             select.iter().flat_map(|select| &select.from).for_each(|item| printer.declare(item, &[], false));
             let with = printer.with(&query.with);
             let body = match &query.body {
@@ -85,6 +89,10 @@ impl<'a> Printer<'a> {
         let from = self.sources("FROM", &select.from);
         let names: Vec<&str> = columns.iter().enumerate().map(|(at, column)| names.get(at).unwrap_or(&column.name).as_str()).collect();
         self.merged = self.merged_columns(select, &names);
+        if !self.qualifies {
+            let aliases = select.targets.iter().zip(&names).map(|(value, name)| (self.column_name(value), self.name(name)));
+            self.shadowing = aliases.filter(|(own, alias)| own.as_ref() != Some(alias)).map(|(_, alias)| alias).collect();
+        }
         match &select.distinct {
             Some(Distinct::On(places)) => {
                 text +=

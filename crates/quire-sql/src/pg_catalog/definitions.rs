@@ -7,6 +7,7 @@ use quire_binder::deparse::Printer;
 use quire_binder::stored::{self, Site};
 use quire_binder::tree::{Query, Statement};
 use quire_binder::{Binder, Clause, Options, Type};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{
     ColumnDef, ColumnId, ConstraintKind, FunctionId, Generated, IndexKey, KeyPart, PolicyExpr, SqlType, TableDef, TableId, TypeId, ViewDef,
 };
@@ -118,8 +119,10 @@ pub(super) fn view(seen: &VisibleCatalog<'_>, view: &ViewDef, pretty: bool, wrap
         None => view.columns.iter().map(|(name, _)| name.clone()).collect(),
     };
     let env = SessionEnvironment::new(seen.cell);
-    let print =
-        |query: &Query| Printer::shown(&env).pretty(pretty || wrap.is_some()).view(query, &names, &view.reads, wrap.unwrap_or(0)).ok();
+    let print = |query: &Query| {
+        let printer = Printer::shown(&env).pretty(pretty || wrap.is_some()).omitting_sole_relation(seen.version == PostgresVersion::V18);
+        printer.view(query, &names, &view.reads, wrap.unwrap_or(0)).ok()
+    };
     view_query(seen.cell, view).as_ref().and_then(print).unwrap_or_else(|| format!(" {};", view.sql))
 }
 

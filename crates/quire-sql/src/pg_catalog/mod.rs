@@ -38,6 +38,7 @@ use quire_types::PUBLIC;
 
 use self::functions::{
     advisory_functions, catalog_functions, connection, exploded, object_names, sequence_functions, session_control, session_functions,
+    type_functions,
 };
 use self::monitoring::{branches, cluster_views, holds, iceberg, locks, statements, usage};
 use self::objects::{
@@ -65,6 +66,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     session_functions::register(context, cell);
     catalog_functions::register(context, cell);
     object_names::register(context, cell);
+    type_functions::register(context, cell);
     access::register(context, cell);
     sequence_functions::register(context, cell);
     session_control::register(context, cell);

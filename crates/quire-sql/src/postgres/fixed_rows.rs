@@ -20,8 +20,8 @@ macro_rules! tables {
 }
 
 const TABLES: &[(&str, &str)] = tables! {
-    keywords pg_aggregate pg_am pg_amop pg_amproc pg_cast pg_collation pg_conversion pg_description pg_language pg_opclass pg_operator
-    pg_opfamily pg_proc pg_range pg_tablespace pg_ts_config pg_ts_dict pg_ts_parser pg_ts_template pg_type
+    keywords keywords_18 pg_aggregate pg_am pg_amop pg_amproc pg_cast pg_collation pg_conversion pg_description pg_language pg_opclass
+    pg_operator pg_opfamily pg_proc pg_range pg_tablespace pg_ts_config pg_ts_dict pg_ts_parser pg_ts_template pg_type
 };
 
 /// Returns the column names of a system catalog's built-in rows, and then the fields of each row.
@@ -79,7 +79,7 @@ mod tests {
     fn every_table_is_read() -> Result<()> {
         for version in PostgresVersion::ALL {
             let batches = crate::postgres::relations::all(version).iter().map(batch).collect::<Result<Vec<_>>>()?;
-            assert_eq!(batches.iter().flatten().count(), TABLES.len() - 1, "all but the keywords are relations");
+            assert_eq!(batches.iter().flatten().count(), TABLES.len() - 2, "all but the lists of keywords are relations");
         }
         Ok(())
     }

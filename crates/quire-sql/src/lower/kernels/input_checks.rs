@@ -1,14 +1,14 @@
-//! Lowers `pg_input_is_valid` and `pg_input_error_info`, which try a type's input function and its domain constraints on each text.
+//! Implements `pg_input_is_valid` and `pg_input_error_info`, which try a type's input function and its domain constraints on each text.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray, StringViewArray};
-use arrow::datatypes::DataType;
-use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
 use quire_binder::{Environment, Result, SqlError, Type};
 use quire_error::sqlstate;
-use quire_functions::functions::{sql_error, time_context_of};
 use quire_syntax::dialect::PgDialect;
+use quire_syntax::tokens::own_database::OwnDatabase;
 use quire_types::SqlType;
 use quire_values::{TimeContext, parse_text};
 use sqlparser::parser::Parser;
@@ -16,8 +16,10 @@ use sqlparser::tokenizer::Token;
 
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
+use crate::lower::row_kernels::with_state;
 use crate::lower::value::sql_type_of;
 use crate::lower::{Lowering, Value};
+use crate::transaction::scope::ScopeCell;
 
 /// What came of one row's text: `None` for NULL, otherwise whether the type accepts it.
 type Verdict = Option<Result<()>>;
@@ -30,61 +32,74 @@ const COLUMNS: [(&str, fn(&SqlError) -> Option<&str>); 4] = [
     ("sql_error_code", |error| Some(error.code)),
 ];
 
-pub(super) fn is_valid(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
-    let truths = |verdicts: &[Verdict]| -> ArrayRef {
-        Arc::new(verdicts.iter().map(|verdict| verdict.as_ref().map(|verdict| verdict.is_ok())).collect::<BooleanArray>())
-    };
-    tried(this, name, &args, ty, Box::new(truths))
-}
-
-pub(super) fn error_info(this: &mut Lowering<'_>, name: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
-    args[0] = this.shared(args[0].clone(), COLUMNS.len())?;
+/// Lowers `pg_input_error_info` to one call of [`input_errors`] for each column.
+pub(super) fn error_info(this: &mut Lowering<'_>, _: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    let text = this.shared(args[0].clone(), COLUMNS.len())?;
+    let type_name = this.shared(args[1].clone(), COLUMNS.len())?;
     let mut fields = vec![];
-    for (column, part) in COLUMNS {
-        let texts = move |verdicts: &[Verdict]| -> ArrayRef {
-            Arc::new(verdicts.iter().map(|verdict| part(verdict.as_ref()?.as_ref().err()?)).collect::<StringViewArray>())
-        };
-        fields.push((column.to_string(), tried(this, &format!("{name}_{column}"), &args, Type::TEXT, Box::new(texts))?));
+    for (column, _) in COLUMNS {
+        let args = vec![text.clone(), type_name.clone(), Value::text(column)];
+        fields.push((column.to_string(), this.kernel("quire_input_errors", args, Type::TEXT)?));
     }
     this.row(fields, ty)
 }
 
-/// Builds the call that tries the first argument as a value of the type that the second names. `report` makes the result of the verdicts.
-fn tried(
-    this: &Lowering<'_>,
-    name: &str,
-    args: &[Value],
-    result: Type,
-    report: Box<dyn Fn(&[Verdict]) -> ArrayRef + Send + Sync>,
-) -> Result<Value> {
-    let field = this.field_of(result)?;
-    if args[1].is_null() {
-        return Value::null(result, field);
-    }
-    let written = args[1].as_literal().and_then(|constant| constant.try_as_str()).flatten();
-    let ty = named_type(this, written.ok_or_else(|| SqlError::unsupported("a check of input whose type name is not a constant"))?)?;
-    let (held, checks) = (sql_type_of(&this.field_of(ty)?), DomainChecks::of(this.state, this.cell, ty)?);
-    let config = this.state.config_options().clone();
-    let run = move |args: &[ColumnarValue]| -> datafusion::common::Result<ColumnarValue> {
-        let texts = arrow::compute::cast(&args[0].to_array(1)?, &DataType::Utf8View)?;
-        let time_context = time_context_of(&config);
-        let verdicts = texts.as_string_view().iter().map(|text| text.map(|text| verdict(text, held, &checks, &time_context)).transpose());
-        Ok(ColumnarValue::Array(report(&verdicts.collect::<Result<Vec<Verdict>>>().map_err(sql_error)?)))
-    };
-    let takes = args.iter().map(|arg| arg.data_type().clone()).collect();
-    let function = create_udf(&format!("quire_{name}"), takes, field.data_type().clone(), Volatility::Stable, Arc::new(run));
-    // The type's name stays an argument, so that calls for different types differ.
-    Ok(Value::new(function.call(args.iter().map(|arg| arg.expr.clone()).collect()), result, field))
+/// Implements `pg_input_is_valid(text, type name)`.
+pub(crate) fn input_is_valid(cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef> {
+    Ok(Arc::new(verdicts(cell, args)?.iter().map(|verdict| verdict.as_ref().map(|verdict| verdict.is_ok())).collect::<BooleanArray>()))
 }
 
-fn named_type(this: &Lowering<'_>, name: &str) -> Result<Type> {
+/// Implements `quire_input_errors(text, type name, column)`: one column of `pg_input_error_info`.
+pub(crate) fn input_errors(cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef> {
+    let (verdicts, columns) = (verdicts(cell, args)?, texts(args, 2)?);
+    let parts = verdicts.iter().zip(columns.iter()).map(|(verdict, wanted)| {
+        let (_, part) = COLUMNS.into_iter().find(|(column, _)| Some(*column) == wanted)?;
+        part(verdict.as_ref()?.as_ref().err()?)
+    });
+    Ok(Arc::new(parts.collect::<StringViewArray>()))
+}
+
+/// Returns the type that a string names, with its modifier.
+pub(crate) fn named_type(cell: &ScopeCell, name: &str) -> Result<Type> {
     let invalid = || SqlError::new(sqlstate::SYNTAX_ERROR, format!("invalid type name \"{name}\""));
-    let mut parser = Parser::new(&PgDialect).try_with_sql(name).map_err(|_| invalid())?;
+    let env = SessionEnvironment::new(cell);
+    let local = OwnDatabase::current(&env.catalog).leave_out_of(name);
+    let mut parser = Parser::new(&PgDialect).try_with_sql(&local).map_err(|_| invalid())?;
     let written = parser.parse_data_type().map_err(|_| invalid())?;
     if parser.peek_token().token != Token::EOF {
         return Err(invalid());
     }
-    Type::named(&written, &this.catalog, SessionEnvironment::new(this.cell).search_path())
+    Type::named(&written, &env.catalog, env.search_path())
+}
+
+fn texts(args: &[ArrayRef], position: usize) -> Result<&StringViewArray> {
+    args.get(position).and_then(|arg| arg.as_string_view_opt()).ok_or_else(|| SqlError::internal("a check of input takes texts"))
+}
+
+/// Tries each row's first argument as a value of the type that its second argument names.
+fn verdicts(cell: &ScopeCell, args: &[ArrayRef]) -> Result<Vec<Verdict>> {
+    let (values, names) = (texts(args, 0)?, texts(args, 1)?);
+    with_state(cell, |state| {
+        let lowering = Lowering::new(state, cell);
+        let mut types: HashMap<&str, (SqlType, DomainChecks)> = HashMap::new();
+        let mut verdicts = vec![];
+        for row in values.iter().zip(names.iter()) {
+            let (Some(text), Some(name)) = row else {
+                verdicts.push(None);
+                continue;
+            };
+            let (held, checks) = match types.entry(name) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(free) => {
+                    let ty = named_type(cell, name)?;
+                    let field = lowering.field_of(ty)?;
+                    free.insert((sql_type_of(&field), DomainChecks::of(state, cell, ty)?))
+                }
+            };
+            verdicts.push(Some(verdict(text, *held, checks, &lowering.time_context)?));
+        }
+        Ok(verdicts)
+    })
 }
 
 /// Tries one text. The inner error says why it is no value of the type; the outer one is a failure of the attempt, such as a cancel.

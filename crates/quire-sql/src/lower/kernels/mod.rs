@@ -19,6 +19,7 @@ mod windows;
 
 pub(crate) use aggregates::IN_ORDER;
 pub(crate) use foreign::foreign_signature;
+pub(crate) use input_checks::{input_errors, input_is_valid, named_type};
 pub use missing::missing_functions;
 pub(crate) use missing::refuse_missing;
 pub(crate) use record::Builtin;

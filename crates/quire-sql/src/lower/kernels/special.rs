@@ -12,10 +12,12 @@ use quire_binder::tree::Constant;
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, TypedCall, range_constructor};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{RangeOver, SqlType};
 
 use super::registry::unregistered;
+use super::sets::list_field;
 use crate::lower::numeric::without_scale;
 use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
@@ -125,7 +127,20 @@ pub(super) fn collated_choice(this: &mut Lowering<'_>, name: &str, mut args: Vec
 
 /// Lowers a function that changes an array, such as `array_append`, converting old and new elements to one representation.
 pub(super) fn changed_array(this: &mut Lowering<'_>, name: &str, args: Vec<Value>, ty: Type) -> Result<Value> {
+    let args = with_known_fields(this, args)?;
     this.kernel(name, args.into_iter().map(|arg| this.plainest(arg)).collect::<Result<_>>()?, ty)
+}
+
+/// Gives each constant array of `record` that is NULL or empty the fields of the records in the other arguments.
+fn with_known_fields(this: &Lowering<'_>, args: Vec<Value>) -> Result<Vec<Value>> {
+    let lacks_fields = |arg: &Value| arg.has_no_records() || arg.ty.is(Type::RECORD_ARRAY) && arg.is_null();
+    let known = args.iter().filter(|arg| !arg.is_null() && !arg.has_no_records()).find_map(|arg| match arg.ty.plain() {
+        Type::RECORD_ARRAY => Some(arg.field.clone()),
+        Type::RECORD => Some(list_field(&arg.field)),
+        _ => None,
+    });
+    let Some(field) = known else { return Ok(args) };
+    args.into_iter().map(|arg| if lacks_fields(&arg) { this.represent(arg, &field) } else { Ok(arg) }).collect()
 }
 
 /// Lowers the constructor of a multirange from an array of ranges.
@@ -148,8 +163,10 @@ pub(super) fn range_has_element(this: &mut Lowering<'_>, name: &str, mut args: V
 
 pub(super) fn keywords(this: &mut Lowering<'_>, name: &str, _: Vec<Value>, ty: Type) -> Result<Value> {
     let columns: Vec<_> = builtins::functions_named(name)[0].columns.iter().map(|(name, ty)| (name.to_string(), *ty)).collect();
+    let version = this.cell.settings().lock().postgres_version();
+    let table = if version == PostgresVersion::V18 { "keywords_18" } else { "keywords" };
     let lists = columns.iter().map(|(column, _)| {
-        let texts: StringViewArray = fixed_rows::texts("keywords", column).map(Some).collect();
+        let texts: StringViewArray = fixed_rows::texts(table, column).map(Some).collect();
         Value::scalar(SingleRowListArrayBuilder::new(Arc::new(texts)).build_list_scalar(), Type::TEXT_ARRAY)
     });
     this.zipped(lists.collect(), &columns, ty)

@@ -57,7 +57,7 @@ const JSON_ENTRY: Option<(&str, Type)> = Some(("quire_json_entry", Type::TEXT));
 const KERNELS: &[(&str, Kernel)] = &[
     // Any type
     ("pg_typeof", Rust(special::type_of)),
-    ("pg_input_is_valid", Rust(super::input_checks::is_valid)),
+    ("pg_input_is_valid", Session),
     ("pg_input_error_info", Rust(super::input_checks::error_info)),
     ("text", Cast),
     ("quire_try_cast", Rust(super::foreign::try_cast)),
@@ -319,11 +319,12 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_get_statisticsobjdef_expressions pg_get_triggerdef pg_get_viewdef pg_partition_root shobj_description", Session),
     ("to_regclass to_regnamespace to_regproc to_regprocedure to_regrole to_regtype pg_my_temp_schema pg_is_other_temp_schema", Session),
     ("getdatabaseencoding pg_char_to_encoding pg_encoding_to_char pg_tablespace_location", Session),
-    ("pg_relation_is_publishable", Session),
+    ("pg_basetype pg_relation_is_publishable to_regtypemod", Session),
     ("pg_column_size", Rust(described_values::column_size)),
     // Quire compresses pages and not single values, compiles no query, keeps no copy of its statistics, and is never in recovery.
     ("pg_column_compression", Sql("NULL::text")),
-    ("pg_jit_available", Sql("false")),
+    ("pg_column_toast_chunk_id", Sql("NULL::oid")),
+    ("pg_jit_available pg_numa_available", Sql("false")),
     ("pg_last_xact_replay_timestamp pg_stat_get_snapshot_timestamp", Sql("NULL::timestamptz")),
     ("pg_encoding_max_length",
      Sql("CASE WHEN $1 IN (4, 6, 7, 39) THEN 4 WHEN $1 IN (1, 2, 3, 5, 40) THEN 3 WHEN $1 IN (35, 36, 37, 38, 41) THEN 2 \

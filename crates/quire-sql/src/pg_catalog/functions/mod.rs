@@ -10,5 +10,6 @@ pub(super) mod session_control;
 pub(crate) mod session_functions;
 pub(super) mod sizes;
 pub(crate) mod transaction_functions;
+pub(super) mod type_functions;
 pub(crate) mod udf;
 pub(super) mod updatable;
