@@ -18,7 +18,7 @@ use crate::tree::Function;
 /// The id of the first definition. PostgreSQL releases no object with an oid from 9000 to 9999, and users' ids are higher.
 const FIRST_ID: u32 = 9000;
 const PG_CATALOG: SchemaId = SchemaId(11);
-/// The end of the header of a function that runs with only `pg_catalog` in its search path, and so prints all other names with schemas.
+/// The end of the header of a function that has no user schema in its search path, and so prints the names in those with schemas.
 const WITHOUT_PATH: &str = " without search path";
 
 /// Returns the definition by which the session runs a built-in function, or `None` if the function has no body.
@@ -29,7 +29,7 @@ pub fn builtin_body(signature: &'static Signature) -> Option<&'static Arc<Functi
             for signature in overloads(header) {
                 let mut def = definition(FunctionId(FIRST_ID + all.len() as u32), signature, &body);
                 if header.ends_with(WITHOUT_PATH) {
-                    def.settings.push(("search_path".into(), "pg_catalog".into()));
+                    def.settings.push(("search_path".into(), "pg_catalog, pg_temp".into()));
                 }
                 all.insert(signature, Arc::new(def));
             }

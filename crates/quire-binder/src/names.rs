@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_syntax::identifiers::idents;
-use quire_types::{Catalog, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef};
+use quire_types::{Catalog, FIRST_ROLE, Grant, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef};
 use sqlparser::ast::ObjectName;
 
 use crate::tree::Position;
@@ -12,22 +12,30 @@ use crate::tree::Position;
 pub const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
 /// The name by which every session can refer to its own temporary schema.
 pub const TEMP_ALIAS: &str = "pg_temp";
+/// The only grant on a trigger's transition table, which is a table of the temporary schema. Other tables also have their owner's grant.
+pub const TRANSITION_GRANT: Grant = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
 
 pub fn position(name: &ObjectName) -> Position {
     idents(name).next().map(|ident| ident.span.into()).unwrap_or_default()
 }
 
-/// Returns the user schemas in which a name is looked up, in order. The temporary schema comes before the search path.
+/// Returns the user schemas in which a name is looked up, in order. The temporary schema comes first, unless the search path names it.
 pub fn schemas(catalog: &Catalog, path: &[String], schema: Option<&str>) -> Vec<SchemaId> {
     searched(path, schema).filter_map(|name| schema_named(catalog, name)).collect()
 }
 
 /// Returns the names of the schemas in which a name is looked up, in order, including the system schemas.
 pub(crate) fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterator<Item = &'n str> {
-    let system = (!path.iter().any(|name| name == "pg_catalog")).then_some("pg_catalog");
+    // A SECURITY DEFINER function names `pg_temp` last, so that its caller's temporary tables hide none of its own.
+    let implicit = [TEMP_ALIAS, "pg_catalog"].into_iter().filter(move |own| !path.iter().any(|name| name == own));
     let distinct = path.iter().enumerate().filter(|(place, name)| !path[..*place].contains(name)).map(|(_, name)| name.as_str());
-    let unqualified = [TEMP_ALIAS].into_iter().chain(system).chain(distinct);
+    let unqualified = implicit.chain(distinct);
     schema.into_iter().chain(unqualified.filter(move |_| schema.is_none()))
+}
+
+/// Whether a trigger's transition table has this name. It hides the relations of all schemas, whatever the search path is.
+pub(crate) fn is_transition_table(catalog: &Catalog, name: &str) -> bool {
+    catalog.table_by_name(TEMP_SCHEMA, name).is_some_and(|table| *catalog.grants_on(RightsTarget::Relation(table.id)) == [TRANSITION_GRANT])
 }
 
 pub fn schema_named(catalog: &Catalog, name: &str) -> Option<SchemaId> {

@@ -119,7 +119,8 @@ impl<'a> Binder<'a> {
         {
             return Ok((None, name, FoundRelation::External(Box::new(rows))));
         }
-        let found = searched(self.env.search_path(), schema.as_deref()).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
+        let schema = schema.as_deref().or_else(|| names::is_transition_table(catalog, &name).then_some(names::TEMP_ALIAS));
+        let found = searched(self.env.search_path(), schema).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
         let (schema, found) = found.ok_or_else(|| identifiers::missing_relation(written))?;
         Ok((Some(schema.to_string()), name, found))
     }

@@ -83,7 +83,8 @@ impl<'a> VisibleCatalog<'a> {
 
     /// Resolves an unqualified relation name through the search path.
     fn visible(&self, name: &str) -> Option<i64> {
-        let schemas = [TEMP_SCHEMA].into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
+        let temporary = (!self.path.iter().any(|schema| schema == TEMP_ALIAS)).then_some(TEMP_SCHEMA);
+        let schemas = temporary.into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
         let mut found = schemas.filter_map(|schema| relation_named(self.catalog, schema, name));
         self.system_oid("pg_catalog", name).or_else(|| found.next())
     }

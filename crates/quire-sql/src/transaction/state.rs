@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
+use quire_binder::names::TRANSITION_GRANT;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
 use quire_node::notifications::ListenCommand;
@@ -16,9 +17,8 @@ use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::Reads;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Grant, Isolation, KeyAssert, LockMode, Lsn,
-    Notification, Outcome, PUBLIC, RequiredPrivilege, Rights, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId,
-    TableView, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Isolation, KeyAssert, LockMode, Lsn, Notification,
+    Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
 };
 use sqlparser::ast::OnCommit;
 
@@ -306,12 +306,11 @@ impl Transaction {
         Some(known)
     }
 
-    /// Adds a temporary table with the given rows, which every role may read.
+    /// Adds a transition table with the given rows, which every role may read.
     pub(crate) fn add_temporary(&mut self, def: TableDef, rows: PendingWrite) {
         self.writes.tables_mut().insert(def.id, Arc::new(rows));
         let catalog = Arc::make_mut(&mut self.catalog);
-        let to_all = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
-        catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([to_all]));
+        catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([TRANSITION_GRANT]));
         catalog.tables.insert(def.id, Arc::new(def));
     }
 
