@@ -237,13 +237,14 @@ migrate-slice:
 upgrade: setup build ## do a rolling upgrade under load, from the program FROM=path
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
-clients: setup-tests release ## run the test suites of PostgreSQL's clients
-	@cd tests && PYTHONPATH=../benches python3 -m clients --quire $(BIN) --packages $(CACHE)/clients --out $(CURDIR)/reports/clients $(ARGS) $(SUITES)
+clients: setup-tests release ## run the test suites of PostgreSQL's clients; POSTGRES_VERSION=18
+	@cd tests && PYTHONPATH=../benches python3 -m clients --quire $(BIN) --packages $(CACHE)/clients --out $(CURDIR)/reports/clients \
+		--postgres-version $(or $(POSTGRES_VERSION),15) $(ARGS) $(SUITES)
 
 APPLICATIONS := env PYTHONPATH=tests:benches python3 -m applications --quire $(BIN) --packages $(CACHE)/clients --out reports/applications
 
-applications: setup-tests $(if $(filter postgres,$(ON)),,release) ## run six whole applications over two compute nodes
-	@$(APPLICATIONS) --on $(or $(ON),quire) $(APPS)
+applications: setup-tests $(if $(filter postgres,$(ON)),,release) ## run whole applications over two compute nodes; POSTGRES_VERSION=18
+	@$(APPLICATIONS) --on $(or $(ON),quire) --postgres-version $(or $(POSTGRES_VERSION),15) $(APPS)
 
 # Uses the program that was built last. procrastinate calls no other host, so it needs no network namespace, which containers may refuse.
 applications-slice:

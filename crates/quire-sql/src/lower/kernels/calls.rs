@@ -28,6 +28,10 @@ impl Lowering<'_> {
             Function::Builtin(signature) => *signature,
         };
         let mut args = self.exprs(&call.args)?;
+        if call.form.is_identity {
+            // No statement can call `nextval` with a second argument, so this marks the call as an identity column's.
+            args.push(Value::text("identity"));
+        }
         if call.form.is_variadic && signature.variadic == Some(Type::ANY) {
             args.insert(0, Value::text(signature.name));
             return self.named(VARIADIC, false, args, ty);
