@@ -28,11 +28,15 @@ impl Lowering<'_> {
             Function::Builtin(signature) => *signature,
         };
         let mut args = self.exprs(&call.args)?;
+        if call.form.is_identity {
+            // No statement can call `nextval` with a second argument, so this marks the call as an identity column's.
+            args.push(Value::text("identity"));
+        }
         if call.form.is_variadic && signature.variadic == Some(Type::ANY) {
             args.insert(0, Value::text(signature.name));
             return self.named(VARIADIC, false, args, ty);
         }
-        self.builtin(Builtin::of(signature), args, &call.columns, ty)
+        self.builtin(Builtin::of(signature), args, &call.columns, ty).and_then(|value| self.with_json_domains(call, value))
     }
 
     /// Lowers an operator that [`crate::lower::expr`] does not compute itself to a call of its kernel.
