@@ -116,6 +116,9 @@ def install(shelf: Shelf) -> Scenario:
     php, root = php_command(tree), tree / "usr/share/mediawiki"
 
     def scenario(deployment: Deployment) -> None:
+        if deployment.is_quire:
+            # MediaWiki takes a later revision to have a greater number, which comes from a sequence.
+            deployment.sql(f"ALTER DATABASE {DATABASE} SET quire.ordered_sequences = on")
         # PHP's own web server answers one request at a time, so each client has one.
         port, env = free_ports(len(CLIENTS)), debian.environment(tree)
         urls = [f"http://{HOST}:{port + client}" for client in CLIENTS]
