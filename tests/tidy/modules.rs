@@ -27,6 +27,7 @@ const KERNEL_MODULES: &[&str] = &[
     "base",
     "addresses",
     "binary",
+    "server_values",
     "geometry",
     "numbers",
     "casts",

@@ -55,8 +55,11 @@ pub(crate) fn predicate(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr>
     Some(Ok(if is_negated { Expr::Nested(Box::new(Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(test) })) } else { test }))
 }
 
-/// Whether the call that begins here has a token that may belong to a clause of SQL/JSON, and no named argument.
+/// Whether the call that begins here has a token that may belong to a clause of SQL/JSON, and no named argument, DISTINCT or ALL.
 fn may_have_clauses(parser: &Parser) -> bool {
+    if ["DISTINCT", "ALL"].into_iter().any(|word| is_word(&parser.peek_nth_token_ref(2).token, word)) {
+        return false;
+    }
     let (mut depth, mut has_clause) = (0, false);
     for token in (parser.index()..).map(|at| &parser.token_at(at).token) {
         match token {
@@ -64,7 +67,7 @@ fn may_have_clauses(parser: &Parser) -> bool {
             Token::RParen | Token::RBracket if depth > 1 => depth -= 1,
             Token::RParen | Token::RBracket | Token::EOF => break,
             _ if depth != 1 => {}
-            Token::RArrow | Token::Assignment if !has_clause => return false,
+            Token::RArrow | Token::Assignment => return false,
             Token::Colon => has_clause = true,
             _ => has_clause |= CLAUSE_WORDS.iter().any(|word| is_word(token, word)),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_syntax::identifiers::{fold, missing_relation, not_a};
 use quire_syntax::statements::access::{GrantClause, GrantObjects, GrantStatement, RoleName};
 use quire_syntax::statements::routines::{RoutineKind, RoutineName};
@@ -80,16 +81,17 @@ fn invalid(right: Rights, kind: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_GRANT_OPERATION, format!("invalid privilege type {name} for {kind}"))
 }
 
-/// Returns the privileges that ALL may stand for in a statement. GRANT ALL leaves out MAINTAIN while storage nodes of an earlier version
-/// keep the log from recording it.
+/// Returns the privileges that ALL may stand for in a statement. GRANT ALL leaves out MAINTAIN at version 15, whose catalogs would hide
+/// the privilege, and while storage nodes of an earlier version keep the log from recording it.
 pub(super) async fn all_rights_known(cx: &mut StatementContext, grant: &GrantClause) -> Result<Rights, SqlError> {
     let grants_all = grant.rights.is_none() && !grant.revokes;
-    let is_too_early = grants_all && Box::pin(cx.engine.client.level()).await.map_err(client_error)? < MAINTAIN_LEVEL;
-    Ok(if is_too_early { !Rights::MAINTAIN } else { !Rights::NONE })
+    let is_hidden = cx.in_force().planning.postgres_version == PostgresVersion::V15;
+    let omits = grants_all && (is_hidden || Box::pin(cx.engine.client.level()).await.map_err(client_error)? < MAINTAIN_LEVEL);
+    Ok(if omits { !Rights::MAINTAIN } else { !Rights::NONE })
 }
 
-/// Adds MAINTAIN to a REVOKE that lists all other privileges on a table. A client of PostgreSQL 15 undoes GRANT ALL in this way, and would
-/// not see what remains.
+/// Adds MAINTAIN to a REVOKE that lists all other privileges on a table. A client at version 15 undoes another session's GRANT ALL in this
+/// way, and would not see what remains.
 fn with_implied(rights: Rights, grant: &GrantClause) -> Rights {
     if grant.revokes && rights.contains(Rights::TABLE_WITHOUT_MAINTAIN) { rights | Rights::MAINTAIN } else { rights }
 }

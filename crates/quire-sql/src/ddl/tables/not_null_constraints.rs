@@ -140,7 +140,8 @@ pub(super) fn as_column_action(
         AlterTableOperation::DropConstraint { name, if_exists, .. } => {
             // Scripts for PostgreSQL 15 give such names to passing CHECKs, and do not mean the column's NOT NULL when they clean up.
             let takes_generated = !*if_exists || cx.cell.settings().lock().postgres_version() != PostgresVersion::V15;
-            let is_given = |found: &NotNull| found.parents == 0 && table.columns[found.place].not_null.name.is_some();
+            // A rename or a comment stores a generated name, so only its form tells it from a given one.
+            let is_given = |found: &NotNull| found.parents == 0 && !found.name.trim_end_matches(char::is_numeric).ends_with("_not_null");
             match named(name).filter(|found| takes_generated || is_given(found)) {
                 Some(found) if found.parents > 0 => {
                     return inherited(format!("cannot drop inherited constraint \"{}\" of relation \"{}\"", found.name, table.name));
