@@ -49,6 +49,9 @@ struct Pass {
 /// The setting with which Quire rejects what PostgreSQL rejects, since the expected errors are PostgreSQL's too.
 const STRICT: (&str, &str) = ("quire.strict_sql", "on");
 
+/// The sessions of a file with this comment have `quire.postgres_version = 18`. The SQL of later versions in other files must work at 15.
+const AT_18: &str = "# This file reads the catalogs of version 18.";
+
 const PASSES: [Pass; 3] = [
     Pass { name: "simple", protocol: Protocol::Simple, settings: &[STRICT] },
     Pass { name: "planned", protocol: Protocol::Simple, settings: &[STRICT, ("quire.row_programs", "off")] },
@@ -124,10 +127,13 @@ async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<()> {
 async fn run_records(database: &Database, name: &str, text: &str, pass: Pass) -> Result<()> {
     let protocol = pass.protocol;
     let records = sqllogictest::parse_with_name(text, directory().join(format!("{name}.slt")).display().to_string())?;
+    let version = text.contains(AT_18).then_some(("quire.postgres_version", "18"));
+    let settings: Vec<_> = pass.settings.iter().copied().chain(version).collect();
     let mut runner = Runner::new(|| {
+        let settings = settings.clone();
         let (address, database) = (database.address().to_string(), database.name().to_string());
         async move {
-            let mut session = Session::open_with(&address, &database, pass.settings).await?;
+            let mut session = Session::open_with(&address, &database, &settings).await?;
             if let Ok(settings) = std::env::var("QUIRE_SLT_SET") {
                 session.run(Protocol::Simple, &settings).await?;
             }
