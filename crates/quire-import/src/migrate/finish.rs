@@ -70,16 +70,17 @@ async fn checksums(snapshot: &Snapshot, state: &mut State, table: &Table) -> Res
     Ok((expected, Checksum::of(&state.target, table).await?))
 }
 
-/// Ends the migration: drops the slot and publications, enables replica triggers, and removes the state. The outcome is stored first and
-/// the state removed last, so that the next run completes an interrupted cleanup.
+/// Ends the migration: drops the slot and publications, enables replica triggers, adds NOT VALID constraints, and removes the state. The
+/// outcome is stored first and the state removed last, so that the next run completes an interrupted cleanup.
 pub(super) async fn clean_up(source: &Source, state: &mut State, outcome: Phase) -> Result<()> {
     state.enter(outcome).await?;
     source.drop_all(&state.slot).await?;
     let script = state.statements().await?.join("\n");
-    for statement in script::split(&script)?.iter().filter(|statement| statement.enables_replica_trigger()) {
-        // The trigger may have been skipped as unsupported, or dropped since.
-        if let Some(reason) = refusal(state.target.run(statement.sql).await)? {
-            note!("warning: {} has failed: {reason}", statement.sql);
+    let (_, late) = script::early_and_late(&script::split(&script)?);
+    for sql in late {
+        // Its object may have been skipped as unsupported or dropped since, or an interrupted cleanup may have run it already.
+        if let Some(reason) = refusal(state.target.run(sql).await)? {
+            note!("warning: {sql} has failed: {reason}");
         }
     }
     state.remove().await?;

@@ -58,9 +58,16 @@ pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs
     // The state comes first, so that the source's default privileges do not apply to it.
     state::create(target, &source.identity().await?, &definitions(&statements)).await?;
     create_roles(source, target, &mut findings).await?;
-    for statement in statements.iter().filter(|statement| !statement.is_needless() && !statement.enables_replica_trigger()) {
-        attempt(target, statement.sql, &mut findings).await?;
+    let (early, late) = script::early_and_late(&statements);
+    for sql in early {
+        attempt(target, sql, &mut findings).await?;
     }
+    // The late statements are only tried here, so that the findings include them.
+    target.run("SAVEPOINT late").await?;
+    for sql in late {
+        attempt(target, sql, &mut findings).await?;
+    }
+    target.run("ROLLBACK TO late; RELEASE late").await?;
     let mut included: Vec<&Table> = vec![];
     for table in tables.values() {
         let is_wanted = !args.exclude.contains(&table.label);

@@ -2,6 +2,8 @@
 //!
 //! pg_dump writes keywords in upper case and quotes each name that has an upper-case letter, so a name is never taken for a keyword.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, ensure};
 
 /// The maximum length of a statement's summary: enough for the kind of statement and two long names.
@@ -22,13 +24,49 @@ impl Statement<'_> {
     }
 
     /// Whether the statement is ENABLE ALWAYS or ENABLE REPLICA TRIGGER. Such a trigger would fire for the rows that the migration writes.
-    pub(super) fn enables_replica_trigger(&self) -> bool {
+    fn enables_replica_trigger(&self) -> bool {
         matches!(self.keywords[..], ["ALTER", "TABLE", "ENABLE", "ALWAYS" | "REPLICA", "TRIGGER"])
+    }
+
+    /// Whether the statement adds a CHECK or NOT NULL that is NOT VALID. The source may have rows that such a constraint refuses.
+    fn adds_unvalidated_check(&self) -> bool {
+        matches!(self.keywords[..], ["ALTER", "TABLE" | "DOMAIN", "ADD", "CONSTRAINT", "CHECK" | "NOT", .., "NOT", "VALID"])
+    }
+
+    /// Returns the name after the keyword CONSTRAINT, as pg_dump writes it.
+    fn constraint_name(&self) -> Option<&str> {
+        let (mut at, mut start) = (0, None);
+        while at < self.sql.len() {
+            let end = at + token_bytes(&self.sql[at..])?;
+            match (&self.sql[at..end], start) {
+                ("CONSTRAINT", None) => start = Some(end + 1),
+                (" ", Some(start)) if at > start => return self.sql.get(start..at),
+                _ => {}
+            }
+            at = end;
+        }
+        None
     }
 
     pub(super) fn is_setting(&self) -> bool {
         matches!(self.keywords[..], ["SET", ..])
     }
+}
+
+/// Divides a schema's statements into those that run before the rows are copied, and those that must wait for the end of the migration:
+/// the enabling of replica triggers, and NOT VALID constraints with their comments.
+pub(super) fn early_and_late<'a>(statements: &[Statement<'a>]) -> (Vec<&'a str>, Vec<&'a str>) {
+    let unvalidated: BTreeSet<&str> =
+        statements.iter().filter(|statement| statement.adds_unvalidated_check()).filter_map(Statement::constraint_name).collect();
+    let (mut early, mut late) = (vec![], vec![]);
+    for statement in statements.iter().filter(|statement| !statement.is_needless()) {
+        let is_late = match statement.keywords[..] {
+            ["COMMENT", "ON", "CONSTRAINT", ..] => statement.constraint_name().is_some_and(|name| unvalidated.contains(name)),
+            _ => statement.enables_replica_trigger() || statement.adds_unvalidated_check(),
+        };
+        if is_late { late.push(statement.sql) } else { early.push(statement.sql) }
+    }
+    (early, late)
 }
 
 /// Returns the beginning of an SQL statement, on one line.
@@ -104,6 +142,24 @@ mod tests {
         for script in ["SELECT 1", "SELECT ';", "SELECT $a$;$b$;", "SELECT (;", "SELECT );", "$"] {
             assert!(split(script).is_err(), "{script}");
         }
+    }
+
+    #[test]
+    fn constraints_that_rows_may_violate_wait_with_their_comments() -> Result<()> {
+        let early = [
+            "ALTER TABLE ONLY s.t ADD CONSTRAINT f FOREIGN KEY (a) REFERENCES s.u(a) NOT VALID;",
+            "ALTER TABLE s.t ADD CONSTRAINT e CHECK ((a > 0)) NOT ENFORCED;",
+            "COMMENT ON CONSTRAINT \"a c\" ON s.t IS 'x';",
+        ];
+        let late = [
+            "ALTER TABLE s.t\n    ADD CONSTRAINT \"a b\" CHECK ((a > 0)) NO INHERIT NOT VALID;",
+            "ALTER TABLE s.t\n    ADD CONSTRAINT n NOT NULL a NOT VALID;",
+            "ALTER DOMAIN s.d\n    ADD CONSTRAINT c CHECK ((VALUE > 0)) NOT VALID;",
+            "COMMENT ON CONSTRAINT \"a b\" ON s.t IS 'x';",
+        ];
+        let script = format!("{}\n{}", late.join("\n"), early.join("\n"));
+        assert_eq!(early_and_late(&split(&script)?), (early.to_vec(), late.to_vec()));
+        Ok(())
     }
 
     #[test]
