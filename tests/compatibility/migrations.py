@@ -11,7 +11,7 @@ from migrate.stage import TABLES, Stage
 from parts import require
 
 from .answers import connected
-from .servers import load, postgres_server, quire_server
+from .servers import load, postgres_server, quire_server, with_settings
 
 # A file has three paragraphs: a schema with rows, changes that the migration follows, and statements that both servers must answer alike.
 FEATURES = {file.stem: file for file in pathlib.Path(__file__).with_name("features").glob("*.sql")}
@@ -32,7 +32,8 @@ def move(stage: Stage, file: pathlib.Path) -> None:
     stage.catch_up(run)
     stage.expect_equal()
     stage.finish()
-    with connected(stage.source.url, stage.target.url) as pair:
+    # The migration ran with the default settings. Only the session that is compared with PostgreSQL 18 asks for that version's catalogs.
+    with connected(stage.source.url, with_settings(stage.target.url, {"quire.postgres_version": 18})) as pair:
         differing = [str(answers) for answers in map(pair.run, Script(probes, {})) if not answers.match]
     require(not differing, "\n".join(differing))
 
