@@ -41,7 +41,8 @@ pub(crate) fn read(text: &str, ty: Type, catalog: &Arc<Catalog>, time_context: &
     let held =
         held.ok_or_else(|| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot accept a value of type {}", ty.name(catalog))))?;
     let value = match ty.plain() {
-        Type::INTERVAL if ty.modifier >= 0 => return read_interval(text, ty),
+        // An infinite interval has no fields to drop or round.
+        Type::INTERVAL if ty.modifier >= 0 && !text.to_ascii_lowercase().contains("infinity") => return read_interval(text, ty),
         Type::INT2VECTOR | Type::OIDVECTOR if !text.starts_with('{') => {
             quire_values::parse_text(held, &format!("{{{}}}", text.split_whitespace().collect::<Vec<_>>().join(",")), time_context)?
         }

@@ -41,12 +41,13 @@ enum Source {
     Kernel(Box<Kernel>),
 }
 
-/// The compiled expressions for `generate_series` over timestamps: the next value, and whether the step is positive or negative. Each takes
-/// a timestamp and the step as parameters.
+/// The compiled expressions for `generate_series` over timestamps: the next value, and whether the step is positive, negative or
+/// infinite. Each takes a timestamp and the step as parameters.
 struct SeriesArithmetic {
     next: Node,
     ascends: Node,
     descends: Node,
+    infinite: [Node; 2],
 }
 
 impl RowFunction {
@@ -123,11 +124,12 @@ impl Compiler<'_> {
             let operator = builtins::operator(name, &[left.ty, Type::INTERVAL]).expect("intervals are added and compared");
             self.node(&Expr::new(ExprKind::Operator(operator, vec![left, Expr::new(ExprKind::Parameter(1), Type::INTERVAL)]), result))
         };
-        let zero = Expr::new(ExprKind::Constant(Constant::Text("00:00:00".into())), Type::INTERVAL);
+        let span = |text: &str| Expr::new(ExprKind::Constant(Constant::Text(text.into())), Type::INTERVAL);
         Ok(SeriesArithmetic {
             next: with_step(Expr::new(ExprKind::Parameter(0), ty), "+", ty)?,
-            ascends: with_step(zero.clone(), "<", Type::BOOL)?,
-            descends: with_step(zero, ">", Type::BOOL)?,
+            ascends: with_step(span("00:00:00"), "<", Type::BOOL)?,
+            descends: with_step(span("00:00:00"), ">", Type::BOOL)?,
+            infinite: [with_step(span("infinity"), "=", Type::BOOL)?, with_step(span("-infinity"), "=", Type::BOOL)?],
         })
     }
 }
@@ -139,6 +141,11 @@ impl SeriesArithmetic {
         }
         let (mut operands, mut rows) = ([bounds[0].clone(), bounds[2].clone()], Vec::<RowValue>::new());
         let frame = Frame::new(cell, &[], &operands);
+        for infinite in &self.infinite {
+            if infinite.computed(&frame)?.is_true() {
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot be infinite"));
+            }
+        }
         // The sign of the step, which is how a value beyond the end compares with the end.
         let beyond = self.ascends.computed(&frame)?.is_true().cmp(&self.descends.computed(&frame)?.is_true());
         if beyond.is_eq() {
