@@ -18,7 +18,7 @@ use quire_values::{ObjectNames, ValueError};
 use sqlparser::parser::Parser;
 
 use crate::SqlError;
-use crate::base::builtin::SYSTEM_SCHEMAS;
+use crate::base::builtin::{DATABASE_OWNER, SYSTEM_SCHEMAS};
 use crate::names::function_calls::shown_name;
 use crate::names::functions::signature;
 use crate::names::resolver::Resolver;
@@ -95,6 +95,9 @@ pub(crate) fn oid_of(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i
         Reg::Namespace => schema_oid(&unqualified()?, seen.catalog),
         Reg::Role => {
             let name = unqualified()?;
+            if name == DATABASE_OWNER.1 {
+                return Ok(i64::from(DATABASE_OWNER.0.0));
+            }
             seen.catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name))
         }
         Reg::Proc | Reg::Procedure => function_oid(seen, of, &OwnDatabase::current(seen.catalog).leave_out_of(name)),
@@ -153,6 +156,7 @@ fn name_of(seen: &VisibleCatalog<'_>, of: Reg, oid: i64) -> String {
         Reg::Dictionary => Some(seen.text_names().shown(TextObjectKind::Dictionary, id)),
         Reg::Type => Some(builtin_types::format_type(catalog, path, oid, None)).filter(|name| name != "???"),
         Reg::Namespace => oids::namespace_by_oid(catalog, oid),
+        Reg::Role if RoleId(id) == DATABASE_OWNER.0 => Some(DATABASE_OWNER.1.to_string()),
         Reg::Role => catalog.access.roles.get(&RoleId(id)).map(|role| quoted(&role.name)),
         Reg::Proc => match function_oids::function_by_oid(oid) {
             // Its name alone would not find it again.
