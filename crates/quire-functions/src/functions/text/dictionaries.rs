@@ -69,10 +69,38 @@ fn token_types(call: &Call, column: fn((TokenType, &str, &str)) -> String) -> Re
 fn parsed(call: &Call, column: fn(Token<'_>) -> String) -> Result<ArrayRef> {
     call.text_lists(call.strict(|row| {
         check_parser(call, row)?;
-        let mut found = vec![];
-        tokens(call.text(1).value(row), &mut |token| found.push(Some(column(token))));
-        Ok(Some(found))
+        Ok(Some(with_blanks(call.text(1).value(row))?.into_iter().map(|token| Some(column(token))).collect()))
     }))
+}
+
+/// Returns the tokens of a text together with the blanks between them, which the parser skips.
+fn with_blanks(text: &str) -> Result<Vec<Token<'_>>, SqlError> {
+    let (mut words, mut all, mut at) = (vec![], vec![], 0);
+    tokens(text, &mut |token| words.push(token));
+    for word in words {
+        let start = word.text.as_ptr().addr() - text.as_ptr().addr();
+        // The first part of a URL or of a hyphenated word begins before the end of the whole, so nothing lies between them.
+        push_blanks(text.get(at..start).unwrap_or_default(), &mut all)?;
+        all.push(word);
+        at = start + word.text.len();
+    }
+    push_blanks(&text[at..], &mut all)?;
+    Ok(all)
+}
+
+/// Splits what the parser skipped into blanks. It also skips tags, entities and protocols without telling which, so these are refused.
+fn push_blanks<'a>(mut skipped: &'a str, all: &mut Vec<Token<'a>>) -> Result<(), SqlError> {
+    let has_markup = ["<!", "<?", "<_", "<:"].into_iter().any(|opening| skipped.contains(opening));
+    if has_markup || skipped.contains(|c: char| c.is_alphabetic() || c.is_ascii_digit()) {
+        return Err(SqlError::unsupported("listing the tokens of a text with a tag, an entity or a protocol"));
+    }
+    while !skipped.is_empty() {
+        let next = skipped.char_indices().skip(1).find(|&(_, c)| matches!(c, '<' | '&' | '/' | '+' | '-'));
+        let (text, rest) = skipped.split_at(next.map_or(skipped.len(), |(at, _)| at));
+        all.push(Token { text, kind: TokenType::Blank });
+        skipped = rest;
+    }
+    Ok(())
 }
 
 /// Fails unless the first argument is the name or the oid of the default parser, which is the only one.
