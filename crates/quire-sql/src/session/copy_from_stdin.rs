@@ -17,7 +17,7 @@ impl Session {
     /// Fails the transaction after an error in COPY, and returns the error with only the values that the client may see.
     fn failed_copy(&mut self, error: SqlError) -> SqlError {
         self.fail();
-        with_readable_values(&self.statement, error, &self.statement.cell.catalog())
+        self.with_type_names(with_readable_values(&self.statement, error, &self.statement.cell.catalog()))
     }
 
     /// Consumes the payload of a CopyData message. Waits when encoding and uploading cannot keep up (back-pressure). After an error, the
