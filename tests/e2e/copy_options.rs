@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures::SinkExt;
-use quire_tests::{Quire, lines};
+use quire_tests::{Quire, lines, sqlstate};
 use tokio_postgres::{Client, Error};
 
 async fn load(client: &Client, target: &str, options: &str, data: &'static str) -> Result<u64, Error> {
@@ -51,7 +51,7 @@ async fn rows_with_bad_values_are_skipped() -> Result<()> {
     assert_eq!(code(load(&client, "t", "ON_ERROR ignore", "1\ta\n").await)?, "22P04");
     assert_eq!(code(load(&client, "t", "ON_ERROR ignore", "\\N\ta\t{}\n").await)?, "23502");
     for (options, expected) in [("REJECT_LIMIT 1", "22023"), ("ON_ERROR maybe", "22023"), ("FORMAT binary, ON_ERROR ignore", "42601")] {
-        assert_eq!(code(load(&client, "t", options, "").await)?, expected, "{options}");
+        assert_eq!(sqlstate(&client, &format!("COPY t FROM STDIN ({options})")).await?, expected, "{options}");
     }
     Ok(())
 }

@@ -32,6 +32,7 @@ const KERNEL_MODULES: &[&str] = &[
     "numbers",
     "casts",
     "datetime",
+    "uuids",
     "comparison",
     "text",
     "arrays",

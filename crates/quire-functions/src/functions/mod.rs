@@ -41,6 +41,7 @@ pub use server_values::{LSN_KEY, lsn_key};
 mod sets;
 mod term_conditions;
 pub use term_conditions::{IndexedExpression, each_term, wanted_terms};
+pub(crate) mod uuids;
 mod variadic;
 pub use variadic::VARIADIC;
 
@@ -108,6 +109,7 @@ fn scalar_functions() -> Vec<ScalarUDF> {
         datetime::udfs(),
         text::udfs(),
         binary::udfs(),
+        uuids::udfs(),
         json::udfs(),
         addresses::udfs(),
         aggregates::udfs(),

@@ -13,10 +13,10 @@ use quire_values::{LazyTimeContext, RowValue, upper_letter, without_case};
 use super::casts::{cast, is_printed, printed};
 use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
 use crate::functions::base::result_limits::{CallMemory, joined};
-use crate::functions::binary::uuids;
 use crate::functions::datetime::to_char;
 use crate::functions::text::basic::{cut, formatted, part, quoted_literal};
 use crate::functions::text::patterns::matches_like;
+use crate::functions::uuids;
 
 /// The longest result of a string function's single-row implementation. Longer results are left to the vectorized implementation, which
 /// accounts for their memory.

@@ -1,4 +1,4 @@
-//! Binary strings, bit strings, hashes and UUIDs.
+//! Binary strings, bit strings and hashes.
 
 use datafusion::logical_expr::ScalarUDF;
 
@@ -8,11 +8,10 @@ pub(crate) mod bytes;
 mod checksums;
 pub(crate) mod hashes;
 pub(crate) mod passwords;
-pub(crate) mod uuids;
 
 pub use hashes::IN_SAMPLE;
 
-/// Returns the scalar functions of binary strings, bit strings, hashes and UUIDs.
+/// Returns the scalar functions of binary strings, bit strings and hashes.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let mut all = vec![];
     all.extend(bits::operators());
@@ -21,7 +20,6 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(passwords::udfs());
     all.extend(hashes::udfs());
     all.extend(checksums::udfs());
-    all.extend(uuids::udfs());
     all.extend(bits::udfs());
     all
 }

@@ -303,7 +303,11 @@ async fn drop_parts_of_table(
     let (path, catalog) = (cx.search_path(), transaction.catalog().clone());
     let resolver = Resolver { catalog: &catalog, search_path: &path };
     let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
-    let marked: Vec<bool> = table.constraints.iter().map(|constraint| used.is_in_constraint(table, &constraint.kind)).collect();
+    let goes = |constraint: &ConstraintDef| {
+        let reads_field = used.is_row_type() && if_still_valid(columns_in_texts(&cx.cell, table, &constraint.kind))?.is_none();
+        Ok(reads_field || used.is_in_constraint(table, &constraint.kind))
+    };
+    let marked: Vec<bool> = table.constraints.iter().map(goes).collect::<Result<_, SqlError>>()?;
     alteration.drop_constraints(&marked);
     let going = dependent_columns(&cx.cell, table, used)?;
     for column in table.columns.iter().filter(|column| used.is_in_default(column) && !going.contains(column)) {

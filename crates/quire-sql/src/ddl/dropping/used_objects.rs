@@ -44,6 +44,11 @@ impl UsedObject<'_> {
         }
     }
 
+    /// Whether the object is a relation's row type. The relation is dropped first, so a definition that reads a field may no longer bind.
+    pub(super) fn is_row_type(self) -> bool {
+        matches!(self, UsedObject::Type(id) if id.relation().is_some())
+    }
+
     fn is_collation(self, collation: Option<&Collation>) -> bool {
         collation.is_some_and(|collation| self == UsedObject::TextObject(collation.oid))
     }
