@@ -33,9 +33,12 @@ async fn two_nodes_give_values_in_order_and_without_gaps() -> Result<()> {
         }
         Ok(values)
     };
-    let (first, second) = tokio::try_join!(calls(&one), calls(&two))?;
-    let mut all = [first, second].concat();
+    // The sessions of one node share reservations.
+    let (third, fourth) = (cluster.connect(0).await?, cluster.connect(0).await?);
+    let given = <[Vec<i64>; 4]>::from(tokio::try_join!(calls(&one), calls(&two), calls(&third), calls(&fourth))?);
+    assert!(given.iter().all(|values| values.is_sorted()));
+    let mut all = given.concat();
     all.sort_unstable();
-    assert_eq!(all, (6..46).collect::<Vec<i64>>());
+    assert_eq!(all, (6..86).collect::<Vec<i64>>());
     cluster.stop().await
 }
