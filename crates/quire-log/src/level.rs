@@ -47,7 +47,8 @@ impl Level {
     /// Reads and writes may name regions. A table may have a clustered index, and `xml` columns. It may have virtual
     /// columns, NOT NULL constraints with a name or attributes, and constraints that are NOT ENFORCED.
     /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
-    /// `builtin`. A column may have a table's row type.
+    /// `builtin`. A column may have a table's row type. A CHECK may be NO INHERIT or read the whole row, a view's column may have a
+    /// default, and a range may be over a domain.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -80,7 +81,9 @@ impl Level {
         };
         let of_keys = constraint.kind.index_form().map_or(Level::FIRST, |form| form.keys.iter().map(of_key).fold(Level::THIRD, Level::max));
         of_keys.max(match &constraint.kind {
-            _ if constraint.is_clustered || constraint.not_enforced => Level::TENTH,
+            _ if constraint.is_clustered || constraint.not_enforced || constraint.no_inherit || constraint.kind.reads_whole_row() => {
+                Level::TENTH
+            }
             _ if constraint.has_disabled_triggers || !constraint.set_on_delete.is_empty() => Level::NINTH,
             ConstraintKind::ForeignKey { full: true, .. } => Level::FOURTH,
             _ if constraint.not_valid => Level::FOURTH,
@@ -103,6 +106,7 @@ impl Level {
             }
             CatalogChange::CreateView { view, .. } => {
                 let of_options = match view.options {
+                    _ if !view.defaults.is_empty() => Level::TENTH,
                     ViewOptions { unpopulated: true, .. } => Level::SIXTH,
                     ViewOptions { check: Some(_), .. } => Level::FIFTH,
                     options if options == ViewOptions::default() => Level::FIRST,
@@ -129,6 +133,9 @@ impl Level {
             CatalogChange::Access(AccessChange::Defaults { of, .. }) if of.database.is_some() => Level::SIXTH,
             CatalogChange::Access(_) => Level::SECOND,
             CatalogChange::Type(change) => {
+                if change.now.iter().any(|ty| matches!(&ty.kind, TypeKind::Range(range) if range.domain.is_some())) {
+                    return Level::TENTH;
+                }
                 let is_range = |ty: &Arc<TypeDef>| matches!(ty.kind, TypeKind::Range(_) | TypeKind::Multirange(_));
                 if change.was.iter().chain(&change.now).any(is_range) {
                     return Level::FIFTH;

@@ -947,7 +947,7 @@ fn composite_types_wait_for_their_level() {
 
 #[test]
 fn ranges_of_users_wait_for_their_level() {
-    let range = TypeKind::Range(RangeDef { element: SqlType::Text, difference: None });
+    let range = TypeKind::Range(RangeDef { element: SqlType::Text, domain: None, difference: None });
     for kind in [range, TypeKind::Multirange(SqlType::Text)] {
         let ty = TypeDef { id: TypeId(16_500), schema: SchemaId(2200), name: "names".into(), kind };
         let made = CatalogChange::Type(TypeChange { was: None, now: Some(Arc::new(ty)) });
@@ -987,12 +987,17 @@ fn views_with_a_check_option_and_schemas_under_other_names_wait_for_their_level(
         sql: "SELECT 1".into(),
         columns: vec![("a".into(), SqlType::Int4)],
         reads: vec![],
+        defaults: Default::default(),
         options,
     };
     let made = |options| CatalogChange::CreateView { view: view(options), replace: false };
     let schema = SchemaDef { id: SchemaId(2200), name: "other".into(), database: FIRST_DATABASE.0 };
     let renamed = CatalogChange::RenameSchema { schema, from: "public".into() };
-    for (change, level) in [(made(ViewOptions::default()), Level::FIRST), (made(check), Level::FIFTH), (renamed, Level::FIFTH)] {
+    let with_default =
+        CatalogChange::CreateView { view: ViewDef { defaults: [(0, "1".to_string())].into(), ..view(check) }, replace: false };
+    for (change, level) in
+        [(made(ViewOptions::default()), Level::FIRST), (made(check), Level::FIFTH), (renamed, Level::FIFTH), (with_default, Level::TENTH)]
+    {
         assert_eq!(Level::needed_by(&commit(1, 0, vec![change], vec![])), level);
     }
 }

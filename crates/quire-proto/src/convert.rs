@@ -226,6 +226,7 @@ impl From<&t::ConstraintDef> for p::ConstraintDef {
             deferrable: if apart { 0 } else { deferrable },
             not_valid: constraint.not_valid,
             not_enforced: constraint.not_enforced,
+            no_inherit: constraint.no_inherit,
             set_on_delete: constraint.set_on_delete.clone(),
             has_disabled_triggers: constraint.has_disabled_triggers,
             is_clustered: constraint.is_clustered,
@@ -263,6 +264,7 @@ impl TryFrom<p::ConstraintDef> for t::ConstraintDef {
             deferrable,
             not_valid: constraint.not_valid,
             not_enforced: constraint.not_enforced,
+            no_inherit: constraint.no_inherit,
             set_on_delete: constraint.set_on_delete,
             has_disabled_triggers: constraint.has_disabled_triggers,
             is_clustered: constraint.is_clustered,
@@ -330,6 +332,7 @@ impl From<&t::ViewDef> for p::ViewDef {
             sql: view.sql.clone(),
             columns: columns.collect(),
             reads: view.reads.iter().map(view_read_to_wire).collect(),
+            defaults: view.defaults.iter().map(|(column, sql)| p::ViewDefault { column: *column as u32, sql: sql.clone() }).collect(),
             security_barrier: view.options.security_barrier,
             security_invoker: view.options.security_invoker,
             check: view_check_to_wire(view.options.check),
@@ -343,6 +346,9 @@ impl TryFrom<p::ViewDef> for t::ViewDef {
 
     fn try_from(view: p::ViewDef) -> Result<Self> {
         let column = |c: p::ViewColumn| Ok((c.name, required(c.r#type, "view.column.type")?.try_into()?));
+        if view.defaults.iter().any(|default| default.column as usize >= view.columns.len()) {
+            return Err(Malformed("view.default.column"));
+        }
         Ok(t::ViewDef {
             id: t::TableId(view.id),
             schema: t::SchemaId(view.schema),
@@ -350,6 +356,7 @@ impl TryFrom<p::ViewDef> for t::ViewDef {
             sql: view.sql,
             columns: view.columns.into_iter().map(column).collect::<Result<_>>()?,
             reads: view.reads.into_iter().map(view_read).collect(),
+            defaults: view.defaults.into_iter().map(|default| (default.column as usize, default.sql)).collect(),
             options: t::ViewOptions {
                 security_barrier: view.security_barrier,
                 security_invoker: view.security_invoker,

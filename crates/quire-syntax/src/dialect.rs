@@ -111,7 +111,8 @@ macro_rules! dialect {
 
             fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
                 no_dropped_column_option(parser)?;
-                Ok(generation_expression(parser).or_else(|| uninherited_not_null(parser).map(Ok)).map(|option| option.map(Some)))
+                let uninherited = |parser: &mut Parser| uninherited_not_null(parser).or_else(|| uninherited_check(parser));
+                Ok(generation_expression(parser).or_else(|| uninherited(parser).map(Ok)).map(|option| option.map(Some)))
             }
 
             fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -216,6 +217,26 @@ fn uninherited_not_null(parser: &mut Parser) -> Option<ColumnOption> {
         let expr = Box::new(Expr::Identifier(Ident::with_quote('"', marks::OWN_NOT_NULL)));
         ColumnOption::Check(CheckConstraint { name: None, expr, enforced: None })
     })
+}
+
+/// Parses the column option CHECK … NO INHERIT into its mark. Any other CHECK is left to sqlparser, which also reports its errors.
+fn uninherited_check(parser: &mut Parser) -> Option<ColumnOption> {
+    if keyword(&parser.peek_token_ref().token) != Keyword::CHECK {
+        return None;
+    }
+    let parsed = parser.try_parse(|parser| {
+        parser.advance_token();
+        parser.expect_token(&Token::LParen)?;
+        let condition = parser.parse_expr()?;
+        parser.expect_token(&Token::RParen)?;
+        parser.expect_keywords(&[Keyword::NO, Keyword::INHERIT]).map(|()| condition)
+    });
+    let expr = Box::new(Expr::Tuple(vec![Expr::Identifier(Ident::with_quote('"', marks::OWN_CHECK)), parsed.ok()?]));
+    let enforced = match parser.parse_keywords(&[Keyword::NOT, Keyword::ENFORCED]) {
+        true => Some(false),
+        false => parser.parse_keyword(Keyword::ENFORCED).then_some(true),
+    };
+    Some(ColumnOption::Check(CheckConstraint { name: None, expr, enforced }))
 }
 
 /// Parses a constant prefixed by its type, such as `mood 'ok'` or `pg_catalog.int4 '1'`. sqlparser accepts only standard type names there.

@@ -177,6 +177,8 @@ pub struct ConstraintDef {
     pub not_valid: bool,
     /// NOT ENFORCED: no row is checked against this CHECK or foreign key. Such a constraint is also `not_valid`.
     pub not_enforced: bool,
+    /// NO INHERIT: the table's children do not get this CHECK.
+    pub no_inherit: bool,
     /// The columns of ON DELETE SET NULL (…) or SET DEFAULT (…), as positions among the foreign key's columns; empty for all columns.
     pub set_on_delete: Vec<u32>,
     /// DISABLE TRIGGER ALL: a foreign key does not check new rows, and a referenced key may be deleted without checks or actions.
@@ -256,6 +258,8 @@ pub struct ViewDef {
     pub columns: Vec<(String, SqlType)>,
     /// The relations that the view's query references, as they were at CREATE VIEW.
     pub reads: Vec<ViewRead>,
+    /// The defaults of the view's columns as SQL text, by the index of the column.
+    pub defaults: BTreeMap<usize, String>,
     /// The options from CREATE VIEW … WITH.
     pub options: ViewOptions,
 }
@@ -589,7 +593,15 @@ impl ViewDef {
     }
 }
 
+/// The name that stands for the table's whole row in the stored text of a CHECK. It stays valid when the table is renamed.
+pub const WHOLE_ROW: &str = "quire:row";
+
 impl ConstraintKind {
+    /// Whether this is a CHECK that refers to its table's whole row.
+    pub fn reads_whole_row(&self) -> bool {
+        matches!(self, ConstraintKind::Check(sql) if sql.contains(&format!("\"{WHOLE_ROW}\"")))
+    }
+
     /// Returns the leading key columns of a PRIMARY KEY, UNIQUE constraint or index. The slice is empty if the index begins with an
     /// expression.
     pub fn index_columns(&self) -> Option<&[ColumnId]> {
@@ -655,6 +667,7 @@ impl ConstraintDef {
             deferrable: Deferrable::Not,
             not_valid: false,
             not_enforced: false,
+            no_inherit: false,
             set_on_delete: vec![],
             has_disabled_triggers: false,
             is_clustered: false,

@@ -54,7 +54,7 @@ pub use grouped_map::{GroupedKey, GroupedMap, Lookup};
 mod catalog;
 pub use catalog::{
     Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, MadeSchemas, NotNullOptions,
-    ReferentialAction, SchemaDef, TableDef, ViewCheck, ViewDef, ViewOptions, ViewRead,
+    ReferentialAction, SchemaDef, TableDef, ViewCheck, ViewDef, ViewOptions, ViewRead, WHOLE_ROW,
 };
 
 mod database;

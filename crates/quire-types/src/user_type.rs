@@ -38,6 +38,8 @@ pub enum TypeKind {
 pub struct RangeDef {
     /// The type of the range's bounds.
     pub element: SqlType,
+    /// The domain of the range's bounds, if any. `element` is then the domain's base type.
+    pub domain: Option<TypeId>,
     /// The oid of the range's SUBTYPE_DIFF function, stored only for tools that read the catalogs.
     pub difference: Option<u32>,
 }
@@ -186,6 +188,12 @@ impl UserTypes {
         self.0.values_of(schema).find(|ty| ty.name == name)
     }
 
+    /// Returns the domain that a range or multirange type, or the element type of such an array, has as its subtype.
+    pub fn domain_of_bounds(&self, ty: SqlType) -> Option<TypeId> {
+        let RangeOver::User { range, .. } = ty.element().unwrap_or(ty).range_over()? else { return None };
+        if let TypeKind::Range(range) = &self.get(range)?.kind { range.domain } else { None }
+    }
+
     /// Returns a domain and its parent domains, the innermost first.
     pub fn domains(&self, id: TypeId) -> Vec<&Arc<TypeDef>> {
         let mut found = vec![];
@@ -285,6 +293,9 @@ impl Catalog {
         let is_gone = |ty: SqlType| ty.of_user().is_some_and(|id| self.types.get(id).is_none());
         let without_domain = |domain: Option<TypeId>| domain.is_some_and(|id| self.types.get(id).is_none());
         let of_type = self.types.0.values().find_map(|ty| {
+            if matches!(&ty.kind, TypeKind::Range(range) if without_domain(range.domain)) {
+                return Some((ty.name.as_str(), "subtype"));
+            }
             let is_without = |attribute: &&AttributeDef| is_gone(attribute.ty) || without_domain(attribute.domain);
             let attribute = ty.attributes().iter().filter(|attribute| !attribute.is_dropped).find(is_without)?;
             Some((ty.name.as_str(), attribute.name.as_str()))

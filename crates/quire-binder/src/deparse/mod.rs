@@ -13,12 +13,12 @@ use std::collections::{HashMap, HashSet};
 pub use calls::looks_like_call;
 use quire_error::quoted;
 use quire_syntax::marks;
-use quire_types::{Catalog, Collation, FunctionBody, FunctionDef, SchemaId, SqlType, TextObjectKind, ViewRead};
+use quire_types::{Catalog, Collation, FunctionBody, FunctionDef, SchemaId, SqlType, TextObjectKind, ViewRead, WHOLE_ROW};
 
 use crate::stored::{Site, joined};
 use crate::text_objects::{TextNames, stored_collation};
-use crate::tree::{Aggregate, Body, Column, Expr, Id, Query, Relation, Statement, Window};
-use crate::{Environment, Result, SqlError, Type};
+use crate::tree::{Aggregate, Body, Column, Expr, HiddenColumn, Id, Query, Relation, Statement, Window};
+use crate::{Clause, Environment, Result, SqlError, Type};
 
 /// The placeholder for a line break that also removes the spaces before it. No SQL text contains this character.
 const BREAK: char = '\0';
@@ -172,6 +172,9 @@ impl<'a> Printer<'a> {
             Site::Policy(_, reads) => self.former = reads,
             Site::Trigger(_) => self.qualifies = true,
             Site::Domain(_) => self.referents.extend([(relations[0].columns[0].id, Referent::Text("VALUE".into()))]),
+            Site::Table(_, Clause::Check) if matches!(self.style, Style::Stored | Style::Legacy) => {
+                self.referents.insert(HiddenColumn::WholeRow.id(relations[0].id), Referent::Text(format!("\"{WHOLE_ROW}\"")));
+            }
             Site::Default(..) | Site::Generated(..) | Site::Table(..) => {}
         }
     }

@@ -2,9 +2,9 @@
 
 use quire_error::sqlstate;
 use quire_types::function_properties::Property;
-use quire_types::{ColumnDef, Generated, Rights, RightsTarget, TableDef, TableId};
+use quire_types::{ColumnDef, Generated, Rights, RightsTarget, TableDef, TableId, ViewDef};
 
-use crate::tree::{Action, Assignments, Change, DEFAULT, Expr, Insert, MergeAction, Overriding};
+use crate::tree::{Action, Assignments, Change, DEFAULT, Expr, Insert, MergeAction, Overriding, as_table};
 use crate::{Binder, Privilege, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -21,6 +21,50 @@ impl Binder<'_> {
             })?,
         }
         change.conflict_update().map_or(Ok(()), |update| self.update_defaults(&mut update.set, &table))
+    }
+
+    /// Applies the defaults of a view's columns, before the view is replaced by its base relation and that relation's defaults apply.
+    pub(super) fn view_defaults(&mut self, action: &mut Action, view: &ViewDef) -> Result<()> {
+        if view.defaults.is_empty() {
+            return Ok(());
+        }
+        let (mut inserts, mut sets) = (Vec::<&mut Insert>::new(), Vec::<&mut Assignments>::new());
+        match action {
+            Action::Insert(insert, conflict) => {
+                inserts.push(insert);
+                sets.extend(conflict.as_mut().and_then(|conflict| conflict.update.as_mut()).map(|update| &mut update.set));
+            }
+            Action::Update(set) => sets.push(set),
+            Action::Delete => {}
+            Action::Merge(clauses) => {
+                for clause in clauses {
+                    match &mut clause.action {
+                        MergeAction::Insert(insert) => inserts.push(insert),
+                        MergeAction::Update(set) => sets.push(set),
+                        MergeAction::Delete | MergeAction::Nothing => {}
+                    }
+                }
+            }
+        }
+        let table = as_table(view);
+        for position in view.defaults.keys().copied() {
+            let column = &table.columns[position];
+            for insert in &mut inserts {
+                let place = insert.columns.iter().position(|listed| *listed == position).unwrap_or(insert.columns.len());
+                if place == insert.columns.len() {
+                    insert.columns.push(position);
+                    insert.rows.iter_mut().for_each(|row| row.push(Expr::column(DEFAULT, Type::UNKNOWN)));
+                }
+                self.fill_defaults(&mut insert.rows.iter_mut().map(|row| &mut row[place]).filter(|value| is_default(value)), column)?;
+            }
+            for set in &mut sets {
+                let place = set.columns.iter().position(|listed| *listed == position);
+                if let Some(place) = place.filter(|place| is_default(&set.values[*place])) {
+                    set.values[place] = self.default_or_null(column)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     fn update_defaults(&mut self, set: &mut Assignments, table: &TableDef) -> Result<()> {

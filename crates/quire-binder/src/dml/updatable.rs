@@ -88,6 +88,7 @@ impl Binder<'_> {
         let (mut role, mut cascades) = (None, false);
         while let Source::View(view, rows) = &mut change.target.source {
             let view = view.clone();
+            self.view_defaults(&mut change.action, &view)?;
             let Some(command) = commands.iter().copied().find(|command| !has_instead(view.id, *command, self.catalog)) else {
                 if !is_insert {
                     *rows = Some(Box::new(self.view_query(&view.0)?));

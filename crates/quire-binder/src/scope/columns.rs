@@ -2,6 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, refuse_reserved};
+use quire_types::WHOLE_ROW;
 use sqlparser::ast::Ident;
 
 use super::{Item, Level, Visibility, VisibleItems};
@@ -38,6 +39,16 @@ impl Item {
 impl Binder<'_> {
     /// Binds a column reference: `a`, `t.a` or `s.t.a`.
     pub fn column(&mut self, idents: &[Ident]) -> Result<Expr> {
+        if self.options.is_stored
+            && matches!(idents, [name] if name.value == WHOLE_ROW)
+            && self.scope.level().items.first().is_some_and(|item| item.columns.iter().all(|(name, _)| name != WHOLE_ROW))
+        {
+            // The only relation in the scope of a CHECK is its table.
+            let place = (self.scope.depth(), 0);
+            let row = self.row_of_item(place);
+            self.note_reads(&row);
+            return Ok(row);
+        }
         let (name, at) = folded(idents)?;
         if let ([word], true) = (name.as_slice(), self.scope.level().prefers_results)
             && let Some(result) = self.result_named(word, at)?

@@ -302,7 +302,9 @@ define_change_walk!(VisitMut, walk_mut, mut);
 
 /// Builds a table definition that has only a view's name and columns.
 pub fn as_table(view: &ViewDef) -> TableDef {
-    let columns: Vec<_> = view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
+    let mut columns: Vec<_> =
+        view.columns.iter().zip(1..).map(|((name, ty), number)| ColumnDef::new(ColumnId(number), name, *ty)).collect();
+    view.defaults.iter().for_each(|(place, sql)| columns[*place].default = Some(sql.clone()));
     TableDef {
         id: view.id,
         schema: view.schema,

@@ -230,7 +230,8 @@ impl Type {
         let ty = self.base(catalog);
         let Some(def) = ty.definition(catalog) else { return type_info(ty.oid)?.range };
         let over = def.sql_type().range_over()?;
-        Some([over.element(), SqlType::Range(over), SqlType::Multirange(over)].map(|held| Type::of(held).plain()))
+        let bounds = Type::of_declared(over.element(), catalog.types.domain_of_bounds(def.sql_type()));
+        Some([bounds, Type::of(SqlType::Range(over)), Type::of(SqlType::Multirange(over))].map(|ty| ty.plain()))
     }
 
     /// Returns the fields of a composite type, of a relation's row type, or of a domain over either. Dropped attributes are omitted.

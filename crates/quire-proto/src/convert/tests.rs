@@ -62,6 +62,7 @@ fn table() -> TableDef {
                 deferrable: Deferrable::InitiallyDeferred,
                 not_valid: true,
                 not_enforced: true,
+                no_inherit: true,
                 set_on_delete: vec![0],
                 has_disabled_triggers: true,
                 is_clustered: false,
@@ -196,7 +197,7 @@ fn types() -> Vec<CatalogChange> {
     let zip = attribute("zip", SqlType::Int4, Some(TypeId(20_006)), false);
     let kind = TypeKind::Composite(vec![attribute("é", SqlType::Varchar(Some(5)), None, true), zip]);
     let composite = Arc::new(TypeDef { id: TypeId(20_004), schema: SchemaId(2200), name: "address".into(), kind });
-    let range = TypeKind::Range(RangeDef { element: SqlType::Text, difference: Some(2970) });
+    let range = TypeKind::Range(RangeDef { element: SqlType::Text, domain: Some(TypeId(20_000)), difference: Some(2970) });
     let range = Arc::new(TypeDef { id: TypeId(20_008), schema: SchemaId(2200), name: "names".into(), kind: range });
     let kind = TypeKind::Multirange(SqlType::Text);
     let multirange = Arc::new(TypeDef { id: TypeId(20_010), schema: SchemaId(2200), name: "sets".into(), kind });
@@ -344,6 +345,7 @@ fn log_entries_round_trip() {
                         name: "t".into(),
                         columns: vec![(ColumnId(1), "a".into())],
                     }],
+                    defaults: [(0, "1".to_string())].into(),
                     options: ViewOptions {
                         security_barrier: true,
                         security_invoker: false,

@@ -31,9 +31,11 @@ impl From<&t::TypeDef> for p::TypeDef {
                 collation: domain.collation.as_ref().map(Into::into),
                 checks: domain.checks.iter().map(|(name, sql)| Check { name: name.clone(), sql: sql.clone() }).collect(),
             }),
-            t::TypeKind::Range(range) => {
-                Kind::Range(Range { element: Some(range.element.into()), difference: range.difference.unwrap_or_default() })
-            }
+            t::TypeKind::Range(range) => Kind::Range(Range {
+                element: Some(range.element.into()),
+                difference: range.difference.unwrap_or_default(),
+                domain: range.domain.map_or(0, |id| id.0),
+            }),
             t::TypeKind::Multirange(element) => Kind::Multirange((*element).into()),
         };
         p::TypeDef { id: ty.id.0, schema: ty.schema.0, name: ty.name.clone(), kind: Some(kind) }
@@ -67,6 +69,7 @@ impl TryFrom<p::TypeDef> for t::TypeDef {
             }),
             Kind::Range(range) => t::TypeKind::Range(t::RangeDef {
                 element: required(range.element, "range.element")?.try_into()?,
+                domain: (range.domain != 0).then_some(t::TypeId(range.domain)),
                 difference: (range.difference != 0).then_some(range.difference),
             }),
             Kind::Multirange(element) => t::TypeKind::Multirange(element.try_into()?),

@@ -61,7 +61,16 @@ pub(crate) async fn create_materialized_view(
     resume_after_query(cx, transaction)?;
     let columns: Vec<_> = table.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
 
-    let view = ViewDef { id: TableId(oids::new_oid()), schema, name: ViewDef::name_of_query(table.id), sql, columns, reads, options };
+    let view = ViewDef {
+        id: TableId(oids::new_oid()),
+        schema,
+        name: ViewDef::name_of_query(table.id),
+        sql,
+        columns,
+        reads,
+        defaults: Default::default(),
+        options,
+    };
     transaction.change(WHAT, CatalogChange::CreateView { view, replace: false })?;
     Ok(Response::Complete(format!("SELECT {rows}")))
 }

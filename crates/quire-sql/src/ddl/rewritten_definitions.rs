@@ -55,15 +55,21 @@ impl ExpressionRewrite<'_> {
         Ok((changes, tables))
     }
 
-    /// Rewrites the expressions in a view's query. Returns the new definition, or `None` if nothing changed.
+    /// Rewrites the expressions in a view's query and defaults. Returns the new definition, or `None` if nothing changed.
     pub(super) fn view(&self, view: &ViewDef) -> Result<Option<ViewDef>, SqlError> {
-        let Some((mut query, _)) = if_still_valid(stored::view(self.env, view))? else { return Ok(None) };
-        if !self.changes(|visit| query.walk_mut(visit)) {
-            return Ok(None);
+        let mut now = view.clone();
+        for (place, sql) in &mut now.defaults {
+            let (name, ty) = &view.columns[*place];
+            self.text(Site::Default(name, Type::of(*ty)), sql)?;
         }
-        let names: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
-        let (sql, reads) = deparse::stored_view(self.env, &query, &names, &view.reads)?;
-        Ok(Some(ViewDef { sql, reads, ..view.clone() }))
+        if let Some((mut query, _)) = if_still_valid(stored::view(self.env, view))?
+            && self.changes(|visit| query.walk_mut(visit))
+        {
+            let names: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
+            (now.sql, now.reads) = deparse::stored_view(self.env, &query, &names, &view.reads)?;
+            return Ok(Some(now));
+        }
+        Ok((now.defaults != view.defaults).then_some(now))
     }
 
     fn table(&self, before: &TableDef) -> Result<TableDef, SqlError> {

@@ -15,6 +15,7 @@ use sqlparser::ast::{ObjectName, ObjectNamePart};
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
 use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_views, notice_cascade, relations_to_drop};
+use crate::ddl::dropping::view_defaults;
 use crate::ddl::relation_checks::{check_creates_in, check_relation_name_free};
 use crate::dml::response::Response;
 use crate::names::resolver::{Relation, Resolver};
@@ -191,12 +192,14 @@ pub(crate) fn drop_sequences(
         [one] => format!("sequence {}", one.name),
         _ => "desired object(s)".to_string(),
     };
-    if !cascade && !users.is_empty() {
+    let of_views = view_users_of(&ids, transaction);
+    if !cascade && (!users.is_empty() || !of_views.is_empty()) {
         let lines: Vec<String> = users
             .iter()
             .map(|(table, column, sequence, _)| {
                 format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
             })
+            .chain(of_views)
             .collect();
 
         return Err(dependent_objects_error(&what, &lines));
@@ -224,12 +227,14 @@ pub(crate) fn drop_foreign_users(
     let owned = candidates.into_iter().filter(|s| s.owner.is_some_and(|(table, _)| gone.contains(&table)));
     let ids: BTreeSet<TableId> = owned.map(|s| s.id).collect();
     let users: Vec<_> = users_of(&ids, transaction).into_iter().filter(|(table, ..)| !gone.contains(&table.id)).collect();
-    if !cascade && !users.is_empty() {
+    let of_views = view_users_of(&ids, transaction);
+    if !cascade && (!users.is_empty() || !of_views.is_empty()) {
         let lines: Vec<String> = users
             .iter()
             .map(|(table, column, sequence, _)| {
                 format!("default value for column {column} of table {} depends on sequence {sequence}", table.name)
             })
+            .chain(of_views)
             .collect();
         return Err(dependent_objects_error(what, &lines));
     }
@@ -271,19 +276,31 @@ pub(crate) fn users_of(ids: &BTreeSet<TableId>, transaction: &Transaction) -> Ve
     users
 }
 
+/// Returns a line for the detail of 2BP01 about each default of a view that takes values from one of the sequences.
+fn view_users_of(ids: &BTreeSet<TableId>, transaction: &Transaction) -> Vec<String> {
+    let (catalog, mut lines) = (transaction.catalog(), vec![]);
+    for sequence in ids.iter().filter_map(|id| catalog.sequences.get(id)) {
+        let users = view_defaults::described(catalog, &|_, sql| sequences_of(sql).contains(&sequence.id));
+        lines.extend(users.iter().map(|user| format!("{user} depends on sequence {}", sequence.name)));
+    }
+    lines
+}
+
 /// Drops the column defaults that use any of the sequences, except in the tables `also_dropped`. Returns their descriptions.
 pub(crate) fn drop_defaults(
     ids: &BTreeSet<TableId>,
     also_dropped: &BTreeSet<TableId>,
     transaction: &mut Transaction,
 ) -> Result<Vec<String>, SqlError> {
-    let mut dropped = vec![];
+    let draws = |sql: &str| sequences_of(sql).iter().any(|id| ids.contains(id));
+    let mut dropped = view_defaults::described(transaction.catalog(), &|_, sql| draws(sql));
+    view_defaults::remove(&draws, transaction)?;
     let users = transaction.catalog().tables_using(ids.iter().copied());
     let tables: Vec<Arc<TableDef>> = users.into_iter().filter(|t| !also_dropped.contains(&t.id)).cloned().collect();
     for table in tables {
         let mut def = table.as_ref().clone();
         for column in &mut def.columns {
-            if column.default.as_deref().is_some_and(|d| sequences_of(d).iter().any(|id| ids.contains(id))) {
+            if column.default.as_deref().is_some_and(draws) {
                 column.default = None;
                 dropped.push(format!("default value for column {} of table {}", column.name, table.name));
             }

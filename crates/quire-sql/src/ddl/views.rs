@@ -3,19 +3,23 @@
 use std::sync::Arc;
 
 use quire_binder::updatable::base_relation;
-use quire_binder::{deparse, stored};
+use quire_binder::{Type, deparse, stored};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
 use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
-use sqlparser::ast::{AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption, Value};
+use sqlparser::ast::{
+    AlterColumnOperation, AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption,
+    Value,
+};
 
 use crate::SqlError;
 use crate::ddl::indexes::index_options::named_values;
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::alter_table::alter_table_with;
+use crate::ddl::tables::expressions::default_text;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::resolver::Relation;
@@ -152,6 +156,10 @@ pub(super) fn alter_plain_view(
             names.iter().try_for_each(|name| reset(&mut now.options, name))?;
             return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
         }
+        ViewAction::Defaults(defaults) => {
+            defaults.iter().try_for_each(|(column, value)| set_default(&cx.cell, &mut now, &fold(column), value.as_ref()))?;
+            return transaction.change(what, CatalogChange::CreateView { view: now, replace: true });
+        }
         ViewAction::RenameColumn { column, to } => {
             let is_read = |other: &Arc<ViewDef>| other.reads.iter().any(|read| read.id == view.id);
             if transaction.catalog().views.values().any(is_read) {
@@ -163,6 +171,18 @@ pub(super) fn alter_plain_view(
     }
     check_relation_name_free(transaction, now.schema, &now.name)?;
     move_view(transaction, what, now)
+}
+
+/// Sets the default of a view's column, or drops it if there is no value.
+fn set_default(cell: &ScopeCell, view: &mut ViewDef, column: &str, value: Option<&Expr>) -> Result<(), SqlError> {
+    let Some(place) = view.columns.iter().position(|(name, _)| name == column) else {
+        return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{column}\" of relation \"{}\" does not exist", view.name)));
+    };
+    let ty = Type::of(view.columns[place].1);
+    let sql = value.map(|value| default_text(cell, column, ty, value)).transpose()?.flatten();
+    view.defaults.remove(&place);
+    view.defaults.extend(sql.map(|sql| (place, sql)));
+    Ok(())
 }
 
 /// Renames a view's column, and regenerates the view's stored query, which contains the column names.
@@ -207,6 +227,10 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
         }
         ViewAction::SetSchema(schema) => further.push(ExtendedAlterAction::SetSchema(schema.clone())),
         ViewAction::Set(given) => further.push(ExtendedAlterAction::Parameters(named_values(given))),
+        ViewAction::Defaults(defaults) => operations.extend(defaults.iter().cloned().map(|(column_name, value)| {
+            let op = value.map_or(AlterColumnOperation::DropDefault, |value| AlterColumnOperation::SetDefault { value });
+            AlterTableOperation::AlterColumn { column_name, op }
+        })),
         // No storage parameter is stored, so there is nothing to reset.
         ViewAction::Reset(_) => {}
     }

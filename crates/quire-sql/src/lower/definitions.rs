@@ -9,7 +9,7 @@ use quire_binder::tree::{Column, Expr, Statement};
 use quire_binder::{Binder, Clause, Dependency, Environment, FunctionArguments, Options, Type};
 use quire_error::sqlstate::{self, class};
 use quire_syntax::parse;
-use quire_types::{ColumnDef, ColumnId, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef};
+use quire_types::{ColumnDef, ColumnId, FunctionBody, FunctionDef, IndexForm, KeyPart, TableDef, WHOLE_ROW};
 
 use crate::SqlError;
 use crate::lower::environment::SessionEnvironment;
@@ -46,7 +46,7 @@ impl BoundRow {
 pub(crate) fn bind_over(cell: &ScopeCell, table: &TableDef, texts: &[(&str, Clause)]) -> Result<BoundRow, SqlError> {
     let env = SessionEnvironment::new(cell);
     let mut binder = Binder::new(&env, Options::default(), vec![]);
-    let columns = binder.add_table(&Arc::new(table.clone()), None).columns;
+    let relation = binder.add_table(&Arc::new(table.clone()), None);
     // A partition's rows are tested by the keys of the tables above it.
     let above = env.catalog().ancestors(table);
     let bind = |&(text, clause): &(&str, Clause)| match (
@@ -57,7 +57,13 @@ pub(crate) fn bind_over(cell: &ScopeCell, table: &TableDef, texts: &[(&str, Clau
         (_, Some(ty)) => binder.stored_key(text, ty),
         (_, None) => binder.stored_expression(text, clause),
     };
-    Ok(BoundRow { columns, exprs: texts.iter().map(bind).collect::<Result<_, _>>()? })
+    let mut exprs: Vec<Expr> = texts.iter().map(bind).collect::<Result<_, _>>()?;
+    if texts.iter().any(|(text, _)| text.contains(WHOLE_ROW)) {
+        // A batch has only the columns, so the whole row is built from them.
+        let values = relation.replaced_by(relation.columns.iter().map(|column| column.expr()).collect());
+        exprs = exprs.iter().map(|expr| expr.with_columns(&values)).collect();
+    }
+    Ok(BoundRow { columns: relation.columns, exprs })
 }
 
 /// Compiles a table's stored condition or key expression for batches of all the table's columns.

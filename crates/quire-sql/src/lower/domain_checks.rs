@@ -1,4 +1,4 @@
-//! The constraints of domains: on a value, on the elements of an array, and on the fields of a composite value.
+//! The constraints of domains: on a value, on the elements of an array, on the fields of a composite value, and on the bounds of a range.
 
 use std::cell::Cell;
 use std::hash::{Hash, Hasher};
@@ -17,8 +17,8 @@ use quire_error::sqlstate;
 use quire_functions::functions::{sql_error, time_context_of};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::TypeId;
-use quire_values::Shape;
+use quire_types::{RangeOver, TypeId, range_bytes};
+use quire_values::{Shape, ranges};
 
 use crate::lower::Lowering;
 use crate::lower::definitions::domain_check;
@@ -33,6 +33,7 @@ pub(crate) struct DomainChecks(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Elements(DomainChecks),
+    Bounds(RangeOver, DomainChecks),
     Fields(TypeId, Vec<DomainChecks>, Arc<ConfigOptions>),
     NotNull { domain: String },
     Check { domain: String, name: String, condition: Arc<dyn PhysicalExpr>, schema: Arc<Schema>, is_volatile: bool },
@@ -50,7 +51,7 @@ impl DomainChecks {
     /// Whether any domain constraint calls a volatile user-defined function.
     pub(crate) fn are_volatile(&self) -> bool {
         self.0.iter().any(|rule| match rule {
-            Rule::Elements(checks) => checks.are_volatile(),
+            Rule::Elements(checks) | Rule::Bounds(_, checks) => checks.are_volatile(),
             Rule::Fields(_, fields, _) => fields.iter().any(DomainChecks::are_volatile),
             Rule::NotNull { .. } => false,
             Rule::Check { is_volatile, .. } => *is_volatile,
@@ -67,6 +68,15 @@ impl Rule {
     fn check(&self, values: &ArrayRef) -> Result<()> {
         match self {
             Rule::Elements(checks) => values.as_list::<i32>().iter().flatten().try_for_each(|list| checks.check(&Shape::split(&list).1)),
+            Rule::Bounds(..) if values.logical_null_count() == values.len() => Ok(()),
+            Rule::Bounds(over, checks) => {
+                let encoded = range_bytes(values).ok_or_else(|| SqlError::internal("a range is not in its stored form"))?;
+                let spans = encoded.iter().flatten().flat_map(|bytes| ranges::read(*over, bytes));
+                // An infinite bound is no value of the domain.
+                let points = spans.flat_map(|span| [span.lower.point, span.upper.point]).filter(Option::is_some);
+                let bounds = ranges::column_of(over.element(), points);
+                if bounds.is_empty() { Ok(()) } else { checks.check(&bounds) }
+            }
             Rule::Fields(id, checks, config) => {
                 let given = is_not_null(values).and_then(|are_given| filter(values, &are_given)).map_err(arrow_error)?;
                 let rows = quire_values::parts(&given, *id, &time_context_of(config))?;
@@ -112,6 +122,10 @@ impl Lowering<'_> {
         // An array of arrays is held as one array with a further dimension, so its elements are no values of a domain over arrays.
         if let Some(element) = base.element(&self.catalog).filter(|element| element.element(&self.catalog).is_none()) {
             rules.extend(Some(self.domain_checks(element)?).filter(|checks| !checks.is_empty()).map(Rule::Elements));
+        } else if let Some([bounds, ..]) = base.range(&self.catalog)
+            && let Some(over) = base.sql_type(&self.catalog).and_then(|held| held.range_over())
+        {
+            rules.extend(Some(self.domain_checks(bounds)?).filter(|checks| !checks.is_empty()).map(|checks| Rule::Bounds(over, checks)));
         } else if let Some(attributes) = base.attributes(&self.catalog) {
             let checks = attributes.iter().map(|(_, ty)| self.domain_checks(*ty)).collect::<Result<Vec<_>>>()?;
             if !checks.iter().all(DomainChecks::is_empty) {

@@ -43,6 +43,8 @@ pub(crate) fn constraints_below(table: &TableDef, child: &TableDef) -> Vec<Optio
         let is_it = |(place, other): &(usize, &ConstraintDef)| {
             !taken[*place]
                 && other.kind == kind
+                && !constraint.no_inherit
+                && !other.no_inherit
                 && other.deferrable == constraint.deferrable
                 && (constraint.not_enforced || !other.not_enforced)
                 && (!matches!(kind, ConstraintKind::Check(_)) || other.name == constraint.name)

@@ -59,6 +59,7 @@ pub(super) fn expression(seen: &VisibleCatalog<'_>, node: &str, pretty: bool) ->
         texts.map(|sql| shown(cell, Site::Table(table, Clause::IndexExpression), sql, pretty)).collect::<Vec<_>>().join(", ")
     };
     Some(match Node::ALL.into_iter().find(|node| format!("{node:?}") == kind)? {
+        Node::ColumnDefault if table.is_none() => view_default(cell, seen.catalog.views.get(&TableId(owner))?, place, pretty)?,
         Node::ColumnDefault => default(cell, table?, table?.columns.get(place)?, pretty)?,
         Node::Condition => match &table?.constraints.get(place)?.kind {
             ConstraintKind::Check(sql) => condition(cell, table?, sql, pretty),
@@ -105,6 +106,17 @@ pub(super) fn default(cell: &ScopeCell, table: &TableDef, column: &ColumnDef, pr
         Some(Generated::Stored(sql)) => shown(cell, Site::Generated(table, name, ty), sql, pretty),
         _ => shown(cell, Site::Default(name, ty), column.default.as_ref()?, pretty),
     })
+}
+
+/// Formats the default of the column of a view at the index `place`, if it has one.
+pub(super) fn view_default(cell: &ScopeCell, view: &ViewDef, place: usize, pretty: bool) -> Option<String> {
+    let (name, ty) = view.columns.get(place)?;
+    Some(shown(cell, Site::Default(name, Type::of(*ty)), view.defaults.get(&place)?, pretty))
+}
+
+/// Returns the listed views in which a column has a default, each as a table with only its columns.
+pub(super) fn views_with_defaults(seen: &VisibleCatalog<'_>) -> Vec<TableDef> {
+    seen.listed.views.values().filter(|view| !view.defaults.is_empty()).map(|view| quire_binder::tree::as_table(view)).collect()
 }
 
 /// Binds a view's query. Returns `None` if it no longer binds.

@@ -129,6 +129,9 @@ fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         for (i, c) in definitions::view_columns(seen, view).iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, view.schema, &view.name), i + 1, c);
             row.insert("is_updatable", text(yes_or_no(is_updatable_column(view, i, false, seen.cell))));
+            if let Some(shown) = definitions::view_default(seen.cell, view, i, false) {
+                row.insert("column_default", text(shown));
+            }
             rows.push(row);
         }
     }

@@ -85,7 +85,9 @@ fn with_dependents(mut few: Catalog, all: &Catalog) -> Catalog {
     users.extend(all.sequences.candidates(used.iter().copied().map(Lookup::Uses)).into_iter().map(|sequence| sequence.id));
     // No index leads from a relation to the texts that name it. Searching them costs little beside building their rows.
     users.extend(all.tables.values().filter(|table| has_text(table, &names_one)).map(|table| table.id));
-    let views = all.views.values().filter(|view| view.reads.iter().any(|read| used.contains(&read.id)) || names_one(&view.sql));
+    let views = all.views.values().filter(|view| {
+        view.reads.iter().any(|read| used.contains(&read.id)) || view.defaults.values().chain([&view.sql]).any(|sql| names_one(sql))
+    });
     users.extend(views.map(|view| relation_of(view)));
     for id in users {
         add(&mut few, all, id);

@@ -238,7 +238,8 @@ fn foreign_key(key: &ForeignKeyConstraint) -> Result<(), SqlError> {
 
 /// Rejects NOT ENFORCED and NO INHERIT in a constraint of a domain. Only the constraints of tables may have them.
 pub(super) fn check(condition: &CheckConstraint) -> Result<(), SqlError> {
-    refuse(&[(condition.enforced == Some(false), "ENFORCED"), (not_null(condition).is_some(), "INHERIT")])
+    let no_inherit = not_null(condition).is_some() || crate::marks::condition_and_no_inherit(condition).1;
+    refuse(&[(condition.enforced == Some(false), "ENFORCED"), (no_inherit, "INHERIT")])
 }
 
 /// Checks the type and the constraints of a domain, which are parsed as a column.

@@ -7,8 +7,8 @@ use sqlparser::ast::{
 };
 
 use super::{
-    COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, NOT_NULL, OWN_NOT_NULL, RETURNED, RETYPED, SEQUENCE_NAME, SET_COLUMNS,
-    UNTYPED,
+    COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, NOT_NULL, OWN_CHECK, OWN_NOT_NULL, RETURNED, RETYPED, SEQUENCE_NAME,
+    SET_COLUMNS, UNTYPED,
 };
 use crate::identifiers::{fold, split};
 
@@ -58,6 +58,17 @@ pub fn not_null(check: &CheckConstraint) -> Option<NotNullClause<'_>> {
     let Expr::Identifier(mark) = check.expr.as_ref() else { return None };
     let own = mark.value.strip_prefix(OWN_NOT_NULL);
     Some(NotNullClause { column: own.or_else(|| mark.value.strip_prefix(NOT_NULL))?, no_inherit: own.is_some() })
+}
+
+/// Returns the condition of a parsed CHECK, and whether the constraint is NO INHERIT.
+pub fn condition_and_no_inherit(check: &CheckConstraint) -> (&Expr, bool) {
+    if let Expr::Tuple(items) = check.expr.as_ref()
+        && let [Expr::Identifier(mark), condition] = items.as_slice()
+        && mark.value == OWN_CHECK
+    {
+        return (condition, true);
+    }
+    (check.expr.as_ref(), false)
 }
 
 /// Returns the SEQUENCE NAME option of an identity column, given the parsed name of the column's constraint.

@@ -119,6 +119,9 @@ pub(crate) const NOT_NULL: &str = "quire:not null ";
 /// The prefix of a name that carries NOT NULL … NO INHERIT: `NOT NULL a NO INHERIT` is `CHECK ("<mark>a")`. Among a column's options the
 /// mark stands alone. Written by `rewrite::table_constraints` and `dialect::uninherited_not_null`, read by [`not_null`].
 pub(crate) const OWN_NOT_NULL: &str = "quire:own not null ";
+/// The name that marks CHECK … NO INHERIT: `CHECK (c) NO INHERIT` is `CHECK (("<mark>", c))`. Written by `rewrite::table_constraints` and
+/// `dialect::uninherited_check`, read by [`condition_and_no_inherit`].
+pub(crate) const OWN_CHECK: &str = "quire:own check";
 /// The qualifier that carries the collation of an index key as an operator class: `(a COLLATE c ops)` is `(a mark.c.ops)`. Written by
 /// `rewrite::indexes::collations`, read by [`collation_and_class`].
 pub(crate) const COLLATED: &str = "quire:collated";

@@ -1,11 +1,12 @@
-//! Rewrites the table constraints that sqlparser lacks: `NOT NULL column`, and NOT VALID anywhere but at the end of ADD CONSTRAINT.
+//! Rewrites the table constraints that sqlparser lacks: `NOT NULL column`, NO INHERIT, and NOT VALID anywhere but at the end of ADD
+//! CONSTRAINT.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
-use crate::marks::{NOT_NULL, OWN_NOT_NULL};
+use crate::marks::{NOT_NULL, OWN_CHECK, OWN_NOT_NULL};
 use crate::statements::reader::TokenReader;
 use crate::words::{at, is_word, word, words};
 
@@ -29,7 +30,22 @@ pub(crate) fn rewrite(mut element: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSp
         let not_valid: Vec<TokenWithSpan> = element.drain(place..place + 2).collect();
         element.extend(not_valid.into_iter().filter(|_| is_added));
     }
+    if let Some(close) = attributes.filter(|close| is_check && *close > begin + 1) {
+        mark_no_inherit(&mut element, begin + 1, close);
+    }
     Ok(element)
+}
+
+/// Replaces the NO INHERIT of a CHECK, if it has one, by its mark. `open` and `close` are the positions of the condition's parentheses.
+fn mark_no_inherit(check: &mut Vec<TokenWithSpan>, open: usize, close: usize) {
+    let says_it = |at: &usize| is_word(check.get(*at), "NO") && is_word(check.get(at + 1), "INHERIT");
+    let Some(place) = (close..check.len()).find(says_it) else { return };
+    let span = check[place].span;
+    check.splice(place..place + 2, []);
+    check.insert(close, at(span, Token::RParen));
+    let mark = [Token::LParen, Token::make_word(OWN_CHECK, Some('"')), Token::Comma];
+    let inside = open + 1;
+    check.splice(inside..inside, mark.map(|token| at(span, token)));
 }
 
 /// Parses the column and the attributes after NOT NULL, and returns the tokens of the mark.

@@ -20,7 +20,7 @@ pub mod user_types;
 use std::sync::Arc;
 
 use quire_error::SqlError;
-use sqlparser::ast::{FetchDirection, Ident, ObjectName, Statement};
+use sqlparser::ast::{Expr, FetchDirection, Ident, ObjectName, Statement};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -301,6 +301,8 @@ pub enum ViewAction {
     Set(Vec<(Ident, Option<String>)>),
     /// RESET (…) of the named view options.
     Reset(Vec<Ident>),
+    /// ALTER COLUMN actions: each column with the expression of SET DEFAULT, or with none for DROP DEFAULT.
+    Defaults(Vec<(Ident, Option<Expr>)>),
 }
 
 /// The object that a COMMENT ON statement applies to.
@@ -590,12 +592,44 @@ fn alter_view(reader: &mut TokenReader<'_>) -> Result<AlterView, SqlError> {
         ViewAction::Set(reader.in_parentheses(option)?)
     } else if reader.word("RESET") {
         ViewAction::Reset(reader.in_parentheses(TokenReader::ident)?)
+    } else if reader.is("ALTER") {
+        ViewAction::Defaults(reader.list(column_default)?)
     } else if let Some(token) = reader.next() {
         return Err(SqlError::unsupported(format!("ALTER VIEW … {}", token.token)).at_span(token.span));
     } else {
         return reader.unexpected();
     };
     Ok(AlterView { is_materialized, if_exists, view, action })
+}
+
+/// Parses a view's action ALTER COLUMN … SET DEFAULT or DROP DEFAULT.
+fn column_default(reader: &mut TokenReader<'_>) -> Result<(Ident, Option<Expr>), SqlError> {
+    reader.expect(&["ALTER"])?;
+    reader.word("COLUMN");
+    let column = reader.ident()?;
+    if reader.words(&["SET", "DEFAULT"]) {
+        // The expression ends before the first comma outside of parentheses and brackets.
+        let (tokens, mut depth) = (reader.tokens, 0);
+        let length = tokens[reader.at..].iter().position(|token| {
+            match token.token {
+                Token::LParen | Token::LBracket => depth += 1,
+                Token::RParen | Token::RBracket => depth -= 1,
+                _ => {}
+            }
+            depth == 0 && token.token == Token::Comma
+        });
+        let end = length.map_or(tokens.len(), |length| reader.at + length);
+        let value = TokenReader { tokens: &tokens[..end], at: reader.at }.expression()?;
+        reader.at = end;
+        return Ok((column, Some(value)));
+    }
+    if reader.words(&["DROP", "DEFAULT"]) {
+        return Ok((column, None));
+    }
+    match reader.next() {
+        Some(token) => Err(SqlError::unsupported(format!("ALTER VIEW … ALTER COLUMN … {}", token.token)).at_span(token.span)),
+        None => reader.unexpected(),
+    }
 }
 
 /// Parses `name = value`, or a name without a value.

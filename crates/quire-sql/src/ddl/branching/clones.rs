@@ -154,6 +154,11 @@ fn changed_type(ty: SqlType, domain: Option<TypeId>, then: &Catalog, now: &Catal
             return Some(inner);
         }
     }
+    if let Some(bounds) = then.types.domain_of_bounds(ty).and_then(|id| then.types.get(id))
+        && let Some(inner) = changed_type(bounds.sql_type(), Some(bounds.id), then, now)
+    {
+        return Some(inner);
+    }
     let id = domain.or(ty.of_user())?;
     match (&then.types.get(id)?.kind, &now.types.get(id)?.kind) {
         (TypeKind::Enum(old), TypeKind::Enum(new)) if old.iter().all(|label| new.contains(label)) => None,

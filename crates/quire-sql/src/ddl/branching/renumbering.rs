@@ -202,6 +202,7 @@ impl Renumbering {
         self.text(&mut view.name);
         self.query(&mut view.sql, &mut view.reads);
         view.columns.iter_mut().for_each(|(_, ty)| self.ty(ty, None));
+        view.defaults.values_mut().for_each(|sql| self.text(sql));
         view
     }
 
@@ -223,7 +224,7 @@ impl Renumbering {
             }
             TypeKind::Composite(attributes) => attributes.iter_mut().for_each(|part| self.ty(&mut part.ty, part.domain.as_mut())),
             TypeKind::Range(range) => {
-                self.ty(&mut range.element, None);
+                self.ty(&mut range.element, range.domain.as_mut());
                 range.difference.iter_mut().for_each(|id| self.id(id));
             }
             TypeKind::Multirange(element) => self.ty(element, None),

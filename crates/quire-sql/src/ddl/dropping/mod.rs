@@ -8,3 +8,4 @@ pub(super) mod drop_tables;
 pub(crate) mod drops;
 pub(super) mod object_dependents;
 pub(super) mod used_objects;
+pub(crate) mod view_defaults;

@@ -16,6 +16,7 @@ use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_v
 use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::dropping::drop_tables::drop_found_tables;
 use crate::ddl::dropping::used_objects::UsedObject;
+use crate::ddl::dropping::view_defaults;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
@@ -38,6 +39,8 @@ struct Dependents {
     /// The tables in which a column, a default, a constraint, an index or the partition key uses the object being dropped.
     tables: Vec<Arc<TableDef>>,
     views: Vec<Arc<ViewDef>>,
+    /// The descriptions of the defaults that the remaining views lose.
+    defaults: Vec<String>,
     triggers: Vec<Arc<TriggerDef>>,
     policies: Vec<PolicyOf>,
     types: Vec<Arc<TypeDef>>,
@@ -75,6 +78,7 @@ impl Dependents {
         Dependents {
             tables: tables.iter().copied().filter(uses_it).cloned().collect(),
             views: catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect(),
+            defaults: view_defaults::described(catalog, &|view, sql| used.is_in(sql) && !used.is_in(&view.sql)),
             triggers: catalog.triggers.values().filter(fires_with_it).cloned().collect(),
             policies: tables.iter().copied().flat_map(policies_of).collect(),
             types,
@@ -84,8 +88,9 @@ impl Dependents {
     }
 
     fn is_empty(&self) -> bool {
-        let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = self;
-        tables.len() + views.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len() == 0
+        let Dependents { tables, views, defaults, triggers, policies, types, parts_of_types, functions } = self;
+        tables.len() + views.len() + defaults.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len()
+            == 0
     }
 
     /// Describes each dependent definition for messages.
@@ -95,6 +100,7 @@ impl Dependents {
             all.extend(parts_described(cell, table, &described(catalog, path, table.id), used)?);
         }
         all.extend(self.views.iter().map(|view| described(catalog, path, view.id)));
+        all.extend(self.defaults.iter().cloned());
         all.extend(self.triggers.iter().map(|trigger| format!("trigger {} on {}", trigger.name, described(catalog, path, trigger.table))));
         all.extend(self.policies.iter().map(|policy| policies::described(catalog, path, policy)));
         all.extend(self.types.iter().map(|ty| format!("type {}", shown(catalog, path, ty))));
@@ -229,12 +235,13 @@ async fn drop_users(
     if !cascade && !users.is_empty() {
         return Err(dependent_objects_error(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
-    let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
+    let Dependents { tables, views, triggers, policies, types, parts_of_types, functions, .. } = dependents;
     drop_policies(transaction, TAG, &path, &policies)?;
     for trigger in triggers {
         transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
     }
     users.extend(drop_views_with_readers(cx, &views, what, transaction)?);
+    view_defaults::remove(&|sql| used.is_in(sql), transaction)?;
     // A dropped domain loses its default first: that default may call a function which needs the domain.
     for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
         drop_parts_of_type(ty.id, used, transaction)?;

@@ -101,7 +101,7 @@ impl UsedObject<'_> {
                     || domain.default.as_deref().is_some_and(|sql| self.is_in(sql))
             }
             TypeKind::Range(range) => {
-                self.is_type(range.element, None)
+                self.is_type(range.element, range.domain)
                     || range.difference.is_some_and(|function| self == UsedObject::Function(FunctionId(function)))
             }
             TypeKind::Enum(_) | TypeKind::Composite(_) | TypeKind::Multirange(_) => false,

@@ -15,7 +15,7 @@ use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_types::{ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SqlType, TableDef, TriggerDef, TriggerEnabled, ViewDef};
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
+    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, Expr, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
     TableConstraint,
 };
 
@@ -117,7 +117,8 @@ pub(crate) async fn alter_table_from(
     Ok(done)
 }
 
-/// Handles an ALTER TABLE that renames a view, sequence or index, or moves a view. Returns false if the name is not such a relation.
+/// Handles an ALTER TABLE that renames a view, sequence or index, moves a view, or changes the defaults of a view. Returns false if the
+/// name is not such a relation.
 fn alter_other(
     cx: &mut StatementContext,
     alter: &AlterTable,
@@ -128,6 +129,13 @@ fn alter_other(
     let Some(other) = resolver.find_relation(&alter.name)? else { return Ok(false) };
     if let (Relation::View(view), [], [ExtendedAlterAction::SetSchema(schema)]) = (&other, alter.operations.as_slice(), further) {
         alter_plain_view(cx, "ALTER TABLE", view, &ViewAction::SetSchema(schema.clone()), transaction)?;
+        return Ok(true);
+    }
+    if let (Relation::View(view), []) = (&other, further)
+        && let Some(defaults) = alter.operations.iter().map(new_default).collect::<Option<Vec<_>>>()
+        && !defaults.is_empty()
+    {
+        alter_plain_view(cx, "ALTER TABLE", view, &ViewAction::Defaults(defaults), transaction)?;
         return Ok(true);
     }
     let [AlterTableOperation::RenameTable { table_name: RenameTableNameKind::To(to) }] = alter.operations.as_slice() else {
@@ -146,6 +154,16 @@ fn alter_other(
         Relation::Index(table, ordinal) => rename_index(&table, ordinal, name, transaction)?,
     }
     Ok(true)
+}
+
+/// Returns the column and the expression of SET DEFAULT, the column alone for DROP DEFAULT, and `None` for any other action.
+fn new_default(operation: &AlterTableOperation) -> Option<(Ident, Option<Expr>)> {
+    let AlterTableOperation::AlterColumn { column_name, op } = operation else { return None };
+    match op {
+        AlterColumnOperation::SetDefault { value } => Some((column_name.clone(), Some(value.clone()))),
+        AlterColumnOperation::DropDefault => Some((column_name.clone(), None)),
+        _ => None,
+    }
 }
 
 async fn alter_step(

@@ -291,7 +291,9 @@ pub(crate) fn check_inherited(
         }
         AlterTableOperation::AddColumn { .. } if only && has_children => wrong("column must be added to child tables too".into()),
         AlterTableOperation::AddConstraint { constraint: TableConstraint::Check(check), .. }
-            if only && has_children && marks::not_null(check).is_none_or(|clause| !clause.no_inherit) =>
+            if only
+                && has_children
+                && !marks::not_null(check).map_or(marks::condition_and_no_inherit(check).1, |clause| clause.no_inherit) =>
         {
             wrong("constraint must be added to child tables too".into())
         }

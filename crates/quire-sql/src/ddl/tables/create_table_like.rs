@@ -7,6 +7,7 @@ use quire_types::{ColumnId, CommentTarget, ConstraintKind, Generated, IndexForm,
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
+use crate::ddl::tables::expressions::check_copyable;
 use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::resolver::Relation;
 
@@ -16,8 +17,9 @@ impl TableBuilder<'_> {
         match self.resolver.find_relation(source)? {
             Some(Relation::Table(table) | Relation::MaterializedView(table)) => self.like_table(&table, |part| included.contains(&part)),
             Some(Relation::View(view)) => {
-                for (name, ty) in &view.columns {
-                    self.new_column(name.clone(), *ty)?;
+                for (place, (name, ty)) in view.columns.iter().enumerate() {
+                    let id = self.new_column(name.clone(), *ty)?;
+                    self.column_mut(id)?.default = view.defaults.get(&place).filter(|_| included.contains(&"DEFAULTS")).cloned();
                 }
                 Ok(())
             }
@@ -64,6 +66,7 @@ impl TableBuilder<'_> {
             if !included {
                 continue;
             }
+            check_copyable(constraint, source)?;
             match &constraint.kind {
                 ConstraintKind::Check(_) => self.def.constraints.push(constraint.clone()),
                 ConstraintKind::PrimaryKey(columns) => self.primary_key(None, mapped(columns), constraint.deferrable)?,

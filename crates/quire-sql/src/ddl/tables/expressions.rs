@@ -1,5 +1,7 @@
 //! The expressions in a table's definition: validates new ones, builds their stored texts, and updates those texts when a column changes.
 
+use std::sync::Arc;
+
 use quire_binder::stored::{Definition, Site};
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, HiddenColumn, Volatility};
@@ -7,7 +9,7 @@ use quire_binder::{Clause, Environment, Type};
 use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_table::indexes::run_form::is_error_of_row;
-use quire_types::{Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, KeyPart, TableDef};
+use quire_types::{Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, KeyPart, TableDef};
 use sqlparser::ast;
 
 use crate::SqlError;
@@ -32,7 +34,7 @@ pub(super) fn generated_text(cell: &ScopeCell, table: &TableDef, column: &Column
     let env = SessionEnvironment::new(cell);
     let ty = Type::of_column(column, &env.catalog);
     if column.is_virtual && (column.domain.is_some() || !ty.is_builtin()) {
-        let what = if column.domain.is_some() { "domain" } else { "user-defined" };
+        let what = if column.domain.or(env.catalog.types.domain_of_bounds(column.ty)).is_some() { "domain" } else { "user-defined" };
         let message = format!("virtual generated column \"{}\" cannot have a {what} type", column.name);
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
     }
@@ -134,12 +136,13 @@ fn builtin_volatility(expr: &Expr, env: &dyn Environment) -> Volatility {
     rest.volatility(catalog)
 }
 
-/// Rejects system columns and whole-row references in a table's expression: a row has neither before it is written. A generated column may
-/// read `tableoid`.
+/// Rejects system columns, which a row lacks before it is written, and whole rows in a table's expression. A generated column may
+/// read `tableoid`, and a CHECK the whole row.
 fn check_hidden_columns(bound: &Definition<'_>, clause: Clause) -> Result<(), SqlError> {
     let ids = bound.ids();
     let is_refused = |hidden: &HiddenColumn| {
-        ids.contains(&hidden.id(bound.relations[0].id)) && !matches!((hidden, clause), (HiddenColumn::TableOid, Clause::Generated))
+        ids.contains(&hidden.id(bound.relations[0].id))
+            && !matches!((hidden, clause), (HiddenColumn::TableOid, Clause::Generated) | (HiddenColumn::WholeRow, Clause::Check))
     };
     let Some(hidden) = HiddenColumn::ALL.into_iter().find(is_refused) else { return Ok(()) };
     Err(match (hidden.name(), clause) {
@@ -277,6 +280,7 @@ pub(crate) fn evaluate_constants(
 pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Result<(), SqlError> {
     let state = cx.context.state_ref();
     let (cell, state, mut copy) = (cx.scope_without_calls(), state.read(), table.clone());
+    let _known = table.constraints.iter().any(|check| check.kind.reads_whole_row()).then(|| TableInScope::new(&cell, table));
     for (site, sql) in stored_texts_mut(&mut copy, table, &cx.cell.catalog()) {
         let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
         let compiled = match site {
@@ -287,4 +291,39 @@ pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Resul
         compiled.filter(|error| error.code == sqlstate::FEATURE_NOT_SUPPORTED).map_or(Ok(()), Err)?;
     }
     Ok(())
+}
+
+/// A guard that lets expressions name a table, and use its row type, while the table is still being created.
+pub(super) struct TableInScope<'c> {
+    cell: &'c ScopeCell,
+    before: Arc<Catalog>,
+}
+
+impl<'c> TableInScope<'c> {
+    pub(super) fn new(cell: &'c ScopeCell, table: &TableDef) -> TableInScope<'c> {
+        let mut scope = cell.get();
+        let before = scope.catalog.clone();
+        if !before.tables.contains_key(&table.id) {
+            Arc::make_mut(&mut scope.catalog).apply(&CatalogChange::CreateTable(table.clone()));
+            cell.set(scope);
+        }
+        TableInScope { cell, before }
+    }
+}
+
+impl Drop for TableInScope<'_> {
+    fn drop(&mut self) {
+        let mut scope = self.cell.get();
+        scope.catalog = self.before.clone();
+        self.cell.set(scope);
+    }
+}
+
+/// Fails with 0A000 if a constraint of `table` that another table is to get reads the whole row, whose type would differ there.
+pub(super) fn check_copyable(constraint: &ConstraintDef, table: &TableDef) -> Result<(), SqlError> {
+    if !constraint.kind.reads_whole_row() {
+        return Ok(());
+    }
+    Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot convert whole-row table reference")
+        .with_detail(format!("Constraint \"{}\" contains a whole-row reference to table \"{}\".", constraint.name, table.name)))
 }

@@ -45,7 +45,7 @@ pub(crate) async fn pass_on_constraints(cx: &mut StatementContext, old: &TableDe
     let Some(table) = transaction.catalog().tables.get(&old.id).cloned() else { return Ok(()) };
     let is_new = |name: &String| !old.constraints.iter().any(|constraint| constraint.name == *name);
     let is_passed = |kind: &ConstraintKind| table.is_partitioned() || matches!(kind, ConstraintKind::Check(_));
-    let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && is_passed(&one.kind));
+    let added = table.constraints.iter().enumerate().filter(|(_, one)| is_new(&one.name) && !one.no_inherit && is_passed(&one.kind));
     let added: Vec<usize> = added.map(|(ordinal, _)| ordinal).collect();
     if added.is_empty() {
         return Ok(());

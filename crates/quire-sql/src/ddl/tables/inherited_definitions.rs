@@ -7,6 +7,7 @@ use sqlparser::ast::{self, ColumnOption, CreateTable};
 
 use crate::SqlError;
 use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::expressions::check_copyable;
 use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::table_builder::TableBuilder;
 use crate::names::inherited::kind_in;
@@ -107,7 +108,10 @@ impl TableBuilder<'_> {
         let gone = || SqlError::internal(format!("constraint \"{}\" is over columns that are not inherited", constraint.name));
         let kind = kind_in(&constraint.kind, parent, &self.def).ok_or_else(gone)?;
         match kind {
+            ConstraintKind::Check(_) if constraint.no_inherit => {}
             ConstraintKind::Check(_) => {
+                check_copyable(constraint, parent)?;
+                check_not_uninherited(constraint, &self.def)?;
                 let has_it = |own: &&ConstraintDef| own.name == constraint.name && matches!(own.kind, ConstraintKind::Check(_));
                 match self.def.constraints.iter().find(has_it).map(|own| own.not_enforced) {
                     None => self.def.constraints.push(constraint.clone()),
@@ -144,4 +148,13 @@ pub(crate) fn check_same_type(own: &ColumnDef, inherited: &ColumnDef) -> Result<
         inherited.ty.name(),
         own.ty.name()
     )))
+}
+
+/// Fails with 42P17 if a child has a CHECK … NO INHERIT with the name of a CHECK that it is to inherit.
+pub(super) fn check_not_uninherited(inherited: &ConstraintDef, child: &TableDef) -> Result<(), SqlError> {
+    if !child.constraints.iter().any(|own| own.no_inherit && own.name == inherited.name) {
+        return Ok(());
+    }
+    let message = format!("constraint \"{}\" conflicts with non-inherited constraint on relation \"{}\"", inherited.name, child.name);
+    Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message))
 }

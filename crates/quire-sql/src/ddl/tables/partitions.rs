@@ -22,7 +22,7 @@ use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::generation::check_same_generation;
 use crate::ddl::tables::inheritance::{check_parent, check_permanence};
 use crate::ddl::tables::inherited_constraints::{pass_on_constraints, share_spellings};
-use crate::ddl::tables::inherited_definitions::check_same_type;
+use crate::ddl::tables::inherited_definitions::{check_not_uninherited, check_same_type};
 use crate::ddl::tables::not_null_constraints::{check_inherits_not_null, store_names_of_partition};
 use crate::ddl::tables::partition_bounds::bound_of;
 use crate::dml::batches::partition_rows::partition_constraints;
@@ -330,8 +330,10 @@ async fn match_parent_definition(
     share_spellings(cx, parent, child.id, transaction)?;
     let child = &transaction.catalog().tables.get(&child.id).unwrap_or(child).clone();
     let below = constraints_below(parent, child);
-    let missing: Vec<_> = parent.constraints.iter().zip(&below).filter(|(_, below)| below.is_none()).map(|(one, _)| one).collect();
+    let missing: Vec<_> =
+        parent.constraints.iter().zip(&below).filter(|(one, below)| below.is_none() && !one.no_inherit).map(|(one, _)| one).collect();
     if let Some(check) = missing.iter().find(|constraint| matches!(constraint.kind, ConstraintKind::Check(_))) {
+        check_not_uninherited(check, child)?;
         return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("child table is missing constraint \"{}\"", check.name)));
     }
     if !as_partition || missing.is_empty() {

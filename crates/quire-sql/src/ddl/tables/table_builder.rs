@@ -19,7 +19,7 @@ use sqlparser::ast::{
 use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::tables::column_types::ColumnType;
-use crate::ddl::tables::expressions::{condition_text, default_text, generated_text};
+use crate::ddl::tables::expressions::{TableInScope, condition_text, default_text, generated_text};
 use crate::ddl::tables::foreign_key_options::set_on_delete;
 use crate::ddl::tables::partition_bounds::check_keys;
 use crate::ddl::tables::plain_table::{COLUMNS_MAX, duplicate_column};
@@ -452,29 +452,34 @@ impl<'a> TableBuilder<'a> {
         if self.generated.is_empty() {
             return Ok(());
         }
-        let (before, mut scope) = (self.cell.get(), self.cell.get());
-        if !scope.catalog.tables.contains_key(&self.def.id) {
-            Arc::make_mut(&mut scope.catalog).apply(&CatalogChange::CreateTable(self.def.clone()));
-        }
-        self.cell.set(scope);
-        let bound = std::mem::take(&mut self.generated).into_iter().try_for_each(|(id, written)| {
+        let cell = self.cell.clone();
+        let _known = TableInScope::new(&cell, &self.def);
+        std::mem::take(&mut self.generated).into_iter().try_for_each(|(id, written)| {
             let column = self.column_mut(id)?.clone();
             let sql = generated_text(&self.cell, &self.def, &column, &written)?;
             self.column_mut(id).map(|column| column.generated = Some(Generated::Stored(sql)))
-        });
-        self.cell.set(before);
-        bound
+        })
     }
 
     /// Binds the new CHECKs.
     fn bind_checks(&mut self) -> Result<(), SqlError> {
+        let cell = self.cell.clone();
+        let _known = (!self.checks.is_empty()).then(|| TableInScope::new(&cell, &self.def));
         for (name, declared, not_valid) in std::mem::take(&mut self.checks) {
-            let sql = condition_text(&self.cell, &self.def, Clause::Check, &declared.expr)?;
+            let (condition, no_inherit) = marks::condition_and_no_inherit(&declared);
+            let sql = condition_text(&self.cell, &self.def, Clause::Check, condition)?;
             let not_enforced = declared.enforced == Some(false);
             let not_valid = not_valid || not_enforced;
             let read = columns_read(&self.cell, &self.def, &sql)?;
-            let name = name.unwrap_or_else(|| self.constraint_name(if read.len() == 1 { &read } else { &[] }, "check"));
-            self.def.constraints.push(ConstraintDef { not_valid, not_enforced, ..ConstraintDef::new(name, ConstraintKind::Check(sql)) });
+            let kind = ConstraintKind::Check(sql);
+            let is_of_column = read.len() == 1 && !kind.reads_whole_row();
+            let name = name.unwrap_or_else(|| self.constraint_name(if is_of_column { &read } else { &[] }, "check"));
+            let check = ConstraintDef::new(name, kind);
+            self.def.constraints.push(ConstraintDef { not_valid, not_enforced, no_inherit, ..check });
+        }
+        if self.def.is_partitioned() && self.def.constraints.iter().any(|check| check.no_inherit) {
+            let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", self.def.name);
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
         Ok(())
     }

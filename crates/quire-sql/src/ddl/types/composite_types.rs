@@ -50,12 +50,15 @@ fn is_over(catalog: &Catalog, attribute: &AttributeDef, domain: TypeId) -> bool 
     attribute.domain.is_some_and(|id| catalog.types.domains(id).iter().any(|ty| ty.id == domain))
 }
 
-/// Whether `ty` is the type `other` or contains it, as an array element or a nested attribute.
+/// Whether `ty` is the type `other` or contains it, as an array element, a nested attribute or the bounds of a range.
 fn contains_type(catalog: &Catalog, ty: SqlType, other: TypeId) -> bool {
     let Some(id) = ty.of_user() else { return false };
     let attributes = catalog.types.get(id).map_or(&[][..], |ty| ty.attributes());
     let holds_some = |attribute: &AttributeDef| is_over(catalog, attribute, other) || contains_type(catalog, attribute.ty, other);
-    id == other || attributes.iter().any(|attribute| !attribute.is_dropped && holds_some(attribute))
+    let bounds = catalog.types.domain_of_bounds(ty).map(|domain| catalog.types.domains(domain)).unwrap_or_default();
+    id == other
+        || bounds.iter().any(|domain| domain.id == other)
+        || attributes.iter().any(|attribute| !attribute.is_dropped && holds_some(attribute))
 }
 
 /// Finds a table column whose values contain the type `id`, and returns it as `table.column` for messages.

@@ -72,8 +72,8 @@ fn multirange_name(range: &str) -> String {
     name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_string()
 }
 
-/// Resolves and validates the subtype of a range. Its values must be comparable without the catalog.
-fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<SqlType, SqlError> {
+/// Resolves and validates the subtype of a range, as its base type and its domain. Its values must be comparable without the catalog.
+fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<(SqlType, Option<TypeId>), SqlError> {
     let subtype = said.subtype.ok_or_else(|| SqlError::syntax("type attribute \"subtype\" is required"))?;
     let declared = ColumnType::named(subtype, resolver)?;
     let ty = without_length(declared.ty);
@@ -86,7 +86,9 @@ fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<SqlType, 
         let hint = "You must specify an operator class for the range type or define a default operator class for the subtype.";
         return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message).with_hint(hint));
     }
-    if declared.domain.is_some() || !quire_values::may_bound_ranges(ty) {
+    // Bounds are held without a modifier, and are ordered by their bytes.
+    let is_plain = declared.domain.is_none() || ty == declared.ty && declared.collation.is_none();
+    if !is_plain || !quire_values::may_bound_ranges(ty) {
         return Err(SqlError::unsupported(format!("a range over type {subtype}")));
     }
     if let Some(class) = said.class {
@@ -113,7 +115,7 @@ fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<SqlType, 
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "range collation specified but subtype does not support collation"));
         }
     }
-    Ok(ty)
+    Ok((ty, declared.domain))
 }
 
 pub(super) fn create_range(
@@ -123,9 +125,9 @@ pub(super) fn create_range(
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let said = RangeOptions::of(options)?;
-    let element = element(&said, &cx.resolver(transaction, &cx.search_path()))?;
-    let difference = said.difference.map(|name| difference(cx, name, element, transaction)).transpose()?;
-    let range = new_type(cx, WHAT, name, TypeKind::Range(RangeDef { element, difference }), transaction)?;
+    let (element, domain) = element(&said, &cx.resolver(transaction, &cx.search_path()))?;
+    let difference = said.difference.map(|name| difference(cx, name, element, domain, transaction)).transpose()?;
+    let range = new_type(cx, WHAT, name, TypeKind::Range(RangeDef { element, domain, difference }), transaction)?;
     let (schema, multirange) = match said.multirange {
         Some(name) => {
             let path = cx.search_path();
@@ -142,17 +144,23 @@ pub(super) fn create_range(
     })?;
     let multirange = Arc::new(TypeDef { id: range.id.multirange(), schema, name: multirange, kind: TypeKind::Multirange(element) });
     transaction.change(WHAT, CatalogChange::Type(TypeChange { was: None, now: Some(multirange.clone()) }))?;
-    for function in constructors(&range, &multirange, element) {
+    for function in constructors(&range, &multirange, FunctionType::Value(element, domain)) {
         transaction.change(WHAT, CatalogChange::Function(FunctionChange { was: None, now: Some(Arc::new(function)) }))?;
     }
     Ok(())
 }
 
 /// Resolves a range's `subtype_diff` function to its OID. Fails with 42883 if it does not exist.
-fn difference(cx: &mut StatementContext, name: &ObjectName, element: SqlType, transaction: &Transaction) -> Result<u32, SqlError> {
+fn difference(
+    cx: &mut StatementContext,
+    name: &ObjectName,
+    element: SqlType,
+    domain: Option<TypeId>,
+    transaction: &Transaction,
+) -> Result<u32, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
-    let ty = FunctionType::Value(element, None);
+    let ty = FunctionType::Value(element, domain);
     let own = resolver.functions(name, |function| function.signature() == [ty, ty])?;
     let returns_float = |is: bool| match is {
         true => Ok(()),
@@ -164,7 +172,9 @@ fn difference(cx: &mut StatementContext, name: &ObjectName, element: SqlType, tr
     if let Some(own) = own.first() {
         return returns_float(own.returns == FunctionType::Value(SqlType::Float8, None)).map(|()| own.id.0);
     }
-    let Some(function) = builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0) else {
+    let Some(function) =
+        builtins::function(&split(name)?.1, &[Type::of(element); 2]).filter(|function| function.oid != 0 && domain.is_none())
+    else {
         let shown = shown_type(resolver.catalog, &path, ty);
         return Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({shown}, {shown}) does not exist", fold_name(name))));
     };
@@ -188,7 +198,7 @@ fn fold_name(name: &ObjectName) -> String {
 }
 
 /// Builds the constructor functions that PostgreSQL creates with a range: `name(a, b)`, `name(a, b, '[]')`, and the multirange's.
-fn constructors(range: &TypeDef, multirange: &TypeDef, element: SqlType) -> Vec<FunctionDef> {
+fn constructors(range: &TypeDef, multirange: &TypeDef, element: FunctionType) -> Vec<FunctionDef> {
     let value = |ty| FunctionType::Value(ty, None);
     let given = |ty, mode| ArgumentDef { name: None, mode, ty: value(ty), default: None };
     let function = |of: &TypeDef, body: &str, arguments: Vec<ArgumentDef>| FunctionDef {
@@ -200,7 +210,7 @@ fn constructors(range: &TypeDef, multirange: &TypeDef, element: SqlType) -> Vec<
         parallel: 's',
         ..FunctionDef::new(FunctionId(new_oid()), of.schema, &of.name, value(of.sql_type()), FunctionBody::Text(body.into()))
     };
-    let bound = || given(element, ArgumentMode::In);
+    let bound = || ArgumentDef { name: None, mode: ArgumentMode::In, ty: element, default: None };
     let [two, three] = RANGE_CONSTRUCTORS;
     let [none, one, many] = MULTIRANGE_CONSTRUCTORS;
     vec![

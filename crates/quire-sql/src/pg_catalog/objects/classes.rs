@@ -268,6 +268,7 @@ pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     for view in plain_views(seen.listed) {
         for (number, column) in (1..).zip(definitions::view_columns(seen, view)) {
             let mut row = column_attribute(catalog, view.id.0.into(), number as usize, &column);
+            row.insert("atthasdef", truth(column.default.is_some()));
             access::rights_on(catalog, RightsTarget::Column(view.id, ColumnId(number)))
                 .into_iter()
                 .for_each(|rights| row.insert("attacl", rights));
@@ -328,7 +329,8 @@ fn system_columns(table: i64) -> impl Iterator<Item = Row> {
 /// Returns the rows of `pg_attrdef`.
 pub(crate) fn defaults(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let mut rows = vec![];
-    for table in seen.listed.tables.values() {
+    let views = definitions::views_with_defaults(seen);
+    for table in seen.listed.tables.values().map(|table| &**table).chain(&views) {
         for (i, column) in table.columns.iter().enumerate() {
             let has_own = column.default.is_some() && !domains::gives_default(seen.catalog, column);
             if !has_own && !matches!(column.generated, Some(Generated::Stored(_))) {

@@ -36,7 +36,7 @@ pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
                 ("conislocal", truth(true)),
                 ("condeferrable", truth(constraint.deferrable != Deferrable::Not)),
                 ("condeferred", truth(constraint.deferrable == Deferrable::InitiallyDeferred)),
-                ("connoinherit", truth(!matches!(constraint.kind, ConstraintKind::Check(_)))),
+                ("connoinherit", truth(constraint.no_inherit || !matches!(constraint.kind, ConstraintKind::Check(_)))),
                 ("confupdtype", text(" ")),
                 ("confdeltype", text(" ")),
                 ("confmatchtype", text(" ")),
@@ -57,7 +57,11 @@ pub(crate) fn constraints(seen: &VisibleCatalog<'_>) -> Vec<Row> {
                     if matches!(constraint.kind, ConstraintKind::PrimaryKey(_)) { "p" } else { "u" }
                 }
                 ConstraintKind::Check(sql) => {
-                    row.insert("conkey", numbers(key(table, &definitions::check_columns(seen.cell, table, sql))));
+                    let whole_row = constraint.kind.reads_whole_row().then_some(0);
+                    row.insert(
+                        "conkey",
+                        numbers(whole_row.into_iter().chain(key(table, &definitions::check_columns(seen.cell, table, sql)))),
+                    );
                     row.insert("conbin", Node::Condition.of(table.id.0, ordinal));
                     "c"
                 }
@@ -147,7 +151,10 @@ pub(crate) fn constraint_definition(seen: &VisibleCatalog<'_>, oid: i64, pretty:
     Some(match &constraint.kind {
         ConstraintKind::PrimaryKey(columns) => format!("PRIMARY KEY ({}){deferrable}", column_list(table, columns)),
         ConstraintKind::Unique(columns) => format!("UNIQUE ({}){deferrable}", column_list(table, columns)),
-        ConstraintKind::Check(sql) => format!("CHECK ({}){not_valid}", definitions::condition(seen.cell, table, sql, pretty)),
+        ConstraintKind::Check(sql) => {
+            let no_inherit = if constraint.no_inherit { " NO INHERIT" } else { "" };
+            format!("CHECK ({}){no_inherit}{not_valid}", definitions::condition(seen.cell, table, sql, pretty))
+        }
         ConstraintKind::ForeignKey { references, .. } => {
             foreign_key_definition(table, constraint, seen.catalog.tables.get(references)?, &seen.class_name(references.0.into()))
         }

@@ -160,6 +160,15 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     }
     for range in catalog.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Range(_))) {
         rows.push(row((TYPES, range.id.multirange().0.into(), 0), (TYPES, range.id.0.into(), 0), "i"));
+        let domain = catalog.types.domain_of_bounds(range.sql_type());
+        rows.extend(domain.map(|domain| row((TYPES, range.id.0.into(), 0), (TYPES, domain.0.into(), 0), "n")));
+    }
+    for view in definitions::views_with_defaults(seen) {
+        for (at, sql) in view.columns.iter().enumerate().filter_map(|(at, column)| Some((at, column.default.as_ref()?))) {
+            let thing = (DEFAULTS, default_oid(&view, at), 0);
+            rows.push(row(thing, (CLASSES, view.id.0.into(), at + 1), "a"));
+            rows.extend(named_in(sql, catalog).into_iter().map(|named| row(thing, named, "n")));
+        }
     }
     for view in seen.listed_queries() {
         let id = relation_of(view).0;

@@ -31,7 +31,7 @@ pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
 
         Row::from([
             ("rngtypid", oid(ty.id.0)),
-            ("rngsubtype", oid(element)),
+            ("rngsubtype", oid(range.domain.map_or(element, |domain| domain.0))),
             ("rngmultitypid", oid(ty.id.multirange().0)),
             ("rngcollation", oid(builtin_types::by_oid(element.into()).map_or(0, |info| info.collation))),
             ("rngsubopc", oid(class.map_or(0, |class| class.oid))),
