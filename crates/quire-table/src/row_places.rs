@@ -41,6 +41,15 @@ fn place(id: u64) -> Option<[u8; TID_BYTES as usize]> {
     (block < end).then(|| u32::try_from(block).ok().map(|block| tid_of_place(block, row)))?
 }
 
+/// Returns the `ctid` of each row id.
+pub fn places(ids: &[u64]) -> std::result::Result<ArrayRef, SqlError> {
+    let mut out = FixedSizeBinaryBuilder::with_capacity(ids.len(), TID_BYTES);
+    for id in ids {
+        out.append_value(place(*id).ok_or_else(no_place)?).map_err(|error| SqlError::internal(error.to_string()))?;
+    }
+    Ok(Arc::new(out.finish()))
+}
+
 /// Returns the first row id at or after a `ctid`, and whether it is exactly at that `ctid`.
 fn first_from(kept: &[u8]) -> (i64, bool) {
     let (block, row) = tid_place(kept);

@@ -12,6 +12,8 @@ mod returning;
 mod rights;
 pub mod updatable;
 
+use std::collections::HashMap;
+
 use quire_error::sqlstate;
 use quire_syntax::marks;
 use sqlparser::ast;
@@ -46,10 +48,23 @@ impl Binder<'_> {
         let is_read = self.is_read(&change.target);
         self.expand_versions(change)?;
         let role = self.expand_target(change, is_read)?;
+        self.expand_deleted_place(change);
         self.expand_defaults(change)?;
         let has_arbiter = self.find_arbiter(change, role)?;
         self.add_change_policies(change, role, is_read || has_arbiter)?;
         check_returned_columns(change)
+    }
+
+    /// Makes the RETURNING of a DELETE read `ctid` when the row is found, as it reads `old.ctid`.
+    fn expand_deleted_place(&mut self, change: &mut Change) {
+        let (Action::Delete, Some(returning)) = (&change.action, &mut change.returning) else { return };
+        if hidden_column_in(&returning.values, &change.target, &[HiddenColumn::Ctid]).is_none() {
+            return;
+        }
+        let (id, place) = (self.new_id(), change.target.hidden(HiddenColumn::Ctid));
+        let as_found = HashMap::from([(HiddenColumn::Ctid.id(change.target.id), Expr::column(id, place.ty))]);
+        returning.values.iter_mut().for_each(|value| *value = value.with_columns(&as_found));
+        returning.found.push((id, place));
     }
 
     fn update_statement(&mut self, update: &ast::Update) -> Result<Change> {
@@ -122,17 +137,20 @@ impl Binder<'_> {
     }
 }
 
-/// Rejects system columns in RETURNING that a written row does not have yet, since its location is known only at commit.
+/// Rejects system columns in RETURNING that are not known of a written row.
 fn check_returned_columns(change: &Change) -> Result<()> {
     use HiddenColumn::{Cmax, Cmin, Ctid, TableOid, Xmax, Xmin};
     let (Some(returning), Source::Table(table)) = (&change.returning, &change.target.source) else { return Ok(()) };
     let is_insert = matches!(change.action, Action::Insert(..));
-    let mut unknown = vec![Ctid, Xmin, Cmin, Cmax];
+    let has_children = !is_insert && !table.only && !table.def.has_only_own_rows();
+    let mut unknown = vec![Xmin, Cmin, Cmax];
+    // Only rows that go to one table in a known order have known places.
+    unknown.extend((table.def.is_partitioned() || has_children || matches!(change.action, Action::Merge(_))).then_some(Ctid));
     match table.def.is_partitioned() {
         true => unknown.extend(is_insert.then_some(Xmax)),
-        false => unknown.extend((!is_insert && !table.only && !table.def.has_only_own_rows()).then_some(TableOid)),
+        false => unknown.extend(has_children.then_some(TableOid)),
     }
-    // The rows that ON CONFLICT replaces reach RETURNING without their system columns.
+    // Of the rows that ON CONFLICT replaces, no more is known than of written rows.
     let replaced = returning.found.iter().filter(|_| is_insert).map(|(_, value)| value);
     match hidden_column_in(returning.values.iter().chain(replaced), &change.target, &unknown) {
         Some(_) => Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context")),

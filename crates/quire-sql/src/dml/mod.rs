@@ -11,6 +11,7 @@ pub(crate) mod copy_in;
 pub(crate) mod copy_statement;
 pub(crate) mod generated_columns;
 pub(crate) mod modifying_ctes;
+mod new_ids;
 pub(crate) mod own_queries;
 pub(crate) mod prepared_change;
 pub(crate) mod response;

@@ -8,11 +8,14 @@ use std::sync::Arc;
 
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Action, Body, Change, Column, Cte, Expr, Id, Query, Select, Source, Statement};
+use quire_error::sqlstate;
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::dml::batches::changed_partitions::{change_parts, merge_parts};
 use crate::dml::batches::found_rows::QueryProgress;
 use crate::dml::batches::varying_queries::{count_nodes, run_cte, run_varying_subqueries, varies};
+use crate::dml::new_ids::{NewIds, returns_new_places};
 use crate::dml::own_queries::{redirecting, stage};
 use crate::dml::response::{Response, change_result};
 use crate::dml::returning::{ChangeOutcome, returned_rows};
@@ -167,6 +170,7 @@ pub(super) async fn change_found_rows(
         vec![]
     };
     let change = Arc::new(change);
+    let new_ids = returns_new_places(&change).then(|| ids_to_show(cx, &change, transaction)).transpose()?;
     let mut written = match &change.action {
         Action::Insert(insert, _) => Box::pin(run_insert(cx, &change, insert, found, transaction)).await?,
         Action::Merge(clauses) if is_in_parts => Box::pin(merge_parts(cx, &change, clauses, transaction)).await?,
@@ -174,6 +178,13 @@ pub(super) async fn change_found_rows(
         _ if is_in_parts => Box::pin(change_parts(cx, &change, transaction)).await?,
         _ => Box::pin(change_rows(cx, change.clone(), found, None, transaction)).await?,
     };
+    if let Some(new_ids) = new_ids {
+        let unknown = || no_place("The statement has written too many rows, or a trigger or function has written to the same table.");
+        written.new_ids = new_ids.of_written(written.count, transaction).ok_or_else(unknown)?.collect();
+        if let Some(write) = transaction.existing_write(change.table().id) {
+            write.keeps_ids = true;
+        }
+    }
     if let (Some(returning), Some(scope)) = (&change.returning, scope) {
         // Subqueries see the tables as they were before the change.
         cx.cell.set(scope);
@@ -181,6 +192,20 @@ pub(super) async fn change_found_rows(
         written.returned = Some((returning.columns.clone(), rows));
     }
     Ok(written)
+}
+
+/// Prepares to find the ids of the rows whose `ctid` a statement returns. Fails if the commit would outdate them before anything could use
+/// them.
+fn ids_to_show(cx: &StatementContext, change: &Change, transaction: &Transaction) -> Result<NewIds, SqlError> {
+    let table = change.table();
+    if table.schema != TEMP_SCHEMA && !cx.is_in_block && cx.depth == 0 {
+        return Err(no_place("The ctid of a new row changes at the commit, so it is returned only in a transaction block."));
+    }
+    Ok(NewIds::from_now(table.id, transaction))
+}
+
+fn no_place(detail: &'static str) -> SqlError {
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot retrieve a system column in this context").with_detail(detail)
 }
 
 impl RemainingParts {

@@ -8,12 +8,14 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column as BatchColumn;
 use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, HiddenColumn, Id, Returning, SortKey};
+use quire_table::row_places;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::change_queries::joined_columns;
 use crate::dml::batches::partition_rows::route_to_partitions;
+use crate::dml::new_ids::{returns_new_places, returns_old_places};
 use crate::dml::own_queries::{
     batch_of, binary, case, columns_of, compile, compose_after, evaluate, hold_rows, needs_plan, new_columns, numbered, numbered_rows,
     select, stage, unnamed_column, whole_row_expansion, with_integers,
@@ -31,6 +33,12 @@ pub(crate) struct ChangeOutcome {
     pub(super) rows: Vec<RecordBatch>,
     /// Whether each row replaced an existing row through ON CONFLICT DO UPDATE.
     pub(super) replaced: Vec<bool>,
+    /// How many rows were written before each row. Empty if the rows were written in their order, or RETURNING reads no `ctid`.
+    pub(super) write_order: Vec<usize>,
+    /// The ids of the rows that ON CONFLICT has replaced, in the order of writing, if RETURNING reads `old`.
+    pub(super) old_ids: Vec<u64>,
+    /// The ids of the written rows, in the order of writing, if RETURNING reads their `ctid`.
+    pub(super) new_ids: Vec<u64>,
     /// RETURNING's result, once it is computed.
     pub(super) returned: Option<(Vec<Column>, Vec<RecordBatch>)>,
 }
@@ -38,7 +46,7 @@ pub(crate) struct ChangeOutcome {
 impl ChangeOutcome {
     /// Creates the result of a DML statement that has a row count and no rows for RETURNING.
     pub(crate) fn rows(what: &'static str, count: u64) -> ChangeOutcome {
-        ChangeOutcome { what, count, rows: vec![], replaced: vec![], returned: None }
+        ChangeOutcome { what, count, rows: vec![], replaced: vec![], write_order: vec![], old_ids: vec![], new_ids: vec![], returned: None }
     }
 }
 
@@ -64,6 +72,14 @@ pub(super) async fn returned_rows(
     let is_planned = |value: &Expr| value.as_column().is_none() && (!joined.is_empty() || needs_plan(value) || value.is_volatile());
     let is_planned = values.iter().any(is_planned);
     let mut columns = [change.target.columns.clone(), joined].concat();
+    // The place of a replaced row is the last of its columns.
+    if matches!(change.action, Action::Insert(..)) && returns_old_places(change) {
+        append_places(&mut written.rows, &written.old_ids, &written.write_order)?;
+    }
+    if returns_new_places(change) {
+        columns.push(unnamed_column(HiddenColumn::Ctid.id(change.target.id), Type::TID));
+        append_places(&mut written.rows, &written.new_ids, &written.write_order)?;
+    }
     let mut rows = with_system_columns(cx, change, &values, &mut columns, written)?;
     if rows.is_empty() {
         return Ok(rows);
@@ -88,14 +104,30 @@ pub(super) async fn returned_rows(
 /// returns an id that is greater than all in use.
 fn replaced_columns(cx: &StatementContext, change: &Change, substitutes: &mut HashMap<Id, Expr>) -> Result<(Vec<Column>, Id), SqlError> {
     compose_after(cx, change.next_id, |binder| {
-        let columns = new_columns(binder, change.target.columns.iter().map(|column| column.ty));
-        let as_replaced = change.target.replaced_by(columns.iter().map(Column::expr).collect());
+        let mut columns = new_columns(binder, change.target.columns.iter().map(|column| column.ty));
+        let mut as_replaced = change.target.replaced_by(columns.iter().map(Column::expr).collect());
+        if returns_old_places(change) {
+            let place = unnamed_column(binder.new_id(), Type::TID);
+            as_replaced.insert(HiddenColumn::Ctid.id(change.target.id), place.expr());
+            columns.push(place);
+        }
         let has_conflicted = binary(binder, change.target.hidden(HiddenColumn::Xmax), "<>", Expr::integer(0, Type::INT8))?;
         for (id, value) in change.found_values() {
             substitutes.insert(*id, case(vec![[has_conflicted.clone(), value.with_columns(&as_replaced)]], value.ty));
         }
         Ok((columns, binder.new_id()))
     })
+}
+
+/// Appends a `ctid` column to the batches. `ids` and `write_order` are as in [`ChangeOutcome`].
+fn append_places(batches: &mut [RecordBatch], ids: &[u64], write_order: &[usize]) -> Result<(), SqlError> {
+    let mut ids = (0..ids.len()).map(|row| ids[write_order.get(row).copied().unwrap_or(row)]);
+    for rows in batches {
+        let places = row_places::places(&ids.by_ref().take(rows.num_rows()).collect::<Vec<_>>())?;
+        let last = (Arc::new(SqlType::Tid.field("place", false)), places);
+        *rows = batch_of(columns_of(rows).chain([last]).collect(), rows.num_rows())?;
+    }
+    Ok(())
 }
 
 /// Converts a column to its storage type if the batches disagree on its Arrow type. Each partition's rows come from a query of their own.

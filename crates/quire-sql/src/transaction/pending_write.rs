@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
-use imbl::Vector;
+use imbl::{OrdMap, Vector};
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
 use quire_table::execution::errors::scan_error;
 use quire_table::execution::held_rows::HeldRows;
@@ -87,6 +87,15 @@ impl Claims {
     }
 }
 
+/// What a transaction has made of a row.
+pub(crate) enum RowVersion {
+    /// The row, or its newest version, has this id.
+    At(u64),
+    Deleted,
+    /// The row was changed by a statement that did not record its new version, or that version has moved to a segment.
+    Unknown,
+}
+
 /// A transaction's uncommitted changes to one table: inserted and deleted rows, and the keys to check for conflicts at commit.
 #[derive(Clone, Default)]
 pub(crate) struct PendingWrite {
@@ -111,6 +120,10 @@ pub(crate) struct PendingWrite {
     /// The regions of the changed rows. Every writer of rows adds to the footprint, or gives the footprint up.
     pub(crate) footprint: Footprint,
     pins: PinCount,
+    /// Whether deleted rows stay in the buffer until the commit, because RETURNING has shown the places of buffered rows.
+    pub(crate) keeps_ids: bool,
+    /// The id of the next version of each row that WHERE CURRENT OF has changed; `None` if it has deleted the row.
+    pub(crate) successors: OrdMap<u64, Option<u64>>,
     /// The segments of another table that this new table starts with, as a clone.
     pub(crate) share: Option<Arc<Share>>,
 }
@@ -141,6 +154,18 @@ impl PendingWrite {
     /// which drops all pins.
     pub(crate) fn is_pinned_by(&self, pin: &IdPin) -> bool {
         pin.has(&self.pins)
+    }
+
+    /// Follows a row through the changes that WHERE CURRENT OF has made. `id` is not that of a buffered row.
+    pub(crate) fn version_of(&self, mut id: u64) -> RowVersion {
+        while self.own.deleted.contains(RowId(id)) {
+            match self.successors.get(&id) {
+                Some(Some(next)) => id = *next,
+                Some(None) => return RowVersion::Deleted,
+                None => return RowVersion::Unknown,
+            }
+        }
+        RowVersion::At(id)
     }
 
     /// Whether the transaction has nothing to commit or to check for conflicts in this table.
@@ -212,6 +237,7 @@ impl PendingWrite {
     pub(crate) fn take_batches(&mut self) -> Result<Vec<RecordBatch>, SqlError> {
         let (live, dead) = (self.live_batches()?, self.own.deleted.iter_from(RowId(OWN_BATCH_ROWS)).collect::<RowSet>());
         self.own.deleted.remove(&dead);
+        self.successors.clear();
         self.own.used_up += std::mem::take(&mut self.own.batches).rows() as u64;
         (self.batch_bytes, self.dead_rows, self.kept_bytes) = (0, 0, 0);
         Ok(live)
@@ -249,16 +275,26 @@ impl PendingWrite {
     pub(super) fn should_drop_dead_rows(&self) -> bool {
         let are_many =
             || 4 * self.dead_rows >= self.own.batches.rows() && (self.dead_rows >= DEAD_ROWS_MIN || self.batch_bytes >= COPIED_BYTES_MIN);
-        self.dead_rows > 0 && (are_many() || self.batch_bytes > 2 * self.kept_bytes + COPIED_BYTES_MIN) && self.pins.is_zero()
+        let may_move = !self.keeps_ids && self.pins.is_zero();
+        self.dead_rows > 0 && (are_many() || self.batch_bytes > 2 * self.kept_bytes + COPIED_BYTES_MIN) && may_move
     }
 
     /// Drops the deleted rows from the buffer, and gives the remaining rows new ids.
     pub(super) fn drop_dead_rows(&mut self, held_rows: Option<&Arc<HeldRows>>) -> Result<(), SqlError> {
+        let (first, next) = (OWN_BATCH_ROWS + self.own.used_up, next_own_id(Some(&self.own)));
+        let renumbered = |id: &u64| match self.version_of(*id) {
+            RowVersion::At(now) if now >= first => {
+                Some((*id, Some(next + (now - first) - self.own.deleted.count_in(RowId(first)..=RowId(now)))))
+            }
+            _ => None,
+        };
+        let successors: OrdMap<u64, Option<u64>> =
+            self.successors.keys().filter(|id| **id < OWN_BATCH_ROWS).filter_map(renumbered).collect();
         for rows in self.take_batches()? {
             // Texts share their buffers with the deleted rows. `held_rows` copies them where that is worth the memory.
             self.push(if held_rows.is_some() { rows } else { compact(&rows).map_err(arrow_error)? }, held_rows)?;
         }
-        self.kept_bytes = self.batch_bytes;
+        (self.kept_bytes, self.successors) = (self.batch_bytes, successors);
         Ok(())
     }
 

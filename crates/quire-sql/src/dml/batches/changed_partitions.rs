@@ -64,7 +64,8 @@ pub(super) async fn insert_on_conflict_in_parts(
     let statement = begin_parts(cx);
     for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
         let own = change_for_part(&change, &part, transaction.catalog())?;
-        let Upserted { rows, origins, old } = Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
+        let Upserted { rows, origins, old, .. } =
+            Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
         written.rows.push(as_parent_rows(&rows, &part, table)?);
         if let (Some(all), Some(old)) = (&mut written.old, old) {
             all.push(as_parent_rows(&old, &part, table)?);

@@ -19,6 +19,7 @@ use crate::dml::batches::row_sink::{finish_rows, row_sink};
 use crate::dml::batches::upserted_rows::{self, Upserted};
 use crate::dml::column_defaults::{complete_rows, complete_rows_in_transaction, volatile_user_defaults};
 use crate::dml::constraints::row_checks::enforce_checks;
+use crate::dml::new_ids::{returns_new_places, returns_old_places};
 use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::triggers::firing::has_triggers;
 use crate::dml::write_context::WriteContext;
@@ -71,7 +72,8 @@ async fn write_inserted_rows(
 ) -> Result<ChangeOutcome, SqlError> {
     let table = change.table();
     let checked = (!change.checks.is_empty()).then_some(&**change);
-    let Upserted { mut rows, origins, old } = match (&change.action, &change.target.source) {
+    let mut write_order = vec![];
+    let Upserted { mut rows, origins, old, old_ids } = match (&change.action, &change.target.source) {
         // A view with INSTEAD OF triggers has no conflicts.
         (Action::Insert(_, Some(_)), Source::Table(_)) => {
             let _working_memory = cx.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
@@ -79,9 +81,15 @@ async fn write_inserted_rows(
                 true => Box::pin(insert_on_conflict_in_parts(cx, change, rows, transaction)).await?,
                 false => Box::pin(insert_on_conflict(cx, change, rows, None, transaction)).await?,
             };
+            if returns_new_places(change) || returns_old_places(change) {
+                write_order = upserted.write_order();
+            }
             upserted.in_order(&table)?
         }
-        _ => Upserted { rows: insert_batches(cx, &table, rows, "INSERT", checked, transaction).await?, origins: vec![], old: None },
+        _ => {
+            let rows = insert_batches(cx, &table, rows, "INSERT", checked, transaction).await?;
+            Upserted { rows, origins: vec![], old: None, old_ids: vec![] }
+        }
     };
     let mut count = 0;
     for rows in &rows {
@@ -93,7 +101,7 @@ async fn write_inserted_rows(
         rows = rows.iter().zip(&old).map(|(new, old)| with_joined(new, old, table.columns.len())).collect::<Result<_, _>>()?;
     }
     let replaced = origins.into_iter().map(|(_, has_conflicted)| has_conflicted).collect();
-    Ok(ChangeOutcome { rows, replaced, ..ChangeOutcome::rows("INSERT", count as u64) })
+    Ok(ChangeOutcome { rows, replaced, write_order, old_ids, ..ChangeOutcome::rows("INSERT", count as u64) })
 }
 
 /// Streams a query's rows into a table and returns their number. `targets` are the table positions of the query's columns.

@@ -327,7 +327,7 @@ async fn update_conflicting_rows(
         if let Some(after) = &changed.after {
             enforce_checks(cx, statement, CheckKind::Updated, after).await?;
         }
-        let replaced = changed.before.clone();
+        let replaced = (changed.before.clone(), changed.ids.clone());
         let after = write_changed(cx, change, changed, transaction).await?;
         written.add(after, new.into_iter().map(|number| given[number as usize]), Some(replaced));
     }

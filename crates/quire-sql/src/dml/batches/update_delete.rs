@@ -19,6 +19,7 @@ use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lo
 use crate::dml::batches::table_change::{TableChange, before_change, end_change, table_change, write_changed};
 use crate::dml::change_kinds::assignments;
 use crate::dml::constraints::row_checks::enforce_checks;
+use crate::dml::new_ids::{NewIds, is_positioned};
 use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::triggers::firing::filter_rows;
 use crate::dml::write_context::WriteContext;
@@ -64,6 +65,9 @@ async fn change_found(
     let (mut count, mut shown) = (0, vec![]);
     let joined = joined_columns(statement).len();
     change.locks_as_found = true;
+    // A trigger's row could be taken for the new version of a row that has left the partition.
+    let is_followed = is_positioned(statement) && !(change.has_triggers() && change.mode().moves_within.is_some());
+    let (new_ids, mut under_cursor) = (NewIds::from_now(table.id, transaction), None);
     loop {
         let Some(batch) = found.next().await else {
             let Some(newer) = &mut newer else { break };
@@ -88,6 +92,7 @@ async fn change_found(
             if let Some(after) = &rows.after {
                 enforce_checks(cx, statement, CheckKind::Updated, after).await?;
             }
+            under_cursor = under_cursor.or(rows.ids.first().copied().filter(|_| is_followed));
             let rows = write_changed(cx, &mut change, rows, transaction).await?;
             if rows.num_rows() == 0 {
                 continue;
@@ -101,6 +106,12 @@ async fn change_found(
         }
     }
     end_change(cx, change, &operations, transaction).await?;
+    if let Some(id) = under_cursor
+        && let Some(mut successor) = new_ids.of_written(u64::from(set.is_some()), transaction)
+        && let Some(write) = transaction.existing_write(table.id)
+    {
+        write.successors.insert(id, successor.next());
+    }
     Ok(ChangeOutcome { rows: shown, ..ChangeOutcome::rows(what, count) })
 }
 

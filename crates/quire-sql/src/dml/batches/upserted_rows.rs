@@ -30,30 +30,43 @@ pub(crate) struct Upserted {
     pub(crate) origins: Vec<(u64, bool)>,
     /// The rows that those in `rows` have replaced, batch by batch; `None` unless RETURNING reads them. An inserted row stands for itself.
     pub(crate) old: Option<Vec<RecordBatch>>,
+    /// The id of the row that each written row has replaced, in the order of writing; 0 for an inserted row. Empty unless RETURNING reads
+    /// `old`.
+    pub(crate) old_ids: Vec<u64>,
 }
 
 impl Upserted {
     pub(crate) fn new(statement: &Change) -> Upserted {
-        Upserted { rows: vec![], origins: vec![], old: (!statement.found_values().is_empty()).then(Vec::new) }
+        Upserted { rows: vec![], origins: vec![], old: (!statement.found_values().is_empty()).then(Vec::new), old_ids: vec![] }
     }
 
-    /// Records written rows. `numbers` has each row's input position, and `before` the replaced rows if they were updated after a conflict.
-    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, before: Option<RecordBatch>) {
+    /// Records written rows. `numbers` has each row's input position, and `before` the replaced rows and their ids if they were updated
+    /// after a conflict.
+    pub(crate) fn add(&mut self, rows: RecordBatch, numbers: impl IntoIterator<Item = u64>, before: Option<(RecordBatch, Vec<u64>)>) {
         let has_conflicted = before.is_some();
         if let Some(old) = &mut self.old {
-            old.push(before.unwrap_or_else(|| rows.clone()));
+            let (before, ids) = before.unwrap_or_else(|| (rows.clone(), vec![0; rows.num_rows()]));
+            old.push(before);
+            self.old_ids.extend(ids);
         }
         self.rows.push(rows);
         self.origins.extend(numbers.into_iter().map(|number| (number, has_conflicted)));
     }
 
+    /// Returns how many rows were written before each row, for the rows in input order.
+    pub(super) fn write_order(&self) -> Vec<usize> {
+        let mut order: Vec<usize> = (0..self.origins.len()).collect();
+        order.sort_unstable_by_key(|at| self.origins[*at].0);
+        order
+    }
+
     /// Puts the rows in input order.
     pub(super) fn in_order(self, table: &TableDef) -> Result<Upserted, SqlError> {
-        let Upserted { rows, mut origins, old } = self;
+        let Upserted { rows, mut origins, old, old_ids } = self;
         let sorted = |rows| sort_by_numbers(table, rows, origins.iter().map(|(number, _)| *number));
         let (rows, old) = (sorted(rows)?, old.map(sorted).transpose()?);
         origins.sort_unstable();
-        Ok(Upserted { rows, origins, old })
+        Ok(Upserted { rows, origins, old, old_ids })
     }
 }
 

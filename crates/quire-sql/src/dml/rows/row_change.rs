@@ -12,6 +12,7 @@ use quire_types::Deferrable;
 use crate::dml::batches::change_queries::{change_query, joined_columns, merged_values};
 use crate::dml::batches::found_rows::stored_types;
 use crate::dml::change_kinds::{has_parts, operations_of};
+use crate::dml::new_ids::{is_positioned, returns_new_places};
 use crate::dml::own_queries::{unnamed_column, whole_row_expansion};
 use crate::dml::row_expressions::{CompiledExpr, compile_over};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
@@ -90,6 +91,8 @@ impl RowChange {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
         let is_supported = match &change.action {
+            // Only the batch writer reports the ids of new rows.
+            _ if returns_new_places(change) || is_positioned(change) => false,
             // Only the batch writer keeps the rows that ON CONFLICT replaces, and the source rows of what a MERGE inserts.
             Action::Insert(..) if !change.found_values().is_empty() => false,
             Action::Merge(_) if change.returning.is_some() => false,

@@ -16,11 +16,12 @@ use quire_binder::tree::CURRENT_OF;
 use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_scan::OWN_BATCH_ROWS;
-use quire_types::{RowId, TableId, TxnId};
+use quire_types::{TableId, TxnId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::pg_catalog::functions::udf::{of_session, text_of, truths, wrong_argument};
+use crate::transaction::pending_write::RowVersion;
 use crate::transaction::scope::ScopeCell;
 
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
@@ -49,7 +50,7 @@ fn current_of(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayR
     Ok(truths(ids.as_primitive::<Int64Type>().values().iter().map(|id| Some(*id as u64) == current).collect()))
 }
 
-/// Returns the id of the row of `table` that a cursor is positioned on, or `None` if the cursor is on another partition.
+/// Returns the id of the row of `table` that a cursor is positioned on, or `None` if the row is deleted or in another partition.
 fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u64>, SqlError> {
     let listed = cell.listed.cursors.lock();
     let found =
@@ -74,12 +75,20 @@ fn row_under(cell: &ScopeCell, cursor: &str, table: TableId) -> Result<Option<u6
         [] => return wrong("does not have a FOR UPDATE/SHARE reference"),
         _ => return wrong("has multiple FOR UPDATE/SHARE references"),
     };
-    // An updated row has a new id, and rows that the transaction has just written have no stable ids.
-    if id >= OWN_BATCH_ROWS || scope.own.get(&table).is_some_and(|own| own.deleted.contains(RowId(id))) {
-        let what = format!("WHERE CURRENT OF a row of \"{called}\" that the transaction itself has written or changed");
-        return Err(SqlError::unsupported(what).with_hint("Name the row by its key."));
+    let version = match scope.own.of(table) {
+        // The rows that the transaction has buffered have no stable ids.
+        _ if id >= OWN_BATCH_ROWS => RowVersion::Unknown,
+        Some(write) => write.version_of(id),
+        None => RowVersion::At(id),
+    };
+    match version {
+        RowVersion::At(id) => Ok(Some(id)),
+        RowVersion::Deleted => Ok(None),
+        RowVersion::Unknown => {
+            let what = format!("WHERE CURRENT OF a row of \"{called}\" that the transaction itself has written or changed");
+            Err(SqlError::unsupported(what).with_hint("Name the row by its key."))
+        }
     }
-    Ok(Some(id))
 }
 
 /// Formats a transaction id as 32 hexadecimal digits.
