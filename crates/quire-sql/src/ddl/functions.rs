@@ -33,7 +33,6 @@ use crate::names::functions::{check_result, function_type, missing_routine, show
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
-use crate::transaction::temporary_tables::is_temporary_relation;
 
 /// The most arguments that a function may have, as in PostgreSQL.
 const ARGUMENTS_MAX: usize = 100;
@@ -92,9 +91,6 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
         ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
     };
     check_result(&function)?;
-    if function.types().filter_map(FunctionType::relation).any(|id| is_temporary_relation(id, transaction.catalog())) {
-        return Err(SqlError::unsupported("a function over the rows of a temporary table"));
-    }
     create.options.iter().try_for_each(|option| set_option(cx, &mut function, option))?;
     if function.rows.is_some() && !function.returns_set {
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));

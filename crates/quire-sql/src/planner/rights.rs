@@ -18,6 +18,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
+use crate::transaction::temporary_tables::is_temporary_object;
 
 /// The privileges that allow changes. They are checked again at commit; read privileges are not, since the read has already happened.
 const TO_CHANGE: Rights = Rights(
@@ -282,6 +283,10 @@ impl Checker<'_> {
             (RightsTarget::Relation(id), _) => checker.check_relation(id, privilege, found),
             // A view only uses the schema, so the commit has no need of it.
             (RightsTarget::Schema(_), Some(_)) => checker.check_right(need, &privilege.columns, &mut vec![]),
+            // The log knows no function of the session.
+            (RightsTarget::Function(_), _) if is_temporary_object(privilege.on, self.catalog) => {
+                checker.check_right(need, &privilege.columns, &mut vec![])
+            }
             _ => checker.check_right(need, &privilege.columns, &mut found.needs),
         }
     }

@@ -16,6 +16,7 @@ use sqlparser::ast::{ResetStatement, Statement};
 use crate::SqlError;
 use crate::ddl::access::policies::{alter_policy, changes_policies, create_policy, drop_policy};
 use crate::ddl::dropping::drops::drop_objects;
+use crate::ddl::dropping::object_dependents::check_temporary_functions_unused;
 use crate::ddl::extensions::drop_extensions;
 use crate::ddl::indexes::index_statements::create_index;
 use crate::ddl::locks::lock_table::lock_tables;
@@ -213,7 +214,7 @@ impl Session {
             Command::Pg(statement) => Box::pin(self.run_own(statement, transaction)).await,
         };
         self.statement.parameters = outer;
-        response
+        response.and_then(|response| check_temporary_functions_unused(transaction.catalog()).map(|()| response))
     }
 
     pub(super) async fn run_statement(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {

@@ -17,8 +17,9 @@ use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::Reads;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, Isolation, KeyAssert, LockMode, Lsn, Notification,
-    Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, FunctionChange, FunctionType, Isolation, KeyAssert,
+    LockMode, Lsn, Notification, Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId,
+    TableView, TxnId,
 };
 use sqlparser::ast::OnCommit;
 
@@ -339,6 +340,9 @@ impl Transaction {
         catalog.tables.retain(|id, _| !temp.tables.contains_key(id));
         catalog.views.retain(|id, _| !temp.views.contains_key(id));
         catalog.sequences.retain(|id, _| !temp.sequences.contains_key(id));
+        if !temp.functions.is_empty() {
+            Arc::make_mut(&mut catalog.functions).0.retain(|id, _| !temp.functions.contains_key(id));
+        }
         catalog.access.owners.retain(|of, _| !temp.owners.contains_key(of));
         catalog.access.grants.retain(|on, _| !temp.grants.contains_key(on));
         self.writes.tables_mut().retain(|id, _| !temp.tables.contains_key(id));
@@ -447,9 +451,18 @@ impl Transaction {
         Ok(())
     }
 
+    /// Whether a change drops a function of the session, after the temporary relation whose rows it used has been dropped.
+    fn drops_temporary_function(&self, change: &CatalogChange) -> bool {
+        let CatalogChange::Function(FunctionChange { was: Some(was), now: None }) = change else { return false };
+        let is_of_it = |change: &CatalogChange| matches!(change, CatalogChange::Function(made) if made.id() == Some(was.id));
+        was.types().filter_map(FunctionType::relation).any(|id| self.catalog.schema_of(id).is_none())
+            && self.view.catalog.functions.get(was.id).is_none()
+            && !self.changes.iter().any(is_of_it)
+    }
+
     /// Records a catalog change that was found valid against [`Transaction::catalog`].
     pub(crate) fn change(&mut self, what: &str, mut change: CatalogChange) -> Result<(), SqlError> {
-        if is_temporary(&change, &self.catalog) {
+        if is_temporary(&change, &self.catalog) || self.drops_temporary_function(&change) {
             if let CatalogChange::DropTable { id, .. } = &change {
                 self.writes.tables_mut().remove(id);
                 self.on_commit.remove(id);

@@ -1,15 +1,15 @@
 //! Temporary tables and views, which belong to a session and live in its compute node's memory.
 //!
 //! A transaction treats them like other tables, in which every row is its own. At commit their new state goes back to the session; nothing
-//! goes to the log.
+//! goes to the log. A function over the rows of a temporary relation is kept with them, whatever its schema.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, FIRST_ROLE, FunctionId, Grant, RightsTarget, RoleId, SchemaDef,
-    SequenceDef, TableDef, TableId, TriggerChange, TriggerDef, ViewDef,
+    AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, FIRST_ROLE, FunctionChange, FunctionDef, FunctionId, FunctionType,
+    Grant, RightsTarget, RoleId, SchemaDef, SequenceDef, TableDef, TableId, TriggerChange, TriggerDef, ViewDef,
 };
 use sqlparser::ast::OnCommit;
 
@@ -27,6 +27,8 @@ pub(crate) struct TempObjects {
     pub(crate) views: BTreeMap<TableId, Arc<ViewDef>>,
     /// The temporary sequences, which columns of temporary tables own.
     pub(crate) sequences: BTreeMap<TableId, Arc<SequenceDef>>,
+    /// The functions whose arguments or results are rows of temporary relations.
+    pub(crate) functions: BTreeMap<FunctionId, Arc<FunctionDef>>,
     pub(crate) triggers: Vec<Arc<TriggerDef>>,
     pub(crate) rows: BTreeMap<TableId, PendingWrite>,
     pub(crate) comments: BTreeMap<CommentTarget, Arc<str>>,
@@ -45,6 +47,12 @@ impl TempObjects {
         catalog.tables.extend(self.tables.iter().map(|(id, table)| (*id, table.clone())));
         catalog.views.extend(self.views.iter().map(|(id, view)| (*id, view.clone())));
         catalog.sequences.extend(self.sequences.iter().map(|(id, sequence)| (*id, sequence.clone())));
+        for function in self.functions.values() {
+            // Another session may have dropped the schema without knowing of this function.
+            if catalog.schemas.contains_key(&function.schema) {
+                Arc::make_mut(&mut catalog.functions).0.insert(function.id, function.clone());
+            }
+        }
         catalog.access.owners.extend(&self.owners);
         catalog.access.grants.extend(self.grants.iter().map(|(on, grants)| (*on, grants.clone())));
         // Another session may have dropped a function without knowing of these triggers.
@@ -61,15 +69,15 @@ impl TempObjects {
         let tables = catalog.tables.iter().filter(|(_, table)| table.schema == TEMP_SCHEMA);
         let sequences = catalog.sequences.iter().filter(|(_, sequence)| sequence.schema == TEMP_SCHEMA);
         let views = catalog.views.iter().filter(|(_, view)| view.schema == TEMP_SCHEMA);
-        let temporary = |target: &CommentTarget| target.relation().is_some_and(|id| is_temporary_relation(id, catalog));
-        let comments = catalog.comments.iter().filter(|(target, _)| temporary(target));
-        let is_of_temporary = |target: &RightsTarget| matches!(target, RightsTarget::Relation(id) | RightsTarget::Column(id, _) if is_temporary_relation(*id, catalog));
+        let comments = catalog.comments.iter().filter(|(target, _)| is_temporary_comment(target, catalog));
+        let is_of_temporary = |target: &RightsTarget| is_temporary_object(*target, catalog);
         let (owners, grants) = (catalog.access.owners.iter(), catalog.access.grants.iter());
         TempObjects {
             owners: owners.filter(|(of, _)| is_of_temporary(of)).map(|(of, owner)| (*of, *owner)).collect(),
             grants: grants.filter(|(on, _)| is_of_temporary(on)).map(|(on, grants)| (*on, grants.clone())).collect(),
             comments: comments.map(|(target, text)| (target.clone(), text.clone())).collect(),
             schema: Some(schema.clone()),
+            functions: temporary_functions(catalog).map(|function| (function.id, function.clone())).collect(),
             triggers: catalog.triggers.values().filter(|trigger| is_temporary_relation(trigger.table, catalog)).cloned().collect(),
             tables: tables.map(|(id, table)| (*id, table.clone())).collect(),
             views: views.map(|(id, view)| (*id, view.clone())).collect(),
@@ -87,12 +95,13 @@ impl TempObjects {
             let position = own.uncommitted(sequence.id).unwrap_or(sequence.position);
             CatalogChange::CreateSequence(SequenceDef { position, ..sequence.as_ref().clone() })
         });
+        let functions = self.functions.values().map(|now| CatalogChange::Function(FunctionChange { was: None, now: Some(now.clone()) }));
         let triggers = self.triggers.iter().map(|trigger| CatalogChange::Trigger(TriggerChange { was: None, now: Some(trigger.clone()) }));
         let comments = self.comments.iter().map(|(of, text)| CatalogChange::SetComment { target: of.clone(), text: Some(text.clone()) });
         let owners = self.owners.iter().map(|(of, now)| AccessChange::Owner { of: *of, was: FIRST_ROLE.0, now: *now });
         let grants = self.grants.iter().map(|(on, now)| AccessChange::Grants { on: *on, was: None, now: Some(now.clone()) });
         let access = owners.chain(grants).map(CatalogChange::Access);
-        schema.chain(tables).chain(views).chain(sequences).chain(triggers).chain(comments).chain(access).collect()
+        schema.chain(tables).chain(views).chain(sequences).chain(functions).chain(triggers).chain(comments).chain(access).collect()
     }
 
     /// Applies ON COMMIT DELETE ROWS and ON COMMIT DROP after the transaction has committed.
@@ -109,6 +118,7 @@ impl TempObjects {
                 OnCommit::Drop => {
                     self.rows.remove(&id);
                     self.tables.remove(&id);
+                    self.drop_functions_over(id);
                     self.drop_views_over(id);
                     self.sequences.retain(|_, sequence| sequence.owner.is_none_or(|(table, _)| table != id));
                 }
@@ -117,12 +127,21 @@ impl TempObjects {
         }
         self.triggers.retain(|trigger| self.tables.contains_key(&trigger.table) || self.views.contains_key(&trigger.table));
         let has = |id: &TableId| self.tables.contains_key(id) || self.views.contains_key(id) || self.sequences.contains_key(id);
-        let is_left = |target: &RightsTarget| matches!(target, RightsTarget::Relation(id) | RightsTarget::Column(id, _) if has(id));
+        let is_left = |target: &RightsTarget| match target {
+            RightsTarget::Relation(id) | RightsTarget::Column(id, _) => has(id),
+            RightsTarget::Function(id) => self.functions.contains_key(id),
+            _ => false,
+        };
+        self.comments.retain(|of, _| !matches!(of, CommentTarget::Function(id) if !self.functions.contains_key(id)));
         self.owners.retain(|of, _| is_left(of));
         self.grants.retain(|on, _| is_left(on));
         let nothing = self.tables.is_empty() && self.views.is_empty() && self.sequences.is_empty();
         // Without temporary objects, the session uses the shared catalog again.
         if nothing { TempObjects::default() } else { self }
+    }
+
+    fn drop_functions_over(&mut self, relation: TableId) {
+        self.functions.retain(|_, function| function.types().all(|ty| ty.relation() != Some(relation)));
     }
 
     /// Drops the temporary views that depend on a relation, recursively.
@@ -131,6 +150,7 @@ impl TempObjects {
             self.views.values().filter(|view| view.reads.iter().any(|read| read.id == relation)).map(|view| view.id).collect();
         for view in over {
             self.views.remove(&view);
+            self.drop_functions_over(view);
             self.drop_views_over(view);
         }
     }
@@ -138,6 +158,32 @@ impl TempObjects {
 
 pub(crate) fn is_temporary_relation(id: TableId, catalog: &Catalog) -> bool {
     catalog.schema_of(id) == Some(TEMP_SCHEMA)
+}
+
+/// Whether a function takes or returns the rows of a temporary relation, and so belongs to the session.
+pub(crate) fn is_temporary_function(function: &FunctionDef, catalog: &Catalog) -> bool {
+    function.types().filter_map(FunctionType::relation).any(|id| is_temporary_relation(id, catalog))
+}
+
+/// Returns the functions that belong to the session.
+pub(crate) fn temporary_functions(catalog: &Catalog) -> impl Iterator<Item = &Arc<FunctionDef>> {
+    catalog.functions.0.values().filter(move |function| is_temporary_function(function, catalog))
+}
+
+/// Whether an object that has an owner and privileges belongs to the session.
+pub(crate) fn is_temporary_object(object: RightsTarget, catalog: &Catalog) -> bool {
+    match object {
+        RightsTarget::Relation(id) | RightsTarget::Column(id, _) => is_temporary_relation(id, catalog),
+        RightsTarget::Function(id) => catalog.functions.get(id).is_some_and(|function| is_temporary_function(function, catalog)),
+        _ => false,
+    }
+}
+
+fn is_temporary_comment(target: &CommentTarget, catalog: &Catalog) -> bool {
+    match target {
+        CommentTarget::Function(id) => is_temporary_object(RightsTarget::Function(*id), catalog),
+        _ => target.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
+    }
 }
 
 /// Whether a catalog change concerns a temporary object.
@@ -151,8 +197,11 @@ pub(crate) fn is_temporary(change: &CatalogChange, catalog: &Catalog) -> bool {
         CatalogChange::DropSequence(id) | CatalogChange::MoveSequence { id, .. } => {
             catalog.sequences.get(id).is_some_and(|sequence| sequence.schema == TEMP_SCHEMA)
         }
-        CatalogChange::SetComment { target, .. } => target.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
-        CatalogChange::Access(change) => change.relation().is_some_and(|id| is_temporary_relation(id, catalog)),
+        CatalogChange::Function(change) => change.was.iter().chain(&change.now).any(|function| is_temporary_function(function, catalog)),
+        CatalogChange::SetComment { target, .. } => is_temporary_comment(target, catalog),
+        CatalogChange::Access(AccessChange::Owner { of: object, .. } | AccessChange::Grants { on: object, .. }) => {
+            is_temporary_object(*object, catalog)
+        }
         CatalogChange::Trigger(change) => change.was.iter().chain(&change.now).any(|trigger| is_temporary_relation(trigger.table, catalog)),
         _ => false,
     }
