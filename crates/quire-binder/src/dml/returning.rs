@@ -93,8 +93,7 @@ impl Binder<'_> {
         if let Some(id) = self.scope.visible_levels().find_map(|(_, level)| level.merge_action) {
             return Ok(Some(Expr::column(id, Type::TEXT).at(at)));
         }
-        let has_function = |schema| self.catalog.functions.0.values_of(schema).any(|def| def.name == "merge_action");
-        if self.options.is_stored || self.schemas(None).into_iter().any(has_function) {
+        if self.may_be_user_function("merge_action") {
             return Ok(None);
         }
         Err(at.error(sqlstate::SYNTAX_ERROR, "MERGE_ACTION() can only be used in the RETURNING list of a MERGE command"))

@@ -122,6 +122,12 @@ impl Binder<'_> {
         self.keyword_call("overlaps", args, start(right).back("OVERLAPS ".len()))
     }
 
+    /// Whether a call by an unqualified name, which PostgreSQL 18 has as a keyword, may mean a function that a user has defined.
+    pub(crate) fn may_be_user_function(&self, name: &str) -> bool {
+        let has_function = |schema| self.catalog.functions.0.values_of(schema).any(|def| def.name == name);
+        self.options.is_stored || self.schemas(None).into_iter().any(has_function)
+    }
+
     /// Binds a keyword construct that looks like a call, such as COALESCE or ROW. Returns `None` if the name is an ordinary function's.
     pub(crate) fn keyword_function(&mut self, name: &ast::ObjectName, args: &[FunctionArg]) -> Result<Option<Expr>> {
         let Some(word) = only_word(name).filter(|word| word.quote_style.is_none()) else { return Ok(None) };
@@ -133,6 +139,9 @@ impl Binder<'_> {
             ("NULLIF", _) => self.listed(args, false).and_then(|values| self.null_if(values, at)),
             ("ROW", _) => self.listed(args, true).and_then(|values| self.row_constructor(values, at)),
             ("MERGE_ACTION", []) => return self.merge_action_call(at),
+            ("JSON_TABLE", _) if !self.may_be_user_function("json_table") => {
+                Err(at.error(sqlstate::SYNTAX_ERROR, "syntax error at or near \"(\""))
+            }
             ("GROUPING", _) => self.listed(args, false).and_then(|values| self.grouping(values, at)),
             ("CURRENT_TIME" | "CURRENT_TIMESTAMP" | "LOCALTIME" | "LOCALTIMESTAMP", [digits]) => {
                 let Some(&Constant::Integer(count)) = self.listed(args, false)?[0].as_constant() else { return Err(syntax_error(digits)) };

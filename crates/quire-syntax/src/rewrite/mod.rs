@@ -342,10 +342,23 @@ fn is_empty_select(tokens: &[TokenWithSpan], at_select: usize) -> bool {
     let joins =
         |at: Option<usize>| matches!(keyword(at.and_then(|at| tokens.get(at))), Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT);
     let before = at_select.checked_sub(1);
-    let begins = before.is_none_or(|before| tokens[before].token == Token::LParen) || joins(before);
+    let is_inserted = follows_insert_target(&tokens[..at_select]);
+    let begins = before.is_none_or(|before| tokens[before].token == Token::LParen) || joins(before) || is_inserted;
     let next = tokens.get(at_select + 1);
-    let is_clause = matches!(keyword(next), Keyword::WHERE | Keyword::HAVING | Keyword::LIMIT | Keyword::OFFSET);
+    let is_clause = matches!(keyword(next), Keyword::WHERE | Keyword::HAVING | Keyword::LIMIT | Keyword::OFFSET)
+        || is_inserted && matches!(keyword(next), Keyword::RETURNING | Keyword::ON);
     begins && (next.is_none_or(|next| next.token == Token::RParen) || is_clause || joins(Some(at_select + 1)))
+}
+
+/// Whether the tokens end with `INSERT INTO`, a table's name and perhaps its alias.
+fn follows_insert_target(mut tokens: &[TokenWithSpan]) -> bool {
+    while let [rest @ .., link, _] = tokens {
+        if link.token != Token::Period && keyword(Some(link)) != Keyword::AS {
+            return keyword(Some(link)) == Keyword::INTO && keyword(rest.last()) == Keyword::INSERT;
+        }
+        tokens = rest;
+    }
+    false
 }
 
 /// Whether a token is an unquoted type name, such as `inet`, that sqlparser does not accept before a string constant.

@@ -206,7 +206,10 @@ impl Evaluation<'_> {
         } else {
             match run.all() {
                 Ok(found) if found.is_empty() => return self.behave(entry, JsonEvent::Empty, no_item(entry)),
-                Ok(found) if entry.options.has(JsonOption::Value) => scalar(entry, found, self.time_context).map_err(soft),
+                Ok(found) if entry.options.has(JsonOption::Value) => {
+                    let is_constrained = self.checks.get(entry.place).is_some_and(Option::is_some);
+                    scalar(entry, found, is_constrained, self.time_context).map_err(soft)
+                }
                 Ok(found) => self.query(entry, found).map_err(soft),
                 Err(fault) => Err(fault),
             }
@@ -311,8 +314,9 @@ fn no_item(entry: &Entry) -> SqlError {
     SqlError::new(sqlstate::NO_SQL_JSON_ITEM, format!("no SQL/JSON item found for specified path{column}"))
 }
 
-/// Converts the items that the path of JSON_VALUE has selected, which must be one scalar, to input text.
-fn scalar(entry: &Entry, mut found: Vec<Item<'_>>, time_context: &TimeContext<'_>) -> Row<String> {
+/// Converts the items that the path of JSON_VALUE has selected, which must be one scalar, to input text. As in PostgreSQL, a
+/// domain with constraints gets a boolean as `true` or `false`, and other types get `t` or `f`.
+fn scalar(entry: &Entry, mut found: Vec<Item<'_>>, is_constrained: bool, time_context: &TimeContext<'_>) -> Row<String> {
     let refused = |code| SqlError::new(code, format!("JSON path expression {} must return single scalar item", place(entry, "VALUE")));
     let (Some(item), true) = (found.pop(), found.is_empty()) else { return Err(refused(sqlstate::MORE_THAN_ONE_SQL_JSON_ITEM)) };
     let moment_type = if let Item::Moment(moment) = &item { Some(moment.sql_type()) } else { None };
@@ -328,8 +332,8 @@ fn scalar(entry: &Entry, mut found: Vec<Item<'_>>, time_context: &TimeContext<'_
             text_of(&parse_text(ty, &plain(&value), &iso)?, ty, shown_in)?.as_string_view().value(0).to_string()
         }
         json::Kind::String => plain(&value).into_owned(),
-        json::Kind::Bool => value[..1].to_string(),
-        json::Kind::Number => value.into_owned(),
+        json::Kind::Bool if !is_constrained => value[..1].to_string(),
+        json::Kind::Bool | json::Kind::Number => value.into_owned(),
     }))
 }
 
