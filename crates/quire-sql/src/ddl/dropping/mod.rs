@@ -6,6 +6,6 @@ pub(crate) mod dependents;
 pub(super) mod drop_column;
 pub(super) mod drop_tables;
 pub(crate) mod drops;
-pub(super) mod object_dependents;
+pub(crate) mod object_dependents;
 pub(super) mod used_objects;
 pub(crate) mod view_defaults;

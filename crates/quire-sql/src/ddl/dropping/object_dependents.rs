@@ -10,6 +10,7 @@ use quire_types::{
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
 use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_views, notice_cascade};
@@ -31,6 +32,7 @@ use crate::names::user_types::{has_column_of_dropped_rows, shown};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
+use crate::transaction::temporary_tables::temporary_functions;
 
 const TAG: &str = "DROP";
 
@@ -112,6 +114,19 @@ impl Dependents {
         }
         all.extend(self.functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(catalog, path, function))));
         Ok(all)
+    }
+}
+
+/// Fails if a definition uses a function that belongs to the session. The function goes when the session ends, and nothing would then drop
+/// the definition.
+pub(crate) fn check_temporary_functions_unused(catalog: &Catalog) -> Result<(), SqlError> {
+    if !catalog.schemas.contains_key(&TEMP_SCHEMA) {
+        return Ok(());
+    }
+    let is_used = |function: &Arc<FunctionDef>| !Dependents::of(catalog, UsedObject::Function(function.id), &BTreeSet::new()).is_empty();
+    match temporary_functions(catalog).any(is_used) {
+        true => Err(SqlError::unsupported("a definition that uses a function over the rows of a temporary table")),
+        false => Ok(()),
     }
 }
 
