@@ -10,12 +10,14 @@ use quire_types::{
 use sqlparser::ast::Ident;
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::ddl::access::policies::{self, PolicyOf, drop_policies};
 use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_keys_over};
 use crate::ddl::dropping::dependents::{dependent_objects_error, drop_dependent_views, notice_cascade};
 use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::dropping::drop_tables::drop_found_tables;
 use crate::ddl::dropping::used_objects::UsedObject;
+use crate::ddl::dropping::view_defaults;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
@@ -30,6 +32,7 @@ use crate::names::user_types::{has_column_of_dropped_rows, shown};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
+use crate::transaction::temporary_tables::temporary_functions;
 
 const TAG: &str = "DROP";
 
@@ -38,6 +41,8 @@ struct Dependents {
     /// The tables in which a column, a default, a constraint, an index or the partition key uses the object being dropped.
     tables: Vec<Arc<TableDef>>,
     views: Vec<Arc<ViewDef>>,
+    /// The descriptions of the defaults that the remaining views lose.
+    defaults: Vec<String>,
     triggers: Vec<Arc<TriggerDef>>,
     policies: Vec<PolicyOf>,
     types: Vec<Arc<TypeDef>>,
@@ -75,6 +80,7 @@ impl Dependents {
         Dependents {
             tables: tables.iter().copied().filter(uses_it).cloned().collect(),
             views: catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect(),
+            defaults: view_defaults::described(catalog, &|view, sql| used.is_in(sql) && !used.is_in(&view.sql)),
             triggers: catalog.triggers.values().filter(fires_with_it).cloned().collect(),
             policies: tables.iter().copied().flat_map(policies_of).collect(),
             types,
@@ -84,8 +90,9 @@ impl Dependents {
     }
 
     fn is_empty(&self) -> bool {
-        let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = self;
-        tables.len() + views.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len() == 0
+        let Dependents { tables, views, defaults, triggers, policies, types, parts_of_types, functions } = self;
+        tables.len() + views.len() + defaults.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len()
+            == 0
     }
 
     /// Describes each dependent definition for messages.
@@ -95,6 +102,7 @@ impl Dependents {
             all.extend(parts_described(cell, table, &described(catalog, path, table.id), used)?);
         }
         all.extend(self.views.iter().map(|view| described(catalog, path, view.id)));
+        all.extend(self.defaults.iter().cloned());
         all.extend(self.triggers.iter().map(|trigger| format!("trigger {} on {}", trigger.name, described(catalog, path, trigger.table))));
         all.extend(self.policies.iter().map(|policy| policies::described(catalog, path, policy)));
         all.extend(self.types.iter().map(|ty| format!("type {}", shown(catalog, path, ty))));
@@ -106,6 +114,19 @@ impl Dependents {
         }
         all.extend(self.functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(catalog, path, function))));
         Ok(all)
+    }
+}
+
+/// Fails if a definition uses a function that belongs to the session. The function goes when the session ends, and nothing would then drop
+/// the definition.
+pub(crate) fn check_temporary_functions_unused(catalog: &Catalog) -> Result<(), SqlError> {
+    if !catalog.schemas.contains_key(&TEMP_SCHEMA) {
+        return Ok(());
+    }
+    let is_used = |function: &Arc<FunctionDef>| !Dependents::of(catalog, UsedObject::Function(function.id), &BTreeSet::new()).is_empty();
+    match temporary_functions(catalog).any(is_used) {
+        true => Err(SqlError::unsupported("a definition that uses a function over the rows of a temporary table")),
+        false => Ok(()),
     }
 }
 
@@ -229,12 +250,13 @@ async fn drop_users(
     if !cascade && !users.is_empty() {
         return Err(dependent_objects_error(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
-    let Dependents { tables, views, triggers, policies, types, parts_of_types, functions } = dependents;
+    let Dependents { tables, views, triggers, policies, types, parts_of_types, functions, .. } = dependents;
     drop_policies(transaction, TAG, &path, &policies)?;
     for trigger in triggers {
         transaction.change(TAG, CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;
     }
     users.extend(drop_views_with_readers(cx, &views, what, transaction)?);
+    view_defaults::remove(&|sql| used.is_in(sql), transaction)?;
     // A dropped domain loses its default first: that default may call a function which needs the domain.
     for ty in parts_of_types.iter().map(|(ty, _)| ty).chain(&types) {
         drop_parts_of_type(ty.id, used, transaction)?;
