@@ -29,9 +29,7 @@ impl Session {
         if let Some(name) = parsed.command.sql().and_then(|statement| self.dormant_in(statement)) {
             self.revive(&name).await?;
         }
-        if parsed.command.sql().is_some_and(|statement| is_of_rows(statement) || statement_within(statement).is_some())
-            || call_in(&parsed).is_some()
-        {
+        if needs_binding(&parsed) {
             self.apply_settings();
             self.enter_scope().await?;
         }
@@ -110,6 +108,12 @@ impl Session {
             _ => None,
         })
     }
+}
+
+/// Whether preparing a statement binds it, or a part of it.
+pub(super) fn needs_binding(parsed: &ParsedStatement) -> bool {
+    parsed.command.sql().is_some_and(|statement| is_of_rows(statement) || statement_within(statement).is_some())
+        || call_in(parsed).is_some()
 }
 
 /// Binds a statement and infers the types of its parameters, which stay in the tree. Where PostgreSQL cannot determine a parameter's type,

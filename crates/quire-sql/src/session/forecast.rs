@@ -8,19 +8,22 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quire_binder::Findings;
+use quire_syntax::identifiers::split;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
 use quire_syntax::walk::{visit_expressions, visit_relations};
 use quire_types::Catalog;
-use sqlparser::ast::{Expr, Statement};
+use sqlparser::ast::{Expr, ObjectName, Statement};
 
 use crate::base::row_printer::are_small;
 use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::names::resolver::Resolver;
+use crate::postgres::relations;
+use crate::session::analysis::needs_binding;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::{Request, ReusableStatement};
-use crate::session::transactions::transaction_block::{Block, is_transaction_control};
+use crate::session::transactions::transaction_block::Block;
 
 /// The maximum length of a statement that is bound speculatively, before it has its snapshot. Longer ones are not, because a statement that
 /// fails at that stage is bound twice.
@@ -53,7 +56,16 @@ impl Session {
     pub fn prepares_briefly(&self, parsed: &ParsedStatement) -> bool {
         let known = self.texts.prepared.get(&parsed.source).and_then(|known| known.analysed.as_ref());
         known.is_some_and(|known| self.statement.binding_context().is_ok_and(|context| context == known.context))
-            || is_short(&parsed.source) && parsed.command.sql().is_some_and(|sql| is_transaction_control(sql) || self.binds_briefly(sql))
+            || is_short(&parsed.source) && self.is_analysed_briefly(parsed)
+    }
+
+    /// Whether a statement is cheap to bind, or is a utility statement of which a Parse message binds nothing.
+    fn is_analysed_briefly(&self, parsed: &ParsedStatement) -> bool {
+        match parsed.command.sql() {
+            Some(sql) if is_of_rows(sql) => self.names_plain_objects(sql, &is_system_relation),
+            Some(sql) if self.dormant_in(sql).is_some() => false,
+            _ => !needs_binding(parsed),
+        }
     }
 
     /// Whether the open transaction, if any, is so small that ending it or changing a row in it is cheap.
@@ -64,18 +76,30 @@ impl Session {
         }
     }
 
-    /// Whether a statement is a query or DML that is cheap to bind, because it has no view, policy or user-defined function to expand.
+    /// Whether a statement is a query or DML over tables that is cheap to bind. A read of a system catalog is left out, because it runs on
+    /// a worker thread anyway.
     pub(super) fn binds_briefly(&self, statement: &Statement) -> bool {
+        is_of_rows(statement) && self.names_plain_objects(statement, &|_| false)
+    }
+
+    /// Whether a statement has no view, policy or user-defined function to expand. `is_allowed` decides on the names that are not those of
+    /// a user's relations.
+    fn names_plain_objects(&self, statement: &Statement, is_allowed: &dyn Fn(&ObjectName) -> bool) -> bool {
         let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
         let resolver = Resolver { catalog: &catalog, search_path: &path };
         let goes_on = |is_plain| if is_plain { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
-        let is_table = |name: &_| goes_on(matches!(resolver.find_table(name), Ok(Some(table)) if !table.row_security.enabled));
+        let is_plain = |name: &ObjectName| {
+            goes_on(match resolver.find_table(name) {
+                Ok(Some(table)) => !table.row_security.enabled,
+                Ok(None) => is_allowed(name) && matches!(resolver.find_view(name), Ok(None)),
+                Err(_) => false,
+            })
+        };
         let is_builtin = |expr: &Expr| match expr {
             Expr::Function(call) => goes_on(resolver.functions(&call.name, |_| true).is_ok_and(|found| found.is_empty())),
             _ => ControlFlow::Continue(()),
         };
-        is_of_rows(statement)
-            && visit_relations(statement, is_table).is_continue()
+        visit_relations(statement, is_plain).is_continue()
             && (catalog.functions.0.is_empty() || visit_expressions(statement, is_builtin).is_continue())
     }
 
@@ -126,4 +150,9 @@ impl Session {
         }
         Some(())
     }
+}
+
+/// Whether a name is that of a system relation. Those are bound like tables, also the ones that PostgreSQL defines as views.
+fn is_system_relation(name: &ObjectName) -> bool {
+    split(name).is_ok_and(|(schema, name)| relations::find(schema.as_deref().unwrap_or("pg_catalog"), &name).is_some())
 }
