@@ -3,7 +3,7 @@
 //! At 18 a relation also has the columns that PostgreSQL has dropped since 15, after the others: older clients and stored views read them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use arrow::datatypes::{Schema, SchemaRef};
 use quire_binder::{Type, builtins};
@@ -21,6 +21,7 @@ pub(crate) struct Relation {
     /// The version whose catalogs this relation belongs to.
     pub(crate) version: PostgresVersion,
     pub(crate) columns: Vec<Column>,
+    arrow: OnceLock<SchemaRef>,
 }
 
 /// A column of a system relation.
@@ -45,7 +46,12 @@ impl Column {
 }
 
 impl Relation {
+    /// Returns the relation's Arrow schema, which is built at the first call.
     pub(crate) fn arrow(&self) -> SchemaRef {
+        self.arrow.get_or_init(|| self.new_arrow()).clone()
+    }
+
+    fn new_arrow(&self) -> SchemaRef {
         let catalog = Catalog::default();
         let fields = self.columns.iter().map(|column| {
             let held = column.sql_type().sql_type(&catalog).expect("Quire holds values of all types that the catalogs have");
@@ -89,7 +95,7 @@ fn parse(text: &'static str) -> Vec<Relation> {
                 relation.columns.push(column);
             }
         } else if let (Some((schema, name)), Ok(oid), Some(kind)) = (name.split_once('.'), second.parse(), words.next()) {
-            relations.push(Relation { schema, name, oid, kind, version: PostgresVersion::V15, columns: vec![] });
+            relations.push(Relation { schema, name, oid, kind, version: PostgresVersion::V15, columns: vec![], arrow: OnceLock::new() });
         }
     }
     relations
