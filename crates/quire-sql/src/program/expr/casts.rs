@@ -59,7 +59,9 @@ impl Compiler<'_> {
     }
 
     fn keeps_values(&self, from: Type, to: Type) -> bool {
+        let is_oid = |ty: Type| matches!(self.plain(ty), Some(SqlType::Oid | SqlType::Reg(_)));
         from == to
+            || is_oid(from) && is_oid(to)
             || to == Type::BPCHAR && matches!(from.plain(), Type::TEXT | Type::VARCHAR)
             || to.modifier < 0 && self.plain(from).zip(self.plain(to)).is_some_and(|(from, to)| RowValue::is_unchanged_by_cast(from, to))
     }
