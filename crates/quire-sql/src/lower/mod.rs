@@ -16,6 +16,7 @@ pub(crate) mod numeric;
 pub(crate) mod query;
 pub(crate) mod row_expressions;
 pub(crate) mod row_kernels;
+pub(crate) mod shown_expressions;
 mod sql_json;
 pub(crate) mod user_functions;
 pub(crate) mod value;

@@ -11,6 +11,7 @@ use quire_types::{
 };
 
 use crate::base::builtin::{SYSTEM_SCHEMAS, TEMP_SCHEMA};
+use crate::lower::shown_expressions;
 use crate::names::materialized_views::plain_views;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
@@ -109,7 +110,7 @@ fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     for table in seen.listed_tables() {
         for (i, c) in table.columns.iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, table.schema, &table.name), i + 1, c);
-            if let Some(shown) = definitions::default(seen.cell, table, c, false).filter(|_| !domains::gives_default(catalog, c)) {
+            if let Some(shown) = shown_expressions::default(seen.cell, table, c, false).filter(|_| !domains::gives_default(catalog, c)) {
                 row.insert(if c.generated.is_some() { "generation_expression" } else { "column_default" }, text(shown));
             }
             if let Some(Generated::Identity { sequence, always }) = &c.generated {
@@ -129,7 +130,7 @@ fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         for (i, c) in definitions::view_columns(seen, view).iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, view.schema, &view.name), i + 1, c);
             row.insert("is_updatable", text(yes_or_no(is_updatable_column(view, i, false, seen.cell))));
-            if let Some(shown) = definitions::view_default(seen.cell, view, i, false) {
+            if let Some(shown) = shown_expressions::view_default(seen.cell, view, i, false) {
                 row.insert("column_default", text(shown));
             }
             rows.push(row);
@@ -422,7 +423,7 @@ fn checks(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         for constraint in &table.constraints {
             let ConstraintKind::Check(sql) = &constraint.kind else { continue };
             let mut row = constraint_name(catalog, table, &constraint.name);
-            let condition = definitions::condition(seen.cell, table, sql, false);
+            let condition = shown_expressions::condition(seen.cell, table, sql, false);
             row.insert("check_clause", text(if seen.version == PostgresVersion::V18 { condition } else { format!("({condition})") }));
             rows.push(row);
         }

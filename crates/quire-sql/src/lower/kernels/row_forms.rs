@@ -12,6 +12,8 @@ use quire_types::SqlType;
 use quire_values::TimeContext;
 
 use crate::base::row_value::RowValue;
+use crate::lower::shown_expressions;
+use crate::postgres::builtin_types;
 use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::transaction_number;
@@ -24,6 +26,8 @@ pub(crate) enum RowForm {
     Scalar(MakeForm),
     /// A function without arguments whose value comes from the session.
     SessionValue(fn(&ScopeCell) -> Result<RowValue>),
+    /// A function that describes an object of the session's catalog.
+    Description(fn(&[&RowValue], &ScopeCell) -> Option<String>),
     /// The start of the transaction, cast to the function's type.
     TransactionTime,
     CurrentSetting,
@@ -72,6 +76,8 @@ const ROW_FORMS: &[(&str, RowForm)] = &[
     ("pg_backend_pid", SessionValue(|cell| Ok(RowValue::Int(cell.backend_pid().into())))),
     ("pg_trigger_depth", SessionValue(|cell| Ok(RowValue::Int(cell.trigger_depth.load(atomic::Ordering::Relaxed).into())))),
     ("txid_current", SessionValue(|cell| Ok(RowValue::Int(transaction_number(cell))))),
+    ("format_type", Description(type_name)),
+    ("pg_get_expr", Description(stored_expression)),
     ("current_setting", CurrentSetting),
     ("set_config", SetConfig),
     ("pg_typeof", TypeOf),
@@ -118,4 +124,14 @@ pub(super) fn listed_forms() -> impl Iterator<Item = (&'static str, RowForm)> {
 fn client_address(cell: &ScopeCell) -> Result<RowValue> {
     let Some(client) = cell.own_session().and_then(|session| session.client) else { return Ok(RowValue::Null) };
     RowValue::parse(&client.ip().to_canonical().to_string(), SqlType::Inet, &|| TimeContext::new("UTC", 0))
+}
+
+fn type_name(arguments: &[&RowValue], cell: &ScopeCell) -> Option<String> {
+    let (oid, modifier) = (arguments[0].as_int()?, arguments[1].as_int().and_then(|modifier| i32::try_from(modifier).ok()));
+    let path = cell.settings().lock().search_path();
+    Some(builtin_types::format_type(&cell.catalog(), &path, oid, modifier))
+}
+
+fn stored_expression(arguments: &[&RowValue], cell: &ScopeCell) -> Option<String> {
+    shown_expressions::expression(cell, arguments[0].as_str()?, arguments.get(2).is_some_and(|is_pretty| is_pretty.is_true()))
 }

@@ -17,6 +17,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 
 use crate::names::materialized_views::{query_of, relation_of};
 
+use crate::lower::shown_expressions;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::udf::{
     Body, argument, flags, oids, ordinals, read_as, register_all, repeat, text_of, truths, wrong_argument,
@@ -216,9 +217,8 @@ fn format_type(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef
 
 /// Implements `pg_get_expr`.
 fn expression(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
-    let (scope, path) = (cell.get(), cell.settings().lock().search_path());
-    let (seen, is_pretty) = (VisibleCatalog::of(cell, &scope, &path), flags(args, 2)?);
-    let shown = args[0].as_string_view().iter().enumerate().map(|(row, node)| definitions::expression(&seen, node?, is_pretty(row)));
+    let is_pretty = flags(args, 2)?;
+    let shown = args[0].as_string_view().iter().enumerate().map(|(row, node)| shown_expressions::expression(cell, node?, is_pretty(row)));
     Ok(Arc::new(shown.collect::<StringArray>()))
 }
 

@@ -18,11 +18,12 @@ use quire_types::{
 
 use crate::base::builtin::{INFORMATION_SCHEMA, OWNER, PG_CATALOG, SYSTEM_SCHEMAS, TEMP_SCHEMA};
 use crate::lower::definitions::index_column_names;
+use crate::lower::shown_expressions::Node;
 use crate::names::extension_types;
 use crate::names::inherited::constraints_below;
 use crate::names::materialized_views::{owner, plain_views};
 use crate::pg_catalog::access;
-use crate::pg_catalog::definitions::{self, Node};
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::sizes::table_bytes;
 use crate::pg_catalog::objects::{domains, indexes, partitions, types};
 use crate::pg_catalog::row_cache::has_foreign_key;

@@ -3,8 +3,9 @@
 use quire_error::quoted;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, Deferrable, IndexKey, KeyPart, ReferentialAction, TableDef};
 
+use crate::lower::shown_expressions::{self, Node};
 use crate::names::inherited::constraints_below;
-use crate::pg_catalog::definitions::{self, Node};
+use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::{domains, indexes, not_nulls};
 use crate::pg_catalog::rows::{Row, count, numbers, oid, oids, text, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -153,7 +154,7 @@ pub(crate) fn constraint_definition(seen: &VisibleCatalog<'_>, oid: i64, pretty:
         ConstraintKind::Unique(columns) => format!("UNIQUE ({}){deferrable}", column_list(table, columns)),
         ConstraintKind::Check(sql) => {
             let no_inherit = if constraint.no_inherit { " NO INHERIT" } else { "" };
-            format!("CHECK ({}){no_inherit}{not_valid}", definitions::condition(seen.cell, table, sql, pretty))
+            format!("CHECK ({}){no_inherit}{not_valid}", shown_expressions::condition(seen.cell, table, sql, pretty))
         }
         ConstraintKind::ForeignKey { references, .. } => {
             foreign_key_definition(table, constraint, seen.catalog.tables.get(references)?, &seen.class_name(references.0.into()))

@@ -6,8 +6,8 @@ use quire_binder::Type;
 use quire_binder::stored::Site;
 use quire_types::{Catalog, ColumnDef, DomainDef, SqlType, TypeDef};
 
+use crate::lower::shown_expressions::{self, Node};
 use crate::names::user_types::domain_default;
-use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_types;
@@ -52,7 +52,7 @@ pub(super) fn type_row(seen: &VisibleCatalog<'_>, ty: &TypeDef, domain: &DomainD
         ("typnotnull", truth(domain.not_null)),
     ]);
     if let Some(default) = &domain.default {
-        row.insert("typdefault", text(definitions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
+        row.insert("typdefault", text(shown_expressions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
         row.insert("typdefaultbin", Node::DomainDefault.of(ty.id.0, 0));
     }
     row
@@ -87,7 +87,7 @@ pub(crate) fn checks(catalog: &Catalog) -> Vec<Row> {
 pub(super) fn check_definition(seen: &VisibleCatalog<'_>, id: i64, pretty: bool) -> Option<String> {
     all(seen.catalog).find_map(|(ty, domain)| {
         let (_, (_, sql)) = domain.checks.iter().enumerate().find(|(ordinal, _)| domain_check_oid(ty.id, *ordinal) == id)?;
-        Some(format!("CHECK ({})", definitions::shown(seen.cell, Site::Domain(base_of(domain)), sql, pretty)))
+        Some(format!("CHECK ({})", shown_expressions::shown(seen.cell, Site::Domain(base_of(domain)), sql, pretty)))
     })
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn domains(seen: &VisibleCatalog<'_>, of_type: impl Fn(SqlType) -> Ro
         row.extend(named(catalog, ty));
         over(catalog, domain).into_iter().for_each(|of| row.extend(of));
         if let Some(default) = &domain.default {
-            row.insert("domain_default", text(definitions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
+            row.insert("domain_default", text(shown_expressions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
         }
         row
     });

@@ -8,8 +8,8 @@ use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, Inde
 
 use crate::lower::definitions::collation_of;
 use crate::lower::environment::SessionEnvironment;
+use crate::lower::shown_expressions::{self, Node};
 use crate::names::function_calls::placed;
-use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::objects::constraints::{attribute_number, column_list};
 use crate::pg_catalog::objects::extensions;
 use crate::pg_catalog::row_cache::RelationRef;
@@ -192,8 +192,11 @@ fn rest_of(seen: &VisibleCatalog<'_>, table: &TableDef, form: &IndexForm, pretty
     let included = included(table, form);
     let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
     let options = options(form);
-    let predicate =
-        form.predicate.as_ref().map(|sql| format!(" WHERE {}", definitions::condition(seen.cell, table, sql, pretty))).unwrap_or_default();
+    let predicate = form
+        .predicate
+        .as_ref()
+        .map(|sql| format!(" WHERE {}", shown_expressions::condition(seen.cell, table, sql, pretty)))
+        .unwrap_or_default();
     format!("{included}{nulls}{options}{predicate}")
 }
 
@@ -213,7 +216,7 @@ pub(super) fn exclusion(seen: &VisibleCatalog<'_>, table: &TableDef, form: &Inde
     let predicate = form
         .predicate
         .as_ref()
-        .map(|sql| format!(" WHERE ({})", definitions::condition(seen.cell, table, sql, pretty)))
+        .map(|sql| format!(" WHERE ({})", shown_expressions::condition(seen.cell, table, sql, pretty)))
         .unwrap_or_default();
     format!("EXCLUDE USING {} ({}){included}{}{predicate}", method_name(form.method), keys.join(", "), options(form))
 }

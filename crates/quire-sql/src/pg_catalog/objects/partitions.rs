@@ -14,8 +14,8 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::lower::definitions::collation_of;
+use crate::lower::shown_expressions::Node;
 use crate::names::inherited::constraints_below;
-use crate::pg_catalog::definitions::Node;
 use crate::pg_catalog::functions::udf::{argument, oids as named_oids};
 use crate::pg_catalog::objects::constraints::attribute_number;
 use crate::pg_catalog::objects::indexes;

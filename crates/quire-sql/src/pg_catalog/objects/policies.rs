@@ -10,7 +10,7 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::pg_catalog::definitions::{self, Node};
+use crate::lower::shown_expressions::{self, Node};
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::argument;
 use crate::pg_catalog::rows::{Row, oid, oids, text, texts, truth};
@@ -20,7 +20,7 @@ use crate::transaction::scope::ScopeCell;
 
 /// Formats a policy's condition as PostgreSQL does, with the current names of objects.
 fn shown(cell: &ScopeCell, table: &TableDef, expr: Option<&PolicyExpr>) -> ScalarValue {
-    ScalarValue::Utf8(expr.map(|expr| definitions::policy(cell, table, expr, false)))
+    ScalarValue::Utf8(expr.map(|expr| shown_expressions::policy(cell, table, expr, false)))
 }
 
 fn of_all(catalog: &Catalog, row: impl Fn(&TableDef, &PolicyDef) -> Row) -> Vec<Row> {

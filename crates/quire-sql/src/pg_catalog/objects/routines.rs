@@ -11,8 +11,8 @@ use quire_types::{
 
 use crate::lower::definitions::bound_body;
 use crate::lower::environment::SessionEnvironment;
+use crate::lower::shown_expressions::{self, Node};
 use crate::names::functions::{shown_type, value_type};
-use crate::pg_catalog::definitions::{self, Node};
 use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, function_oids};
@@ -164,7 +164,7 @@ fn shown(seen: &VisibleCatalog<'_>, function: &FunctionDef, arguments: &[&Argume
 
 /// Formats an argument's default as PostgreSQL does: a quoted constant is followed by its type.
 fn shown_default(seen: &VisibleCatalog<'_>, argument: &ArgumentDef, sql: &str) -> String {
-    definitions::shown(seen.cell, Site::Default("", Type::of_function(argument.ty)), sql, false)
+    shown_expressions::shown(seen.cell, Site::Default("", Type::of_function(argument.ty)), sql, false)
 }
 
 /// Implements `pg_get_function_result` for user-defined functions.

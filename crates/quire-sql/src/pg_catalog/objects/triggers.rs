@@ -7,8 +7,8 @@ use quire_binder::stored::Site;
 use quire_error::quoted;
 use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
 
+use crate::lower::shown_expressions;
 use crate::names::function_calls::{placed, shown_name};
-use crate::pg_catalog::definitions;
 use crate::pg_catalog::rows::{Row, count, int, numbers, oid, text, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::builtin_functions::trigger_function_name;
@@ -172,5 +172,5 @@ pub(crate) fn listed(seen: &VisibleCatalog<'_>) -> Vec<Row> {
 /// Formats a trigger's WHEN condition, if it has one. On a view the condition reads no row.
 fn condition(seen: &VisibleCatalog<'_>, trigger: &TriggerDef, pretty: bool) -> Option<String> {
     let site = seen.catalog.tables.get(&trigger.table).map_or(Site::Default("", Type::BOOL), |table| Site::Trigger(table));
-    Some(definitions::shown(seen.cell, site, trigger.condition.as_ref()?, pretty))
+    Some(shown_expressions::shown(seen.cell, site, trigger.condition.as_ref()?, pretty))
 }

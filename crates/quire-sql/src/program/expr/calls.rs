@@ -78,6 +78,12 @@ impl Compiler<'_> {
                 self.converted(now, Type::TIMESTAMPTZ, expr.ty.plain(), CastContext::Explicit)
             }
             (RowForm::SessionValue(value), []) => Ok(Node::direct(vec![], move |_, cell| value(cell))),
+            (RowForm::Description(describe), arguments) => {
+                let node = Node::direct(self.nodes(arguments)?, move |values, cell| {
+                    Ok(describe(values, cell).map_or(RowValue::Null, |text| RowValue::text(&text)))
+                });
+                Ok(Node { traits: node.traits | Traits::COSTLY, ..node })
+            }
             (RowForm::CurrentSetting, [setting]) => Ok(session_values::current_setting(self.node(setting)?, false)),
             (RowForm::CurrentSetting, [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
                 Ok(session_values::current_setting(self.node(setting)?, *may_be_missing))
