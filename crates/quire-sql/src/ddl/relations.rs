@@ -96,7 +96,7 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
     }
     check_references(&new.def, transaction.catalog())?;
     use_row_types("CREATE TABLE", &new.def, transaction)?;
-    check_computable(cx, &new.def)?;
+    check_computable(cx, &new.def, &[])?;
     if let Some(on_commit) = create.on_commit {
         transaction.on_commit(new.def.id, on_commit);
     }

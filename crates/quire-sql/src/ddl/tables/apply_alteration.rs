@@ -53,7 +53,7 @@ pub(crate) async fn finish_alteration(
     let rewrite =
         rewrite || added.iter().any(|id| def.column(*id).is_some_and(crate::ddl::tables::altered_definition::takes_from_sequence));
     check_indexes(&def, transaction.catalog())?;
-    check_computable(cx, &def)?;
+    check_computable(cx, &def, &old.columns)?;
     for (index, _) in def.constraints.iter().zip(&origins).filter(|(_, origin)| origin.is_none()) {
         evaluate_constants(cx, &def, &index.kind, transaction)?;
     }

@@ -276,14 +276,15 @@ pub(crate) fn evaluate_constants(
 }
 
 /// Fails with 0A000 if a table has an expression that Quire cannot compute. An error in evaluating a value is raised only when a row needs
-/// that value.
-pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef) -> Result<(), SqlError> {
+/// that value. `checked` are the table's columns before an alteration, whose defaults need no second check.
+pub(crate) fn check_computable(cx: &StatementContext, table: &TableDef, checked: &[ColumnDef]) -> Result<(), SqlError> {
     let state = cx.context.state_ref();
     let (cell, state, mut copy) = (cx.scope_without_calls(), state.read(), table.clone());
     let _known = table.constraints.iter().any(|check| check.kind.reads_whole_row()).then(|| TableInScope::new(&cell, table));
     for (site, sql) in stored_texts_mut(&mut copy, table, &cx.cell.catalog()) {
         let column = |name: &str| table.columns.iter().find(|column| column.name == name).expect("the site is a column of the table");
         let compiled = match site {
+            Site::Default(name, _) if checked.contains(column(name)) => None,
             Site::Default(name, _) => compile_default(&state, &cell, column(name)).err(),
             Site::Generated(_, name, _) => compile_generated(&state, &cell, table, column(name), sql).err(),
             _ => compile_stored(&state, &cell, table, sql, Clause::IndexExpression).err(),
