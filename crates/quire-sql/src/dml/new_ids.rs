@@ -29,6 +29,15 @@ impl NewIds {
         let now = NewIds::from_now(self.table, transaction);
         (now.first == self.first + count && now.segments == self.segments).then_some(self.first..now.first)
     }
+
+    /// Records what has become of the row `id`, which the statement has updated or deleted by WHERE CURRENT OF, if that is known.
+    pub(super) fn record_successor(&self, id: u64, is_update: bool, transaction: &mut Transaction) {
+        if let Some(mut written) = self.of_written(u64::from(is_update), transaction)
+            && let Some(write) = transaction.existing_write(self.table)
+        {
+            write.successors.insert(id, written.next());
+        }
+    }
 }
 
 /// Whether an expression reads the `ctid` of a statement's target.

@@ -106,11 +106,8 @@ async fn change_found(
         }
     }
     end_change(cx, change, &operations, transaction).await?;
-    if let Some(id) = under_cursor
-        && let Some(mut successor) = new_ids.of_written(u64::from(set.is_some()), transaction)
-        && let Some(write) = transaction.existing_write(table.id)
-    {
-        write.successors.insert(id, successor.next());
+    if let Some(id) = under_cursor {
+        new_ids.record_successor(id, set.is_some(), transaction);
     }
     Ok(ChangeOutcome { rows: shown, ..ChangeOutcome::rows(what, count) })
 }

@@ -57,6 +57,8 @@ pub(crate) struct RowChange {
     pub(crate) trigger_access: Option<TableAccess>,
     /// The positions of the columns that an INSERT omits and whose defaults never return the same value twice.
     pub(crate) drawn: Vec<usize>,
+    /// Whether the statement has WHERE CURRENT OF.
+    pub(crate) is_positioned: bool,
 }
 
 /// The source of a DML statement's input rows, in the layout of [`change_query`].
@@ -91,8 +93,8 @@ impl RowChange {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
         let is_supported = match &change.action {
-            // Only the batch writer reports the ids of new rows.
-            _ if returns_new_places(change) || is_positioned(change) => false,
+            // Only the batch writer reports the places of new rows.
+            _ if returns_new_places(change) => false,
             // Only the batch writer keeps the rows that ON CONFLICT replaces, and the source rows of what a MERGE inserts.
             Action::Insert(..) if !change.found_values().is_empty() => false,
             Action::Merge(_) if change.returning.is_some() => false,
@@ -138,6 +140,7 @@ impl RowChange {
             operations,
             triggers,
             drawn,
+            is_positioned: is_positioned(change),
         })
     }
 

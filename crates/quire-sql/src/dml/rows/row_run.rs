@@ -20,6 +20,7 @@ use crate::dml::batches::partition_rows::{RoutedRows, route_to_partitions};
 use crate::dml::batches::table_writer::PILED_STATEMENT_BYTES_MAX;
 use crate::dml::change_errors::{merged_twice, modified_by_trigger};
 use crate::dml::constraints::row_checks::check_failed;
+use crate::dml::new_ids::NewIds;
 use crate::dml::row_expressions::value_of;
 use crate::dml::rows::prepared_table::{assign, prepared_table};
 use crate::dml::rows::row_change::{RowChange, RowSource, Step};
@@ -85,6 +86,7 @@ impl RowChange {
         }
         let shown = ValueRows::new(self.returning.as_ref().map_or(0, |(_, joined)| def.columns.len() + joined + 1));
         let writer = RowWriter::new(cx, &self.table, what, &scope, self.triggers.clone());
+        let new_ids = self.is_positioned.then(|| NewIds::from_now(def.id, transaction));
         let mut run = RowExecution { plan: self, cx, transaction, parameters: inputs.parameters, writer, count: 0, shown };
         run.writer.drawn = &self.drawn;
         match (&self.upsert, &self.steps[0].0) {
@@ -92,7 +94,11 @@ impl RowChange {
             (None, Step::Insert(given)) if def.is_partitioned() => Box::pin(run.route_all(given, &found)).await?,
             _ => run.change_all(&found).await?,
         }
-        run.finish().await
+        let outcome = run.finish().await?;
+        if let Some(new_ids) = new_ids.filter(|_| run.count == 1) {
+            new_ids.record_successor(self.old_row(found.row(0)).0, matches!(self.change.action, Action::Update(_)), run.transaction);
+        }
+        Ok(outcome)
     }
 
     fn may_run(&self, cx: &StatementContext, scope: &Scope) -> bool {
