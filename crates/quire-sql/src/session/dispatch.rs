@@ -209,12 +209,16 @@ impl Session {
         self.statement.cell.permits.replace(&Arc::default());
         let parameters = Arc::new(job.statement.parameters.with_values(job.values, transaction.catalog())?);
         let outer = std::mem::replace(&mut self.statement.parameters, parameters);
+        let catalog = transaction.catalog().clone();
         let response = match &job.statement.parsed.command {
             Command::Sql(statement) => self.run_statement(statement, transaction).await,
             Command::Pg(statement) => Box::pin(self.run_own(statement, transaction)).await,
         };
         self.statement.parameters = outer;
-        response.and_then(|response| check_temporary_functions_unused(transaction.catalog()).map(|()| response))
+        if response.is_ok() && !Arc::ptr_eq(&catalog, transaction.catalog()) {
+            check_temporary_functions_unused(transaction.catalog())?;
+        }
+        response
     }
 
     pub(super) async fn run_statement(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
