@@ -17,9 +17,8 @@ use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::Reads;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, FunctionChange, FunctionType, Isolation, KeyAssert,
-    LockMode, Lsn, Notification, Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId,
-    TableView, TxnId,
+    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, FunctionChange, Isolation, KeyAssert, LockMode, Lsn,
+    Notification, Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
 };
 use sqlparser::ast::OnCommit;
 
@@ -455,7 +454,8 @@ impl Transaction {
     fn drops_temporary_function(&self, change: &CatalogChange) -> bool {
         let CatalogChange::Function(FunctionChange { was: Some(was), now: None }) = change else { return false };
         let is_of_it = |change: &CatalogChange| matches!(change, CatalogChange::Function(made) if made.id() == Some(was.id));
-        was.types().filter_map(FunctionType::relation).any(|id| self.catalog.schema_of(id).is_none())
+        // DROP DATABASE drops functions that neither catalog has.
+        self.catalog.functions.get(was.id).is_some()
             && self.view.catalog.functions.get(was.id).is_none()
             && !self.changes.iter().any(is_of_it)
     }
