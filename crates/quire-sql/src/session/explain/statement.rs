@@ -55,6 +55,9 @@ impl ExplainOptions {
                     asked.timing = if name == "timing" { is_on } else { asked.timing };
                     of_a_run = is_on.then(|| name.to_uppercase()).or(of_a_run);
                 }
+                "generic_plan" | "memory" | "serialize" => {
+                    return Err(SqlError::unsupported(format!("EXPLAIN option {}", name.to_uppercase())).at_span(option.name.span));
+                }
                 _ => {
                     return Err(
                         SqlError::new(sqlstate::SYNTAX_ERROR, format!("unrecognized EXPLAIN option \"{name}\"")).at_span(option.name.span)
