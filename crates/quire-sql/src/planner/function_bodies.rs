@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::{Binder, FunctionArguments, Options, Type};
 use quire_error::sqlstate;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_syntax::parse;
 use quire_syntax::parse::{ParsedStatement, TextSource};
 use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType};
@@ -46,7 +47,7 @@ impl StatementContext {
         }
         let detail = match returned {
             _ if function.returns == FunctionType::VOID => None,
-            None => Some(NO_FINAL_ROWS.to_string()),
+            None => Some(self.no_final_rows().to_string()),
             Some(returned) => mismatch(&Binder::new(&env, Options::default(), vec![]), function, &returned),
         };
         detail.map_or(Ok(()), |detail| Err(self.return_type_mismatch(function, &detail)))
@@ -58,10 +59,15 @@ impl StatementContext {
         SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, format!("return type mismatch in function declared to return {returns}"))
             .with_detail(detail)
     }
-}
 
-/// The error detail for a function body whose last statement returns no rows.
-pub(crate) const NO_FINAL_ROWS: &str = "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
+    /// Returns the error detail for a function body whose last statement returns no rows.
+    pub(crate) fn no_final_rows(&self) -> &'static str {
+        match self.in_force().planning.postgres_version {
+            PostgresVersion::V15 => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.",
+            PostgresVersion::V18 => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE/MERGE RETURNING.",
+        }
+    }
+}
 
 /// Returns the error detail if columns of the types `returned` do not fit the function's return type.
 fn mismatch(binder: &Binder<'_>, function: &FunctionDef, returned: &[Type]) -> Option<String> {

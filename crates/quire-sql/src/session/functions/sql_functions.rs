@@ -18,7 +18,6 @@ use crate::base::row_value::RowValue;
 use crate::base::wire_values::field_of;
 use crate::dml::response::Response;
 use crate::names::functions::value_type;
-use crate::planner::function_bodies::NO_FINAL_ROWS;
 use crate::session::connection::Session;
 use crate::session::prepared::Job;
 use crate::session::transactions::transaction_block::is_transaction_control;
@@ -65,7 +64,7 @@ impl Session {
             return Ok(new_null_array(gives.data_type(), 1));
         }
         let mismatch = |detail: &str| self.statement.return_type_mismatch(function, detail);
-        let given = given.ok_or_else(|| mismatch(NO_FINAL_ROWS))?;
+        let given = given.ok_or_else(|| mismatch(self.statement.no_final_rows()))?;
         let one = match gives.data_type() {
             DataType::List(item) if function.returns_set => item.clone(),
             _ => gives.clone(),
