@@ -28,10 +28,33 @@ pub struct Numbers {
     max: i64,
 }
 
+/// The values that several [`Numbers`] share. They are widened on first use, because sums and codes can do without the wide copy.
 struct Lanes {
-    values: ScalarBuffer<i64>,
+    rows: usize,
+    /// The column that has the values, if they are signed integers of fewer than 64 bits.
+    narrow: Option<ArrayRef>,
+    /// The values in 64 bits. If they are missing and there is no narrow column, all values are zero.
+    wide: OnceCell<ScalarBuffer<i64>>,
     nulls: Option<NullBuffer>,
     sum: OnceCell<i128>,
+}
+
+impl Lanes {
+    fn values(&self) -> &ScalarBuffer<i64> {
+        self.wide.get_or_init(|| match self.integers() {
+            Some(integers) => of_any_width!(integers, values => widened(values)),
+            None => vec![0; self.rows].into(),
+        })
+    }
+
+    fn integers(&self) -> Option<Integers<'_>> {
+        Integers::of(self.narrow.as_deref()?)
+    }
+
+    /// Returns the values in their stored width, if that is fewer than 64 bits and no value is NULL.
+    fn narrow_without_nulls(&self) -> Option<Integers<'_>> {
+        self.integers().filter(|_| self.nulls.is_none())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,14 +65,20 @@ pub enum Operation {
 }
 
 impl Numbers {
-    fn new(values: ScalarBuffer<i64>, nulls: Option<NullBuffer>, (min, max): (i64, i64)) -> Numbers {
+    fn new(values: ScalarBuffer<i64>, nulls: Option<NullBuffer>, bounds: (i64, i64)) -> Numbers {
+        let numbers = Numbers::unwidened(values.len(), None, nulls, bounds);
+        numbers.lanes.wide.get_or_init(|| values);
+        numbers
+    }
+
+    fn unwidened(rows: usize, narrow: Option<ArrayRef>, nulls: Option<NullBuffer>, (min, max): (i64, i64)) -> Numbers {
         let nulls = nulls.filter(|nulls| nulls.null_count() > 0);
-        Numbers { lanes: Rc::new(Lanes { values, nulls, sum: OnceCell::new() }), offset: 0, min, max }
+        Numbers { lanes: Rc::new(Lanes { rows, narrow, wide: OnceCell::new(), nulls, sum: OnceCell::new() }), offset: 0, min, max }
     }
 
     /// Returns `rows` zeros. [`Numbers::plus`] turns them into any constant.
     pub fn zeros(rows: usize) -> Numbers {
-        let zeros = Numbers::new(vec![0; rows].into(), None, (0, 0));
+        let zeros = Numbers::unwidened(rows, None, None, (0, 0));
         zeros.lanes.sum.get_or_init(|| 0);
         zeros
     }
@@ -57,15 +86,22 @@ impl Numbers {
     /// Converts a column of integers, numerics or dictionary codes to 64-bit values. Returns `None` for other types, or if a value needs
     /// more than 64 bits.
     pub fn of(column: &dyn Array) -> Option<Numbers> {
+        let (rows, nulls) = (column.len(), column.nulls().cloned());
         let with_bounds = |values: ScalarBuffer<i64>| (bounds(&values), values);
         let (bounds, values) = match column.data_type() {
-            DataType::Int64 => with_bounds(column.as_primitive::<Int64Type>().values().clone()),
             DataType::Decimal128(..) => with_bounds(narrowed(column.as_primitive::<Decimal128Type>().values())?),
-            DataType::UInt8 => widened(column.as_primitive::<UInt8Type>().values()),
-            DataType::UInt16 => widened(column.as_primitive::<UInt16Type>().values()),
-            _ => of_any_width!(Integers::of(column)?, values => widened(values)),
+            DataType::UInt8 => widened_with_bounds(column.as_primitive::<UInt8Type>().values()),
+            DataType::UInt16 => widened_with_bounds(column.as_primitive::<UInt16Type>().values()),
+            DataType::Int64 => with_bounds(column.as_primitive::<Int64Type>().values().clone()),
+            _ => match Integers::of(column)? {
+                Integers::Int64(values) => widened_with_bounds(values),
+                narrow => {
+                    let bounds = of_any_width!(narrow, values => bounds(values));
+                    return Some(Numbers::unwidened(rows, Some(column.slice(0, rows)), nulls, bounds));
+                }
+            },
         };
-        Some(Numbers::new(values, column.nulls().cloned(), bounds))
+        Some(Numbers::new(values, nulls, bounds))
     }
 
     /// Returns a range that contains all values.
@@ -83,7 +119,7 @@ impl Numbers {
             return self;
         }
         let nulls = NullBuffer::union(self.nulls(), more);
-        Numbers { offset: self.offset, ..Numbers::new(self.lanes.values.clone(), nulls, (self.min, self.max)) }
+        Numbers { offset: self.offset, ..Numbers::new(self.lanes.values().clone(), nulls, (self.min, self.max)) }
     }
 
     /// Adds a constant to all values in constant time. Returns `None` if a result may overflow.
@@ -120,9 +156,10 @@ impl Numbers {
     }
 
     fn combined(&self, other: &Numbers, operation: impl Fn(i64, i64) -> i64) -> ScalarBuffer<i64> {
+        let (left, right) = (&self.lanes.values()[..], &other.lanes.values()[..]);
         vectorized!({
-            let (mut results, offsets) = (vec![0; self.lanes.values.len()], (self.offset, other.offset));
-            for ((result, left), right) in results.iter_mut().zip(&self.lanes.values[..]).zip(&other.lanes.values[..]) {
+            let (mut results, offsets) = (vec![0; left.len()], (self.offset, other.offset));
+            for ((result, left), right) in results.iter_mut().zip(left).zip(right) {
                 *result = operation(left.wrapping_add(offsets.0), right.wrapping_add(offsets.1));
             }
             results.into()
@@ -140,9 +177,9 @@ impl Numbers {
 
     /// Writes each stored value plus `offset` to `results`, for the rows where the mask is set.
     fn copy_to(&self, results: &mut [i64], mask: &BooleanBuffer, offset: i64) {
-        let words = words(mask);
+        let (words, stored) = (words(mask), &self.lanes.values()[..]);
         vectorized!(for ((results, values), (word, offset)) in
-            results.chunks_mut(64).zip(self.lanes.values.chunks(64)).zip(words.iter().map(|word| (*word, offset)))
+            results.chunks_mut(64).zip(stored.chunks(64)).zip(words.iter().map(|word| (*word, offset)))
         {
             for (bit, (result, value)) in results.iter_mut().zip(values).enumerate() {
                 *result ^= (*result ^ value.wrapping_add(offset)) & ((word >> bit & 1) as i64).wrapping_neg();
@@ -152,7 +189,7 @@ impl Numbers {
 
     /// Returns a buffer and an offset such that each element plus the offset is the stored value plus `offset`, or 0 for a NULL row.
     fn zero_for_null(&self, offset: i64) -> (ScalarBuffer<i64>, i64) {
-        let Some(nulls) = self.nulls() else { return (self.lanes.values.clone(), offset) };
+        let Some(nulls) = self.nulls() else { return (self.lanes.values().clone(), offset) };
         let mut values = vec![0; nulls.len()];
         self.copy_to(&mut values, nulls.inner(), offset);
         (values.into(), 0)
@@ -160,13 +197,16 @@ impl Numbers {
 
     fn each(&self) -> impl Iterator<Item = i64> {
         let offset = self.offset;
-        self.lanes.values.iter().map(move |value| value.wrapping_add(offset))
+        self.lanes.values().iter().map(move |value| value.wrapping_add(offset))
     }
 
     /// Returns the sum of the non-NULL values, or `None` if all are NULL.
     pub fn sum(&self) -> Option<i128> {
-        let count = self.lanes.values.len() - self.nulls().map_or(0, NullBuffer::null_count);
+        let count = self.lanes.rows - self.nulls().map_or(0, NullBuffer::null_count);
         let lanes = self.lanes.sum.get_or_init(|| {
+            if let Some(integers) = self.lanes.narrow_without_nulls() {
+                return of_any_width!(integers, values => narrow_sum(values)).into();
+            }
             let (values, _) = self.zero_for_null(0);
             vectorized!({
                 // Neither half overflows in fewer than 2^31 rows.
@@ -209,13 +249,13 @@ impl Numbers {
 
     /// Appends this column as one more digit to each row's mixed-radix code: the digit is 0 for NULL, 1 for the value `first`, and so on.
     pub fn append_digit(&self, codes: &mut [u32], first: i64, radix: u32) {
-        let (values, offset) = self.zero_for_null(self.offset.wrapping_sub(first).wrapping_add(1));
-        vectorized!({
-            let (offset, radix) = (offset as u32, radix);
-            for (code, value) in codes.iter_mut().zip(&values[..]) {
-                *code = *code * radix + (*value as u32).wrapping_add(offset);
-            }
-        });
+        let offset = self.offset.wrapping_sub(first).wrapping_add(1);
+        if let Some(integers) = self.lanes.narrow_without_nulls() {
+            of_any_width!(integers, values => append_digits(codes, values, offset as u32, radix));
+        } else {
+            let (values, offset) = self.zero_for_null(offset);
+            append_digits(codes, &values[..], offset as u32, radix);
+        }
     }
 
     /// Converts the numbers to an Arrow column of `smallint`, `integer`, `bigint` or numerics. The type's range must contain their bounds.
@@ -241,12 +281,37 @@ fn bounds<T: Copy + Ord + Into<i64>>(values: &[T]) -> (i64, i64) {
     })
 }
 
-fn widened<T: Copy + Ord + Into<i64>>(values: &[T]) -> ((i64, i64), ScalarBuffer<i64>) {
+/// Sums integers of at most 32 bits, which cannot overflow in fewer than 2^32 rows.
+fn narrow_sum<T: Copy + Into<i64>>(values: &[T]) -> i64 {
+    vectorized!({
+        let mut sum = 0_i64;
+        for value in values {
+            sum += Into::<i64>::into(*value);
+        }
+        sum
+    })
+}
+
+fn append_digits<T: Copy + Into<i64>>(codes: &mut [u32], values: &[T], offset: u32, radix: u32) {
+    vectorized!({
+        // Local copies stay in registers, whereas the loop would load captured variables again after each store.
+        let (offset, radix) = (offset, radix);
+        for (code, value) in codes.iter_mut().zip(values) {
+            *code = *code * radix + (Into::<i64>::into(*value) as u32).wrapping_add(offset);
+        }
+    });
+}
+
+fn widened_with_bounds<T: Copy + Ord + Into<i64>>(values: &[T]) -> ((i64, i64), ScalarBuffer<i64>) {
+    (bounds(values), widened(values))
+}
+
+fn widened<T: Copy + Into<i64>>(values: &[T]) -> ScalarBuffer<i64> {
     let mut wide = vec![0; values.len()];
     vectorized!(for (wide, value) in wide.iter_mut().zip(values) {
         *wide = (*value).into();
     });
-    (bounds(values), wide.into())
+    wide.into()
 }
 
 fn narrowed(values: &[i128]) -> Option<ScalarBuffer<i64>> {

@@ -69,6 +69,24 @@ proptest! {
     }
 
     #[test]
+    fn narrow_integers_give_the_sums_and_codes_of_wide_ones(all in column(90), start in 0..90_usize, constant in -9..9_i64) {
+        for (data_type, bits) in [(DataType::Int8, 8), (DataType::Int16, 16), (DataType::Int32, 32)] {
+            let cut: Vec<Option<i64>> = all.iter().map(|value| value.map(|value| (value << (64 - bits)) >> (64 - bits))).collect();
+            let expected: Vec<Option<i64>> = cut[start..].iter().map(|value| value.map(|value| value + constant)).collect();
+            let column = cast(&Int64Array::from(cut), &data_type).unwrap().slice(start, 90 - start);
+            let numbers = Numbers::of(&column).unwrap().plus(constant).unwrap();
+            prop_assert_eq!(numbers.sum(), expected.iter().flatten().map(|value| i128::from(*value)).reduce(|a, b| a + b));
+            let (first, mut codes) = (*numbers.bounds().start(), vec![0_u32; 90 - start]);
+            numbers.append_digit(&mut codes, first, 1);
+            let digits: Vec<u32> = expected.iter().map(|value| value.map_or(0, |value| (value - first + 1) as u32)).collect();
+            prop_assert_eq!(codes, digits);
+            prop_assert_eq!(values(&numbers), expected);
+        }
+        let constants = Numbers::zeros(start + 1).plus(constant).unwrap();
+        prop_assert_eq!(values(&constants), vec![Some(constant); start + 1]);
+    }
+
+    #[test]
     fn arithmetic_is_exact_or_refused(left in column(70), right in column(70), constant in -9..9_i64, bits: u64) {
         let of = |values: &Vec<Option<i64>>| Numbers::of(&Int64Array::from(values.clone())).unwrap();
         let (ours, other) = (of(&left).plus(constant).unwrap(), of(&right));
