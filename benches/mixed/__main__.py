@@ -1,6 +1,6 @@
-"""TPC-H's 22 queries at rest, and while other clients change orders and lineitem. The exit status is 0 only if all answers are right.
+"""TPC-H's 22 queries at rest, and while other clients change orders and lineitem: at the same time, and in turns with the queries.
 
-With --url, the writers change that server's tables for good.
+The exit status is 0 only if all answers are right. With --url, the writers change that server's tables for good.
 """
 
 import argparse
@@ -9,7 +9,7 @@ import pathlib
 import statistics
 import sys
 import time
-from collections.abc import Container
+from collections.abc import Callable, Container
 
 import harness
 import psycopg
@@ -27,13 +27,15 @@ WARMING_ROUNDS = 2
 # These queries read neither orders nor lineitem, so the writers must not change their answers.
 UNAFFECTED = (2, 11, 16)
 
+Around = Callable[[], contextlib.AbstractContextManager[None]]
+
 
 def arguments() -> argparse.Namespace:
     parser, option = harness.parser("mixed", __doc__), harness.option
     harness.tpch_options(parser)
     option(parser, "percent", 1.0, type=float, help="of the rows of both tables change in a minute")
     option(parser, "lead", 60.0, type=float, help="seconds of writes before the queries count")
-    option(parser, "duration", 60.0, type=float, help="seconds for which they count, at least; a delta is sealed after 60")
+    option(parser, "duration", 60.0, type=float, help="seconds for which they count in each part, at least; a delta is sealed after 60")
     option(parser, "clients", 8, type=int, help="connections that write")
     servers.quire_options(parser)
     args = parser.parse_args()
@@ -54,15 +56,18 @@ class Reader:
         if problem:
             self.problems.append(f"Q{number}, {when}: {problem}")
 
-    def rounds(self, title: str, count_min: int, seconds_min: float, unchanged: Container[int]) -> Record:
-        """The queries in `unchanged` must answer as they did the first time."""
+    def rounds(
+        self, title: str, count_min: int, seconds_min: float, unchanged: Container[int], around: Around = contextlib.nullcontext
+    ) -> Record:
+        """The queries in `unchanged` must answer as they did the first time. Each query runs within `around`."""
         print(f"queries: {title}", file=sys.stderr, flush=True)
         results = [Result(number) for number in self.texts]
         count, end = 0, time.monotonic() + seconds_min
         while count < count_min or time.monotonic() < end:
             count += 1
             for result in results:
-                elapsed_ms, rows = self.quire.run(self.texts[result.query])
+                with around():
+                    elapsed_ms, rows = self.quire.run(self.texts[result.query])
                 result.times_ms.append(elapsed_ms)
                 result.median_ms, result.rows = statistics.median(result.times_ms), len(rows)
                 if result.query in unchanged:
@@ -91,18 +96,22 @@ def compared(args: argparse.Namespace, quire: Quire) -> Record:
             reader.note(number, "as loaded", difference_from_reference(number, reader.first_rows[number], lines))
     reader.rounds("warming", WARMING_ROUNDS, 0, texts.NUMBERS)
     rest = reader.rounds("at rest", args.repeats, 0, texts.NUMBERS)
-    with writers.writing(args, quire.url, last_key):
+    record: Record = {"at_rest": rest, "clients": args.clients, "wanted_per_second": writers.wanted_rate(args)}
+    spans = {}
+    with writers.writing(args, quire.url, last_key) as pgbench:
         reader.rounds("while the writes begin", 0, args.lead, UNAFFECTED)
-        checks.whole_orders(quire, "beside the writes")
-        present_before, start = present_share(quire, orders), time.time()
-        busy = reader.rounds("beside writes", args.repeats, args.duration, UNAFFECTED)
-        end, present_after = time.time(), present_share(quire, orders)
-        checks.whole_orders(quire, "beside the writes")
-    done = writers.achieved(writers.logged(args.work), start, end, orders, (present_before + present_after) / 2)
+        arounds: dict[str, Around] = {"beside_writes": contextlib.nullcontext, "between_writes": lambda: writers.held(pgbench)}
+        for part, title in report.PARTS.items():
+            checks.whole_orders(quire, title)
+            present_before, start = present_share(quire, orders), time.time()
+            record[part] = reader.rounds(title, args.repeats, args.duration, UNAFFECTED, arounds[part])
+            spans[part] = (start, time.time(), (present_before + present_share(quire, orders)) / 2)
+        checks.whole_orders(quire, "beside writes")
+    transactions = writers.logged(args.work)
+    for part, (start, end, present) in spans.items():
+        record[part]["writers"] = writers.achieved(transactions, start, end, orders, present)
     print("answers: beside DuckDB's", file=sys.stderr, flush=True)
-    problems = reader.problems + checks.beside_duckdb(args, quire, known.texts)
-    done |= {"clients": args.clients, "wanted_per_second": writers.wanted_rate(args)}
-    return {"at_rest": rest, "beside_writes": busy, "writers": done, "problems": problems}
+    return record | {"problems": reader.problems + checks.beside_duckdb(args, quire, known.texts)}
 
 
 def measured(args: argparse.Namespace) -> Record:

@@ -26,15 +26,16 @@ def bars(percent_per_minute: float, *problems: str) -> list[tuple[float | None, 
     def run(*times: float) -> Record:
         return {"queries": [{"query": n, "first_ms": None, "median_ms": ms, "times_ms": [ms]} for n, ms in enumerate(times, 1)]}
 
-    record = {"at_rest": run(90, 10), "beside_writes": run(90, 22.5), "percent": 1, "problems": problems}
-    found = report.complete(record | {"writers": {"percent_per_minute": percent_per_minute}})["bars"]
-    return [(bar["value"] and round(bar["value"], 3), bar["met"]) for bar in found]
+    beside = run(90, 22.5) | {"writers": {"percent_per_minute": percent_per_minute}}
+    between = run(99, 11) | {"writers": {"percent_per_minute": 1}}
+    record = {"at_rest": run(90, 10), "beside_writes": beside, "between_writes": between, "percent": 1, "problems": problems}
+    return [(bar["value"] and round(bar["value"], 3), bar["met"]) for bar in report.complete(record)["bars"]]
 
 
 class Report(unittest.TestCase):
     def test_ratios_and_bars(self) -> None:
-        self.assertEqual(bars(1), [(1.125, True), (1.5, False), (1, True)])
+        self.assertEqual(bars(1), [(1.125, True), (1.5, False), (1, True), (1.1, True), (1.1, True), (1, True)])
 
     def test_slow_writers_or_a_wrong_answer_miss_the_bars_of_the_queries(self) -> None:
-        self.assertEqual(bars(0.5), [(None, False), (None, False), (0.5, False)])
-        self.assertEqual(bars(1, "Q1 is wrong"), [(None, False), (None, False), (1, True)])
+        self.assertEqual(bars(0.5), [(None, False), (None, False), (0.5, False), (1.1, True), (1.1, True), (1, True)])
+        self.assertEqual(bars(1, "Q1 is wrong"), [(None, False), (None, False), (1, True)] * 2)

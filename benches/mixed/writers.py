@@ -2,9 +2,11 @@
 
 import argparse
 import contextlib
+import os
 import pathlib
 import signal
 import statistics
+import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -83,8 +85,20 @@ def wanted_rate(args: argparse.Namespace) -> float:
 
 
 @contextlib.contextmanager
-def writing(args: argparse.Namespace, url: str, last_key: int) -> Iterator[None]:
-    """The clients write while the block runs. Afterwards `logged` has their transactions."""
+def held(pgbench: int) -> Iterator[None]:
+    """The clients stand still while the block runs. Then they get as much time again to catch up with their schedule."""
+    start = time.monotonic()
+    os.kill(pgbench, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pgbench, signal.SIGCONT)
+    time.sleep(time.monotonic() - start)
+
+
+@contextlib.contextmanager
+def writing(args: argparse.Namespace, url: str, last_key: int) -> Iterator[int]:
+    """The clients write while the block runs, which gets pgbench's process id. Afterwards `logged` has their transactions."""
     sizes = {"parts": 200_000, "suppliers": 10_000, "customers": 150_000}
     variables = {name: round(rows * args.scale) for name, rows in sizes.items()}
     variables |= {"orders": generated_orders(args.scale), "clients": args.clients, "last_key": last_key, "placed": 0}
@@ -99,7 +113,7 @@ def writing(args: argparse.Namespace, url: str, last_key: int) -> Iterator[None]
     with running(pgbench):
         pgbench.start()
         child = pgbench.child
-        yield
+        yield pgbench.pid
     if child is None or child.returncode != 0:
         raise Unfit(f"pgbench failed:\n{pgbench.last_words()}")
 
