@@ -28,6 +28,7 @@ use quire_vector::Numbers;
 use quire_walk::Walk;
 
 use arithmetic::Term;
+pub use arithmetic::only_adds_constants;
 
 /// The prefix of the names of user-defined functions in a plan.
 const USER_FUNCTION: &str = "function:";

@@ -11,6 +11,8 @@ mod decimals;
 pub use decimals::with_narrow_decimals;
 
 mod expressions;
+pub use expressions::only_adds_constants;
+
 mod given_rows;
 
 mod grouping;

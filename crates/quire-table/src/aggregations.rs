@@ -10,6 +10,7 @@ use quire_functions::functions::sum_overflow;
 use quire_operators::{GroupingOptions, with_groupings, with_narrow_decimals};
 use quire_optimizer::{OptimizerOptions, is_less_known};
 
+use super::long_batches::with_long_batches;
 use super::scan_exec::packed_rows;
 
 /// The physical rule that replaces DataFusion's aggregations with Quire's. It must follow the optimizer's rules, which know only
@@ -21,6 +22,7 @@ impl PhysicalOptimizerRule for Aggregations {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let options = config.extensions.get::<OptimizerOptions>().cloned().unwrap_or_default();
         let (direct, hashed, narrow) = (options.direct_grouping, options.hash_grouping, options.narrow_decimals);
+        let plan = if direct && narrow { with_long_batches(plan)? } else { plan };
         let plan = if narrow { with_narrow_decimals(plan)? } else { plan };
         with_groupings(plan, GroupingOptions { direct, hashed, narrow, packed_rows, is_marker: is_less_known, overflow: sum_overflow })
     }

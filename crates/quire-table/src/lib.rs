@@ -16,6 +16,7 @@ pub mod execution;
 pub mod indexes;
 pub mod join_keys;
 mod kept_parts;
+mod long_batches;
 pub mod marks;
 mod page_looks;
 pub mod page_reader;

@@ -146,6 +146,15 @@ impl ScanExec {
         Some(ScanExec { spec: ScanSpec { first, top, ..self.spec.clone() }, ..self.anew() })
     }
 
+    /// Returns a copy of the scan whose batches have `factor` times as many rows. Returns `None` unless the scan returns only integers, and
+    /// all rows of a table of several row groups.
+    pub(crate) fn with_longer_batches(&self, factor: usize) -> Option<ScanExec> {
+        let is_whole = self.filters.is_empty() && self.spec.limit.is_none() && self.spec.ordered.is_none();
+        let are_integers = self.schema().fields().iter().all(|field| field.data_type().is_signed_integer());
+        let longer = || ScanExec { spec: ScanSpec { batch_rows: factor * self.spec.batch_rows, ..self.spec.clone() }, ..self.anew() };
+        (is_whole && are_integers && self.rows_expected() > ROW_GROUP_ROWS).then(longer)
+    }
+
     fn with(&self, spec: ScanSpec, filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
         let partitions = self.properties.partitioning.partition_count();
         Ok(ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())?.searching(self.computed.clone()))

@@ -1,11 +1,13 @@
 //! Evaluates integer and numeric expressions in 64 bits, where a batch's bounds rule out every overflow.
 
+use std::sync::Arc;
+
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{CaseExpr, CastExpr, Column, Literal};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_vector::{Numbers, Operation};
 
 use super::{Expr, Expressions, NodeId, Values, once};
@@ -46,6 +48,21 @@ fn operation_of(expr: &Expr) -> Option<Operation> {
         (Some(Operator::Multiply), _) | (_, Some("quire_multiply")) => Some(Operation::Multiply),
         _ => None,
     }
+}
+
+/// Whether an expression is a column or a literal, at most cast to integer types and changed by adding or subtracting literals. Over
+/// integers, an aggregation sums such an expression without computing it for each row.
+pub fn only_adds_constants(mut expr: &Arc<dyn PhysicalExpr>) -> bool {
+    for _ in 0..DEPTH_MAX {
+        let is_cast = expr.downcast_ref::<CastExpr>().is_some_and(|cast| cast.cast_type().is_signed_integer());
+        expr = match (operation_of(expr), expr.children().as_slice()) {
+            (None, &[only]) if is_cast => only,
+            (Some(Operation::Add | Operation::Subtract), &[left, right]) if right.is::<Literal>() => left,
+            (Some(Operation::Add), &[left, right]) if left.is::<Literal>() => right,
+            _ => return expr.is::<Column>() || expr.is::<Literal>(),
+        };
+    }
+    false
 }
 
 fn constant(value: &ScalarValue) -> Option<Term> {
