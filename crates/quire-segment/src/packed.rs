@@ -1,7 +1,7 @@
 //! Packed pages: decoded pages held in memory in fewer bits than their type has.
 //!
 //! In Arrow a numeric takes 128 bits, and a text 128 bits beside its bytes. For TPC-H's lineitem that is most of the memory and of the read
-//! time. Most keys and dates need only a half or a quarter of their bits, too. So a decoded page holds numerics, integers, bigints and
+//! time. Most keys and dates need only a half or a quarter of their bits, too. So a decoded page holds numerics, integers of each size and
 //! dates in the narrowest integer type that fits them all, and repetitive texts as dictionary codes. A scan unpacks one slice at a time,
 //! within a core's cache, and evaluates a predicate on a dictionary column once per entry.
 //!
@@ -34,6 +34,7 @@ pub fn pack(array: ArrayRef) -> ArrayRef {
         DataType::Decimal128(..) => narrowed(array.as_primitive()),
         DataType::Int64 => narrowed_integers(array.as_primitive::<Int64Type>().values(), array.nulls()),
         DataType::Int32 => narrowed_integers(array.as_primitive::<Int32Type>().values(), array.nulls()),
+        DataType::Int16 => narrowed_integers(array.as_primitive::<Int16Type>().values(), array.nulls()),
         DataType::Date32 => narrowed_integers(array.as_primitive::<Date32Type>().values(), array.nulls()),
         DataType::Utf8View => with_dictionary(array.as_string_view()),
         _ => None,
@@ -248,7 +249,7 @@ mod tests {
 
     use std::sync::Arc;
 
-    use arrow::array::{Array, ArrayRef, Date32Array, Decimal128Array, Int32Array, Int64Array, StringViewArray};
+    use arrow::array::{Array, ArrayRef, Date32Array, Decimal128Array, Int16Array, Int32Array, Int64Array, StringViewArray};
     use arrow::datatypes::DataType;
     use proptest::prelude::*;
 
@@ -295,6 +296,12 @@ mod tests {
         assert_eq!(types_of(0, 32_768), [DataType::Int32, DataType::Int32, DataType::Date32]);
         assert_eq!(types_of(i32::MIN, i32::MAX), [DataType::Int32, DataType::Int32, DataType::Date32]);
         assert_eq!(same_again(Arc::new(Int64Array::from(vec![i64::from(i32::MIN) - 1]))), DataType::Int64);
+    }
+
+    #[test]
+    fn smallints_take_a_byte_if_they_fit() {
+        let type_of = |low: i16, high: i16| same_again(Arc::new(Int16Array::from(vec![Some(low), None, Some(0), Some(high)])));
+        assert_eq!([type_of(-128, 127), type_of(-129, 0), type_of(0, 128)], [DataType::Int8, DataType::Int16, DataType::Int16]);
     }
 
     #[test]

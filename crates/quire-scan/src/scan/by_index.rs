@@ -128,7 +128,7 @@ impl Scan {
         self.read_columns(segment, row_group, &[seek.column], columns).await?;
         let (page, data_type) = (&columns[&seek.column], column.ty.arrow());
         // Integers are searched in their stored width, because widening a page costs far more than searching it.
-        if page.data_type().is_signed_integer() && matches!(data_type, DataType::Int32 | DataType::Int64 | DataType::Date32) {
+        if page.data_type().is_signed_integer() && (data_type.is_signed_integer() || data_type == DataType::Date32) {
             return sought.among_sorted(page, most);
         }
         let values = unpack(page, &data_type)?;
