@@ -1,7 +1,8 @@
 //! An in-memory sort: it encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and gathers each row once. Ties keep
 //! their input order.
 //!
-//! If memory is denied, DataFusion's `SortExec` gets the buffered rows and the rest, and spills. It returns ties in any order.
+//! If memory is denied, DataFusion's `SortExec` gets the buffered rows and the rest, and spills. It returns ties in any order. It also
+//! takes over a sort with a limit once there are many more rows than the limit.
 
 pub(crate) mod keys;
 mod order;
@@ -17,6 +18,7 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_plan::execution_plan::EmissionType;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -27,21 +29,30 @@ use quire_types::{bytes_of_rows, compact};
 use keys::{Encoder, Keys};
 use order::{Entry, PIECE_ROWS_MAX, PIECES_MAX, SORTED_AT_ONCE_MAX, Sorter};
 
+/// The least limit at which Quire's sort runs. Below it, DataFusion's heap of the top rows takes negligible time.
+const LIMIT_MIN: usize = 256;
+/// The most rows that are sorted for each row of a limit. A row that enters DataFusion's heap costs as much as sorting about ten, but the
+/// rows that do not enter it cost almost nothing.
+const ROWS_PER_KEPT_MAX: usize = 16;
+
 /// Quire's in-memory sort, which runs in place of a `SortExec`.
 #[derive(Clone, Debug)]
 pub struct Sort {
     order: LexOrdering,
+    limit: Option<usize>,
 }
 
 impl Sort {
-    /// Creates the replacement for a `SortExec`. Returns `None` for other operators, for a sort with a limit or by arrays or rows, and if
-    /// the input is already sorted.
+    /// Creates the replacement for a `SortExec`. Returns `None` for other operators, for a sort by arrays or rows, and if the input is
+    /// already sorted. A sort with a limit is replaced only if the limit is not small and the input reads all its rows before it returns
+    /// any. Otherwise a scan below may gain from the runtime filter of DataFusion's sort.
     pub fn of(operator: &dyn ExecutionPlan) -> Result<Option<Sort>> {
-        let Some(sort) = operator.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else { return Ok(None) };
-        let (order, input) = (sort.expr(), sort.input());
-        let is_supported = order.iter().all(|key| keys::is_flat(&key.expr, &input.schema()))
+        let Some(sort) = operator.downcast_ref::<SortExec>() else { return Ok(None) };
+        let (order, input, limit) = (sort.expr(), sort.input(), sort.fetch());
+        let is_supported = limit.is_none_or(|limit| limit >= LIMIT_MIN && input.pipeline_behavior() == EmissionType::Final)
+            && order.iter().all(|key| keys::is_flat(&key.expr, &input.schema()))
             && !input.equivalence_properties().ordering_satisfy(order.clone())?;
-        Ok(is_supported.then(|| Sort { order: order.clone() }))
+        Ok(is_supported.then(|| Sort { order: order.clone(), limit }))
     }
 
     /// Sorts one partition of the operator's input.
@@ -55,6 +66,7 @@ impl Sort {
         let held = BufferedRows {
             schema: input.schema(),
             encoder: Encoder::new(self.order.to_vec()),
+            rows_allowed: self.limit.map_or(usize::MAX, |limit| limit.saturating_mul(ROWS_PER_KEPT_MAX)),
             batches: vec![],
             pieces: vec![],
             origins: vec![],
@@ -64,7 +76,7 @@ impl Sort {
             metrics: BaselineMetrics::new(metrics, partition),
         };
         let schema = input.schema();
-        let rows = stream::once(sorted(held, input, self.order.clone(), context, metrics.clone()));
+        let rows = stream::once(sorted(held, input, self.clone(), context, metrics.clone()));
         Box::pin(RecordBatchStreamAdapter::new(schema, rows.try_flatten()))
     }
 }
@@ -72,7 +84,7 @@ impl Sort {
 async fn sorted(
     mut held: BufferedRows,
     mut input: SendableRecordBatchStream,
-    order: LexOrdering,
+    sort: Sort,
     context: Arc<TaskContext>,
     metrics: ExecutionPlanMetricsSet,
 ) -> Result<SendableRecordBatchStream> {
@@ -81,7 +93,7 @@ async fn sorted(
             let (schema, batches) = (input.schema(), std::mem::take(&mut held.batches));
             drop(held);
             let all = RecordBatchStreamAdapter::new(schema, stream::iter(batches).map(Ok).chain(input));
-            return spilling::sorted(Box::pin(all), order, context, &metrics);
+            return spilling::sorted(Box::pin(all), sort, context, &metrics);
         }
     }
     drop(input);
@@ -92,14 +104,19 @@ async fn sorted(
         tokio::task::yield_now().await;
         timer.restart();
     }
+    let mut entries = sorter.into_entries();
+    entries.truncate(sort.limit.unwrap_or(usize::MAX));
+    entries.shrink_to_fit();
     timer.done();
-    Ok(held.into_rows(sorter.into_entries(), context.session_config().batch_size()))
+    Ok(held.into_rows(entries, context.session_config().batch_size()))
 }
 
 /// The rows that a sort has buffered, with their encoded keys and memory reservations.
 struct BufferedRows {
     schema: SchemaRef,
     encoder: Encoder,
+    /// How many more rows may be buffered before DataFusion's sort takes over.
+    rows_allowed: usize,
     batches: Vec<RecordBatch>,
     /// The encoded sort keys of the batches. A long batch has several chunks.
     pieces: Vec<Keys>,
@@ -117,6 +134,8 @@ impl BufferedRows {
     fn push(&mut self, batch: RecordBatch, context: &TaskContext) -> Result<bool> {
         let _timer = self.metrics.elapsed_compute().timer();
         self.batches.push(batch.clone());
+        let Some(rows_allowed) = self.rows_allowed.checked_sub(batch.num_rows()) else { return Ok(false) };
+        self.rows_allowed = rows_allowed;
         let headroom = context.session_config().options().execution.sort_spill_reservation_bytes;
         // DataFusion counts a batch twice. As much is reserved here, so that its sort can take over all batches at once.
         // The second half has room for keys and entries.

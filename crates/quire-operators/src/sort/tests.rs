@@ -107,6 +107,22 @@ async fn a_sort_without_memory_spills() {
 }
 
 #[tokio::test]
+async fn a_limit_keeps_the_first_rows_of_short_and_long_inputs() {
+    for rows in [100, 3000, 10_000] {
+        let batches = table(&seeds(rows), 200);
+        let limited = operator(&batches, &[("i", true, false), ("id", true, false)]).with_fetch(Some(300));
+        assert!(Sort::of(&limited).unwrap().is_none(), "a scan may use the sort's runtime filter");
+        let blocking = Arc::new(operator(&batches, &[("g", false, false)]));
+        let sort = Sort::of(&SortExec::new(limited.expr().clone(), blocking).with_fetch(Some(300))).unwrap().unwrap();
+        let (ours, metrics) = (context(200, 1 << 30), ExecutionPlanMetricsSet::new());
+        let expected = all(limited.execute(0, context(200, 1 << 30)).unwrap()).await.unwrap();
+        assert_eq!(all(sort.run(stream_of(batches), 0, ours.clone(), &metrics)).await.unwrap(), expected);
+        assert_eq!(metrics.clone_inner().sum_by_name("row_replacements").is_some(), rows == 10_000);
+        assert_eq!(ours.memory_pool().reserved(), 0);
+    }
+}
+
+#[tokio::test]
 async fn sorted_batches_do_not_list_the_texts_of_all_rows() {
     let batches = table(&seeds(4000), 200);
     let size = |batches: &[RecordBatch]| batches.iter().map(get_record_batch_memory_size).sum::<usize>();
