@@ -419,8 +419,15 @@ impl Reader {
                 self.finish()?;
                 continue;
             };
-            self.scan.look_ahead(index)?;
             let morsel = self.scan.morsels[index].clone();
+            // Prefetching looks up each page in the cache, which takes longer than pruning.
+            if let Morsel::RowGroup { segment, row_group, part, .. } = &morsel
+                && self.scan.is_pruned(segment, *row_group)?
+            {
+                ScanCounters::add(&self.scan.counters.row_groups_pruned, usize::from(part.is_first()));
+                continue;
+            }
+            self.scan.look_ahead(index)?;
             match morsel {
                 Morsel::RowGroup { segment, row_group, first_row, part } => {
                     self.row_group(&segment, row_group, first_row, part).await?;
@@ -482,10 +489,6 @@ impl Reader {
 
     async fn row_group(&mut self, segment: &Arc<SegmentMeta>, row_group: usize, first_row: u64, part: Part) -> Result<(), ScanError> {
         let scan = self.scan.clone();
-        if scan.is_pruned(segment, row_group)? {
-            ScanCounters::add(&scan.counters.row_groups_pruned, usize::from(part.is_first()));
-            return Ok(());
-        }
         if scan.pushed.is_some()
             && !scan.expects_few_rows(segment, row_group)?
             && let Some(found) = scan.pushed_rows(&Morsel::RowGroup { segment: segment.clone(), row_group, first_row, part }).await
