@@ -12,6 +12,7 @@ use datafusion_common::cast::as_boolean_array;
 use quire_segment::unpack;
 use quire_vector::gather;
 
+use crate::packed_test::PackedTest;
 use crate::tabulate::{CurrentPredicate, PredicateCache};
 use crate::{Predicate, ScanCounters, ScanError, ScanSpec};
 
@@ -148,6 +149,9 @@ struct Step<'a> {
     tally: &'a PredicateStatistics,
     current: Arc<CurrentPredicate>,
     columns: Vec<ArrayRef>,
+    /// The part of a runtime filter that runs on packed pages, if the whole does not. For a sort by a number and a text, it compares the
+    /// number.
+    weakened: Option<PackedTest>,
     cost: usize,
     /// The predicate's cost per dropped row, by which predicates are ordered.
     rank: f64,
@@ -174,7 +178,9 @@ pub(crate) fn select(
         let packed = if predicate.has_keys() { Some(KEYS_COST) } else { current.packed.as_ref().and_then(|test| test.cost(&columns)) };
         let cost = packed.unwrap_or(UNPACKED_COST + predicate.cost() as usize);
         let rank = if predicate.calls_user_function { f64::INFINITY } else { cost as f64 / tally.dropped_share() };
-        steps.push(Step { ordinal, predicate, tally, current, columns, cost, rank });
+        let weakened =
+            current.packed.as_ref().filter(|_| packed.is_none() && predicate.is_optional()).and_then(|test| test.weakened(&columns));
+        steps.push(Step { ordinal, predicate, tally, current, columns, weakened, cost, rank });
     }
     // Which parts of documents are computed depends on a fixed order.
     if spec.parts.is_empty() {
@@ -182,6 +188,14 @@ pub(crate) fn select(
     }
     let (mut survivors, mut failed) = (Survivors::all(range), vec![]);
     undeleted.into_iter().for_each(|mask| survivors.keep(mask));
+    for step in &steps {
+        if let Some(passed) = step.weakened.as_ref().and_then(|test| test.rows(&step.columns, survivors.range.len())) {
+            let before = survivors.count;
+            survivors.keep(passed);
+            // The rows that remain are counted when the whole predicate sees them.
+            step.tally.note(before - survivors.count, 0);
+        }
+    }
     for step in &steps {
         if step.predicate.calls_user_function && !failed.is_empty() {
             failed.push(step);

@@ -22,7 +22,7 @@ const DEPTH_MAX: usize = 32;
 
 /// A predicate that can be evaluated directly on packed pages (narrow integers or dictionary codes). Columns are given as indexes into the
 /// predicate's columns.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum PackedTest {
     Constant(bool),
     /// Compares a column with a constant.
@@ -88,6 +88,19 @@ impl PackedTest {
             PackedTest::CompareColumns(left, _, right) => Some(width(left)? + width(right)?),
             PackedTest::OfEntries(column, ..) => columns[*column].as_any_dictionary_opt().map(|_| 2),
             PackedTest::And(parts) | PackedTest::Or(parts) => Some(parts[0].cost(columns)? + parts[1].cost(columns)?),
+        }
+    }
+
+    /// Returns the predicate without the parts that do not support the columns' form. The result is true wherever the predicate is, and
+    /// perhaps elsewhere. Returns `None` if nothing remains that could drop a row.
+    pub(crate) fn weakened(&self, columns: &[ArrayRef]) -> Option<PackedTest> {
+        match self {
+            PackedTest::And(parts) => match (parts[0].weakened(columns), parts[1].weakened(columns)) {
+                (Some(left), Some(right)) => Some(PackedTest::And(Box::new([left, right]))),
+                (left, right) => left.or(right),
+            },
+            PackedTest::Or(parts) => Some(PackedTest::Or(Box::new([parts[0].weakened(columns)?, parts[1].weakened(columns)?]))),
+            _ => self.cost(columns).map(|_| self.clone()),
         }
     }
 
@@ -204,7 +217,13 @@ mod tests {
             ]).unwrap();
             let pages: Vec<ArrayRef> = batch.columns().iter().cloned().map(quire_segment::pack).collect();
             let expected = truth(expr.evaluate(&batch).unwrap().into_array(1100).unwrap()).unwrap();
-            prop_assert_eq!(PackedTest::of(&expr, &batch.schema()).unwrap().rows(&pages, 1100), Some(expected));
+            let test = PackedTest::of(&expr, &batch.schema()).unwrap();
+            // The texts have no dictionary here, so a weakened test must do without them.
+            let plain = [&pages[..3], &batch.columns()[3..]].concat();
+            if let Some(weakened) = test.weakened(&plain) {
+                prop_assert_eq!(&weakened.rows(&plain, 1100).unwrap() & &expected, expected.clone());
+            }
+            prop_assert_eq!(test.rows(&pages, 1100), Some(expected));
         }
     }
 }
