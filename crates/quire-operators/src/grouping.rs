@@ -17,6 +17,7 @@ mod frequent;
 mod functions;
 mod key_columns;
 mod partial;
+mod repeats;
 mod runs;
 mod sets;
 mod table;

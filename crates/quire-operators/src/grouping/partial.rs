@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
 use async_stream::try_stream;
 use datafusion::common::Result;
@@ -15,6 +16,7 @@ use futures::stream::BoxStream;
 
 use super::aggregation::{Accumulators, Aggregation};
 use super::codes::Codes;
+use super::repeats::Repeats;
 use super::sets;
 use super::table::{Table, hashes};
 
@@ -109,11 +111,20 @@ impl Partial {
         let Accumulators { expressions, keys, functions } = &mut self.accumulators;
         let (values, searches) = (expressions.of(batch), self.unsearched == 0);
         let by_codes = if searches && self.step.options.direct { self.codes.find_or_insert(&values, keys, &mut self.table)? } else { None };
-        let groups = by_codes.map(Ok).unwrap_or_else(|| {
-            let keys = values.arrays(keys)?;
-            let hashes = hashes(&keys, rows)?;
-            if searches { self.table.find_or_insert(&keys, &hashes) } else { self.table.append(&keys, &hashes) }
-        })?;
+        let groups = match by_codes {
+            Some(groups) => groups,
+            None => {
+                let keys = values.arrays(keys)?;
+                let mut by_hashes = |keys: &[ArrayRef]| -> Result<Vec<usize>> {
+                    let hashes = hashes(keys, keys.first().map_or(rows, |key| key.len()))?;
+                    if searches { self.table.find_or_insert(keys, &hashes) } else { self.table.append(keys, &hashes) }
+                };
+                match Repeats::of(&keys) {
+                    Some(repeats) => repeats.groups(&by_hashes(&repeats.keys(&keys)?)?),
+                    None => by_hashes(&keys)?,
+                }
+            }
+        };
         functions.update(&values, &groups, self.table.len())?;
         self.rows += rows;
         // Groups are copied when they are taken.

@@ -224,3 +224,16 @@ fn keys_with_one_hash_are_told_apart() {
     let keys: ArrayRef = Arc::new(Int32Array::from(vec![Some(0), None, Some(5), None, Some(5), Some(0)]));
     assert_eq!(Table::new(vec![DataType::Int32]).find_or_insert(&[keys], &[7; 6]).unwrap(), [0, 1, 2, 1, 2, 0]);
 }
+
+#[test]
+fn rows_that_repeat_their_keys_join_their_groups() {
+    let text = |row: i32| if row % 9 == 0 { format!("{:20}", row % 200) } else { String::new() };
+    let rows: Vec<Row> = (0..3000).map(|row| (Some(row / 7), Some(text(row)), Some(i64::from(row / 11 % 50) << 40))).collect();
+    for batch_rows in [2, 64, 65, 130, 1000] {
+        let session = session(&rows, 2, batch_rows, 1 << 30);
+        for keys in ["s", "v", "v, s"] {
+            let query = format!("SELECT {keys}, count(*), sum(k) FROM t GROUP BY {keys}");
+            assert_eq!(answer(&session, &query, true).0, answer(&session, &query, false).0, "{query}");
+        }
+    }
+}
