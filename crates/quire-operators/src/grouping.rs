@@ -175,10 +175,10 @@ impl GroupingExec {
         (are_steps && is_by_keys && first.definition().output_group_expr() == keys).then_some(first)
     }
 
-    /// Drops the partial groups that the sort above does not need.
-    fn needed(&self, step: &Arc<Aggregation>, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
+    /// Drops the partial groups that the sort above does not need. They go from the step `first` to the final `step`, which may be the same.
+    fn needed(&self, first: &Arc<Aggregation>, step: &Arc<Aggregation>, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
         match self.top {
-            Some(top) => frequent::without_rare(step, top, inputs),
+            Some(top) => frequent::without_rare(first, step, top, inputs),
             None => Ok(inputs),
         }
     }
@@ -193,7 +193,7 @@ impl GroupingExec {
                     Ok(partial::groups(step.clone(), input)?.inspect_ok(move |groups| given.add(groups.batch.num_rows())).boxed())
                 });
                 let (last, count) = (self.aggregation(context)?, self.aggregate.output_partitioning().partition_count());
-                let inputs = self.needed(&last, inputs.collect::<Result<_>>()?)?;
+                let inputs = self.needed(&step, &last, inputs.collect::<Result<_>>()?)?;
                 outputs.extend(buckets::exchanged(&last, inputs, count).into_iter().map(Some));
             }
             // A nested loop asks for its left side again when that side does not fit in memory.
@@ -205,7 +205,7 @@ impl GroupingExec {
             (Kind::Runs, _) => runs::grouped(step, partition)?,
             (Kind::Hash, AggregateMode::Partial) => partial::groups(step, partition)?.map_ok(|groups| groups.batch).boxed(),
             (Kind::Hash, _) => {
-                let input = self.needed(&step, vec![partial::groups(step.clone(), partition)?])?.remove(0);
+                let input = self.needed(&step, &step, vec![partial::groups(step.clone(), partition)?])?.remove(0);
                 buckets::merged(step, input)
             }
         })

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
@@ -38,6 +39,8 @@ pub(super) struct Aggregation {
     pub(super) batch_rows: usize,
     /// The schema of partial results: the keys, followed by the states of the aggregate functions.
     pub(super) states: SchemaRef,
+    /// Whether the rare groups of this step are dropped afterwards, while the others repeat within a batch. Large tables then gain nothing.
+    pub(super) prefers_small_tables: AtomicBool,
 }
 
 /// The expressions, group keys and aggregate functions that are evaluated for each batch.
@@ -74,7 +77,8 @@ impl Aggregation {
         context: Arc<TaskContext>,
     ) -> Result<Aggregation> {
         let (time, batch_rows) = (MetricBuilder::new(&metrics).elapsed_compute(0), context.session_config().batch_size());
-        Ok(Aggregation { states: state_schema(&definition)?, definition, options, context, metrics, time, batch_rows })
+        let (states, prefers_small_tables) = (state_schema(&definition)?, AtomicBool::new(false));
+        Ok(Aggregation { definition, options, context, metrics, time, batch_rows, states, prefers_small_tables })
     }
 
     /// Executes one partition of the input, and returns its stream with fresh accumulators.

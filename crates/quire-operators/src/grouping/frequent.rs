@@ -5,12 +5,14 @@
 //! has more rows than its cell, so only the groups of cells that reach that count are merged, each with all its parts. Ties stay, so the
 //! sort may have more keys.
 //!
+//! While the `n` groups repeat within a batch, the first step makes small tables: merging rare groups in large ones would be wasted work.
 //! If the counts are too even, or memory is short, the groups pass on at once.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use arrow::array::{AsArray, UInt32Array};
-use arrow::buffer::BooleanBuffer;
+use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use async_stream::try_stream;
@@ -21,6 +23,7 @@ use datafusion::physical_plan::aggregates::AggregateOutputMode;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use foldhash::HashSet;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use quire_vector::Integers;
@@ -40,6 +43,8 @@ const CELL_MARGIN: u64 = 8;
 /// The fewest and the most cells in the array that adds up counts by hash. The most take 2 MiB.
 const CELLS_MIN: u64 = 1 << 12;
 const CELLS_MAX: u64 = 1 << 18;
+/// The fewest rows that each wanted group has in an average batch if small tables are to find it among their largest groups.
+const ROWS_PER_BATCH_MIN: u64 = 4;
 
 /// The groups that a sort needs from an aggregation: those with the highest counts.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +98,12 @@ fn below(
 }
 
 /// Drops rare groups from all inputs of a final step. The streams wait for each other, so they must be read concurrently.
-pub(super) fn without_rare(step: &Arc<Aggregation>, top: MostFrequent, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
+pub(super) fn without_rare(
+    first: &Arc<Aggregation>,
+    step: &Arc<Aggregation>,
+    top: MostFrequent,
+    inputs: Vec<GroupStream>,
+) -> Result<Vec<GroupStream>> {
     let keys = step.definition.group_expr().num_group_exprs();
     let mut column = keys;
     for function in &step.definition.aggr_expr()[..top.function] {
@@ -101,6 +111,7 @@ pub(super) fn without_rare(step: &Arc<Aggregation>, top: MostFrequent, inputs: V
     }
     let table = Table::new(step.states.fields()[..keys].iter().map(|key| key.data_type().clone()).collect());
     let sieve = Arc::new(Sieve {
+        first: first.clone(),
         step: step.clone(),
         wanted: top.wanted,
         column,
@@ -114,13 +125,17 @@ pub(super) fn without_rare(step: &Arc<Aggregation>, top: MostFrequent, inputs: V
 
 fn sifted(sieve: Arc<Sieve>, mut input: GroupStream) -> GroupStream {
     Box::pin(try_stream! {
-        let (memory, mut held) = (sieve.step.reservation(), Vec::<Groups>::new());
+        let (memory, mut held) = (sieve.step.reservation(), Vec::<(Groups, usize)>::new());
+        let mut counted = HashSet::<usize>::default();
         while let Some(groups) = input.try_next().await? {
-            let waits = sieve.admit(&groups, &memory)?;
-            held.push(groups);
+            let bytes = bytes_of(&groups, &mut counted);
+            let waits = sieve.admit(&groups, bytes, &memory)?;
+            sieve.first.prefers_small_tables.store(sieve.prefers_small_tables(), Ordering::Relaxed);
+            held.push((groups, bytes));
             if !waits {
-                for groups in std::mem::take(&mut held) {
-                    release(&groups, &memory)?;
+                counted.clear();
+                for (groups, bytes) in std::mem::take(&mut held) {
+                    release(bytes, &memory)?;
                     yield groups;
                 }
                 memory.free();
@@ -135,8 +150,8 @@ fn sifted(sieve: Arc<Sieve>, mut input: GroupStream) -> GroupStream {
             sieve.add_to_cells(&held, cells)?;
             sieve.barrier.wait().await;
         }
-        for groups in held {
-            release(&groups, &memory)?;
+        for (groups, bytes) in held {
+            release(bytes, &memory)?;
             let kept = match bound {
                 Some((reached, _)) => sieve.in_full_cells(&groups, reached)?,
                 None => groups,
@@ -146,18 +161,35 @@ fn sifted(sieve: Arc<Sieve>, mut input: GroupStream) -> GroupStream {
     })
 }
 
-fn bytes_of(groups: &Groups) -> usize {
-    groups.batch.get_array_memory_size() + 8 * groups.hashes.capacity()
+/// Returns the memory that groups add to those already waiting. `counted` has the addresses of the text buffers of all of them, because the
+/// groups of small tables share their input's.
+fn bytes_of(groups: &Groups, counted: &mut HashSet<usize>) -> usize {
+    let mut bytes = groups.batch.get_array_memory_size() + 8 * groups.hashes.capacity();
+    for column in groups.batch.columns() {
+        let buffers: &[Buffer] = match (column.as_string_view_opt(), column.as_binary_view_opt()) {
+            (Some(texts), _) => texts.data_buffers(),
+            (_, Some(binaries)) => binaries.data_buffers(),
+            _ => continue,
+        };
+        for buffer in buffers {
+            if !counted.insert(buffer.data_ptr().as_ptr().addr()) {
+                bytes -= buffer.capacity();
+            }
+        }
+    }
+    bytes
 }
 
 /// Frees the reservation of groups that stop waiting, and fails if the statement was cancelled.
-fn release(groups: &Groups, memory: &MemoryReservation) -> Result<()> {
-    memory.resize(memory.size().saturating_sub(bytes_of(groups)));
+fn release(bytes: usize, memory: &MemoryReservation) -> Result<()> {
+    memory.resize(memory.size().saturating_sub(bytes));
     check_cancelled()
 }
 
 /// The state that all inputs of a final step share while they drop rare groups.
 struct Sieve {
+    /// The step that makes the partial groups.
+    first: Arc<Aggregation>,
     step: Arc<Aggregation>,
     wanted: usize,
     /// The index of the count among the columns of partial groups.
@@ -197,7 +229,7 @@ impl Sieve {
     }
 
     /// Adds a batch's largest groups to the leaders and reserves its memory. Returns `false` if groups must not wait any longer.
-    fn admit(&self, groups: &Groups, memory: &MemoryReservation) -> Result<bool> {
+    fn admit(&self, groups: &Groups, bytes: usize, memory: &MemoryReservation) -> Result<bool> {
         // The final step needs room for its copies of the waiting groups if they pass on after all.
         let pool = self.step.context.memory_pool();
         let is_short = matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if pool.reserved() > limit / 2);
@@ -207,7 +239,7 @@ impl Sieve {
         }
         let (_timer, counts) = (self.step.time.timer(), self.counts(groups));
         // A frequent group need not be among the most frequent of every batch, so more are taken than wanted.
-        let rows = UInt32Array::from(largest(counts, 2 * self.wanted));
+        let rows = UInt32Array::from(largest(counts, 0, 2 * self.wanted));
         let (taken, sum) = (gathered(groups, &rows)?, counts.iter().sum::<i64>());
         let mut shared = self.leaders.lock();
         let Some(leaders) = shared.as_mut() else { return Ok(false) };
@@ -217,18 +249,26 @@ impl Sieve {
         for (number, count) in numbers.iter().zip(self.counts(&taken)) {
             leaders.counts[*number] += count;
         }
-        let best = largest(&leaders.counts, self.wanted);
+        let best = largest(&leaders.counts, leaders.reached, self.wanted);
         if best.len() == self.wanted {
             leaders.reached = best.iter().map(|at| leaders.counts[*at as usize]).fold(i64::MAX, i64::min);
         }
         leaders.groups += counts.len();
         leaders.rows += sum as u64;
-        let bytes = bytes_of(groups) + leaders.table.bytes().saturating_sub(bytes_before);
+        let bytes = bytes + leaders.table.bytes().saturating_sub(bytes_before);
         let is_too_even = groups.reason == Reason::FullTable && leaders.cells().is_none();
         if is_too_even || memory.try_grow(bytes).is_err() {
             *shared = None;
         }
         Ok(shared.is_some())
+    }
+
+    /// Whether small tables would find the wanted groups, and there is ample memory for the additional partial groups that they make.
+    fn prefers_small_tables(&self) -> bool {
+        let (pool, batch_rows) = (self.step.context.memory_pool(), self.step.batch_rows as u64);
+        let is_short = matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if pool.reserved() > limit / 4);
+        let is_steep = |leaders: &Leaders| (leaders.reached as u64).saturating_mul(batch_rows) / ROWS_PER_BATCH_MIN > leaders.rows;
+        !is_short && self.leaders.lock().as_ref().is_some_and(is_steep)
     }
 
     /// Returns the count that a cell must reach, and the number of cells. Returns `None` if all groups are to be merged.
@@ -238,9 +278,9 @@ impl Sieve {
         Some((leaders.reached, leaders.cells()?))
     }
 
-    fn add_to_cells(&self, held: &[Groups], cells: usize) -> Result<()> {
+    fn add_to_cells(&self, held: &[(Groups, usize)], cells: usize) -> Result<()> {
         let (_timer, mut own) = (self.step.time.timer(), vec![0_i64; cells]);
-        for groups in held {
+        for (groups, _) in held {
             check_cancelled()?;
             for (hash, count) in groups.hashes.iter().zip(self.counts(groups)) {
                 own[cell(*hash, cells)] += count;
@@ -267,9 +307,9 @@ fn cell(hash: u64, cells: usize) -> usize {
     (hash >> 24) as usize & (cells - 1)
 }
 
-/// Returns the positions of the highest counts above 1, at most `most` of them, in any order.
-fn largest(counts: &[i64], most: usize) -> Vec<u32> {
-    let mut rows = quire_vector::positions(&Integers::Int64(counts).between(2, i64::MAX.into())).values().to_vec();
+/// Returns the positions of the highest counts that are above 1 and reach `count_min`, at most `most` of them, in any order.
+fn largest(counts: &[i64], count_min: i64, most: usize) -> Vec<u32> {
+    let mut rows = quire_vector::positions(&Integers::Int64(counts).between(count_min.max(2).into(), i64::MAX.into())).values().to_vec();
     if rows.len() > most {
         rows.select_nth_unstable_by_key(most, |row| -counts[*row as usize]);
         rows.truncate(most);

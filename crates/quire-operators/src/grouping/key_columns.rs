@@ -58,6 +58,9 @@ pub(super) trait KeyColumn: Send {
     /// batch.
     fn compare(&mut self, keys: &ArrayRef, rows: &[u32], groups: &[usize], unequal: &mut Vec<u32>);
 
+    /// Lets the column keep its input's buffers alive instead of copying long keys, until its keys are taken.
+    fn share_buffers(&mut self) {}
+
     /// Takes the keys of all groups.
     fn take(&mut self) -> Result<ArrayRef>;
 
@@ -122,7 +125,7 @@ impl<T: ArrowNativeType> KeyColumn for FixedWidthColumn<T> {
     }
 }
 
-/// A key column of strings or bytes. They are copied, so that groups do not keep their input's pages alive.
+/// A key column of strings or bytes. By default they are copied, so that groups do not keep their input's pages alive.
 ///
 /// The batches from a join's build side, or from one dictionary, all point into the same buffers. A long key with the view that its group
 /// was last seen with is then equal to the group's, and its bytes are not read.
@@ -134,6 +137,7 @@ struct Views<T: ByteViewType> {
     /// The first group whose view points into `source`. Only the [`head`] of an earlier group's view has a meaning.
     first_of_source: usize,
     has_long: bool,
+    shares_buffers: bool,
     values: GenericByteViewBuilder<T>,
 }
 
@@ -164,7 +168,7 @@ fn head(view: u128) -> u128 {
 impl<T: ByteViewType> Views<T> {
     fn empty() -> Self {
         let values = GenericByteViewBuilder::new().with_fixed_block_size(BLOCK_BYTES);
-        Views { seen: vec![], source: vec![], first_of_source: 0, has_long: false, values }
+        Views { seen: vec![], source: vec![], first_of_source: 0, has_long: false, shares_buffers: false, values }
     }
 
     /// Makes a batch's buffers the source. If they are other buffers than before, the views seen so far no longer identify a long key.
@@ -187,7 +191,11 @@ impl<T: ByteViewType> KeyColumn for Views<T> {
         if !self.has_long || bytes >= BLOCK_BYTES as usize {
             // Copying all keys at once moves a short one as its view. The builder would call `memcpy` for each.
             let taken = take(keys, &UInt32Array::from(rows.to_vec()), None).expect("the rows are of these keys");
-            return self.values.append_array(&taken.as_byte_view().gc());
+            let taken = taken.as_byte_view::<T>();
+            if self.shares_buffers && self.has_long {
+                return self.values.append_array(taken);
+            }
+            return self.values.append_array(&taken.gc());
         }
         for (&row, &view) in rows.iter().zip(&self.seen[first..]) {
             if view == NULL_VIEW { self.values.append_null() } else { self.values.append_value(keys.value(row as usize)) }
@@ -225,6 +233,10 @@ impl<T: ByteViewType> KeyColumn for Views<T> {
                 }
             }
         }
+    }
+
+    fn share_buffers(&mut self) {
+        self.shares_buffers = true;
     }
 
     fn take(&mut self) -> Result<ArrayRef> {

@@ -1,6 +1,7 @@
 //! The partial step of a hash aggregation: a partition's rows are grouped in a small table, which is flushed whenever it is full.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
@@ -34,6 +35,11 @@ const REPEATS_MAX: usize = 4;
 const HASHES_PER_SAMPLE: usize = 256;
 /// The most groups in a partial aggregation's hash table. A larger table would keep too few bits of each hash.
 const GROUPS_MAX: usize = 1 << 24;
+/// The average number of rows per group from which a full table counts as reducing its input well. Small tables would then make far more
+/// partial groups.
+const WELL_REDUCED_ROWS: usize = 3;
+/// The most bytes that a small table reserves. It counts the shared buffers of its input again for each batch.
+const SMALL_TABLE_BYTES_MAX: usize = 16 << 20;
 
 /// A batch of partial groups with their hashes. Other batches may have more states for the same groups.
 pub(super) struct Groups {
@@ -65,6 +71,8 @@ pub(super) fn groups(step: Arc<Aggregation>, partition: usize) -> Result<GroupSt
         rows: 0,
         groups_max: TABLE_BATCHES * step.batch_rows,
         unsearched: 0,
+        may_be_small: false,
+        is_small: false,
         sample: HashSet::default(),
         sampled: 0,
         step: step.clone(),
@@ -96,6 +104,10 @@ struct Partial {
     groups_max: usize,
     /// How many more times a partial aggregation fills its hash table without looking up existing groups.
     unsearched: usize,
+    /// Whether the last large table has reduced its input so little that small tables may take its place.
+    may_be_small: bool,
+    /// Whether the table is flushed after about one batch. It then stays in a core's cache, and does not copy long keys.
+    is_small: bool,
     /// The distinct sampled hashes of the flushed groups. `sampled` counts them with repeats.
     sample: HashSet<u64>,
     sampled: usize,
@@ -104,13 +116,17 @@ struct Partial {
 impl Partial {
     /// Aggregates a batch into the partial aggregation's hash table, and returns the reason if that table must be flushed now.
     fn add(&mut self, batch: &RecordBatch) -> Result<Option<Reason>> {
+        if self.rows == 0 {
+            self.choose_size();
+        }
         let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
         if rows == 0 {
             return Ok(None);
         }
         let Accumulators { expressions, keys, functions } = &mut self.accumulators;
         let (values, searches) = (expressions.of(batch), self.unsearched == 0);
-        let by_codes = if searches && self.step.options.direct { self.codes.find_or_insert(&values, keys, &mut self.table)? } else { None };
+        let tries_codes = searches && self.step.options.direct && !self.is_small;
+        let by_codes = if tries_codes { self.codes.find_or_insert(&values, keys, &mut self.table)? } else { None };
         let groups = match by_codes {
             Some(groups) => groups,
             None => {
@@ -129,6 +145,10 @@ impl Partial {
         self.rows += rows;
         // Groups are copied when they are taken.
         let bytes = 2 * (self.table.bytes() + functions.bytes());
+        if self.is_small {
+            let is_full = 2 * self.table.len() > self.step.batch_rows || bytes > SMALL_TABLE_BYTES_MAX;
+            return Ok((is_full || self.memory.try_resize(bytes).is_err()).then_some(Reason::FullTable));
+        }
         if self.memory.try_resize(bytes + self.codes.bytes()).is_err() {
             self.codes.give_up();
             if self.memory.try_resize(bytes).is_err() {
@@ -136,6 +156,18 @@ impl Partial {
             }
         }
         Ok((self.table.len() > self.groups_max.max(self.codes.capacity())).then_some(Reason::FullTable))
+    }
+
+    /// Decides whether the table, which must be empty, is small until it is flushed.
+    fn choose_size(&mut self) {
+        let was_small = self.is_small;
+        self.is_small = self.may_be_small && self.step.prefers_small_tables.load(Ordering::Relaxed);
+        if self.is_small && !was_small {
+            (self.table, self.unsearched) = (self.accumulators.table(), 0);
+        }
+        if self.is_small {
+            self.table.share_buffers();
+        }
     }
 
     fn take(&mut self, reason: Reason) -> Result<Groups> {
@@ -150,6 +182,7 @@ impl Partial {
         columns.extend(self.accumulators.functions.take(EmitTo::All, mode)?);
         self.codes.forget();
         match reason {
+            Reason::FullTable if self.is_small => {}
             Reason::FullTable => self.adapt(&hashes),
             _ => (self.table, self.unsearched) = (self.accumulators.table(), 0),
         }
@@ -158,8 +191,9 @@ impl Partial {
         Ok(Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason })
     }
 
-    /// Decides, from the hashes in a partial aggregation's full hash table, whether the next table skips lookups or grows.
+    /// Decides, from the hashes in a partial aggregation's full hash table, whether the next table skips lookups, grows or may be small.
     fn adapt(&mut self, hashes: &[u64]) {
+        self.may_be_small = WELL_REDUCED_ROWS * hashes.len() > self.rows && self.step.definition.group_expr().is_single();
         let is_unreduced = hashes.len() as f64 > UNREDUCED_SHARE * self.rows as f64;
         self.unsearched = self.unsearched.checked_sub(1).unwrap_or(if is_unreduced { UNSEARCHED_TABLES } else { 0 });
         if self.sample.len() * HASHES_PER_SAMPLE > GROUPS_MAX {

@@ -68,6 +68,11 @@ impl Table {
         4 * self.slots.len() + 8 * self.hashes.capacity() + self.columns.iter().map(|column| column.bytes()).sum::<usize>()
     }
 
+    /// Lets the table keep its input's buffers alive instead of copying long keys, until its groups are taken.
+    pub(super) fn share_buffers(&mut self) {
+        self.columns.iter_mut().for_each(|column| column.share_buffers());
+    }
+
     fn stored(&self, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
         keys.iter().zip(&self.stored_types).map(|(key, data_type)| converted(key, data_type)).collect()
     }

@@ -237,3 +237,20 @@ fn rows_that_repeat_their_keys_join_their_groups() {
         }
     }
 }
+
+#[test]
+fn groups_that_become_frequent_late_are_counted_in_full() {
+    // Small tables begin with the first frequent groups, and end when the rows without any have made those rare.
+    let text = |row: i32| match row {
+        ..12_000 if row % 4 == 0 => format!("{:60}", row % 7),
+        50_000.. if row % 2 == 0 => format!("{:60}", row % 3 + 11_001),
+        _ => format!("{row:60}"),
+    };
+    let rows: Vec<Row> = (0..60_000).map(|row| (Some(row % 5), (row % 1000 != 1).then(|| text(row)), Some(row.into()))).collect();
+    let query = "SELECT s, count(*) AS c, sum(v), max(k) FROM t GROUP BY s ORDER BY c DESC, s LIMIT 5";
+    for partitions in [1, 2] {
+        let session = session(&rows, partitions, 256, 1 << 30);
+        assert_eq!(answer(&session, query, true).0, answer(&session, query, false).0);
+        assert_eq!(session.runtime_env().memory_pool.reserved(), 0);
+    }
+}
