@@ -48,7 +48,7 @@ use quire_walk::Walk;
 
 use aggregation::{Aggregation, Batches};
 use frequent::MostFrequent;
-use partial::GroupStream;
+use partial::{Demand, GroupStream};
 
 /// A callback that executes a scan partition with packed output columns. It returns `None` for any other operator.
 pub type PackedRows = fn(&dyn ExecutionPlan, usize) -> Option<Result<SendableRecordBatchStream>>;
@@ -175,10 +175,10 @@ impl GroupingExec {
         (are_steps && is_by_keys && first.definition().output_group_expr() == keys).then_some(first)
     }
 
-    /// Drops the partial groups that the sort above does not need. They go from the step `first` to the final `step`, which may be the same.
-    fn needed(&self, first: &Arc<Aggregation>, step: &Arc<Aggregation>, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
+    /// Drops the partial groups that the sort above does not need.
+    fn needed(&self, step: &Arc<Aggregation>, demand: &Arc<Demand>, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
         match self.top {
-            Some(top) => frequent::without_rare(first, step, top, inputs),
+            Some(top) => frequent::without_rare(step, demand, top, inputs),
             None => Ok(inputs),
         }
     }
@@ -187,25 +187,26 @@ impl GroupingExec {
         if let Some(first) = self.first_step() {
             let mut outputs = self.outputs.lock();
             if outputs.is_empty() {
-                let step = first.aggregation(context)?;
+                let (step, demand) = (first.aggregation(context)?, Arc::new(Demand::default()));
                 let inputs = (0..first.aggregate.output_partitioning().partition_count()).map(|input| {
                     let given = MetricBuilder::new(&first.metrics).output_rows(input);
-                    Ok(partial::groups(step.clone(), input)?.inspect_ok(move |groups| given.add(groups.batch.num_rows())).boxed())
+                    let groups = partial::groups(step.clone(), demand.clone(), input)?;
+                    Ok(groups.inspect_ok(move |groups| given.add(groups.batch.num_rows())).boxed())
                 });
                 let (last, count) = (self.aggregation(context)?, self.aggregate.output_partitioning().partition_count());
-                let inputs = self.needed(&step, &last, inputs.collect::<Result<_>>()?)?;
+                let inputs = self.needed(&last, &demand, inputs.collect::<Result<_>>()?)?;
                 outputs.extend(buckets::exchanged(&last, inputs, count).into_iter().map(Some));
             }
             // A nested loop asks for its left side again when that side does not fit in memory.
             let output = outputs.get_mut(partition).and_then(Option::take);
             return output.ok_or_else(|| resources_datafusion_err!("a join keeps groups in memory that do not fit"));
         }
-        let step = self.aggregation(context)?;
+        let (step, demand) = (self.aggregation(context)?, Arc::new(Demand::default()));
         Ok(match (self.kind, self.definition().mode()) {
             (Kind::Runs, _) => runs::grouped(step, partition)?,
-            (Kind::Hash, AggregateMode::Partial) => partial::groups(step, partition)?.map_ok(|groups| groups.batch).boxed(),
+            (Kind::Hash, AggregateMode::Partial) => partial::groups(step, demand, partition)?.map_ok(|groups| groups.batch).boxed(),
             (Kind::Hash, _) => {
-                let input = self.needed(&step, &step, vec![partial::groups(step.clone(), partition)?])?.remove(0);
+                let input = self.needed(&step, &demand, vec![partial::groups(step.clone(), demand.clone(), partition)?])?.remove(0);
                 buckets::merged(step, input)
             }
         })

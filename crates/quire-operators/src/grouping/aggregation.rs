@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
@@ -39,8 +38,6 @@ pub(super) struct Aggregation {
     pub(super) batch_rows: usize,
     /// The schema of partial results: the keys, followed by the states of the aggregate functions.
     pub(super) states: SchemaRef,
-    /// Whether the rare groups of this step are dropped afterwards, while the others repeat within a batch. Large tables then gain nothing.
-    pub(super) prefers_small_tables: AtomicBool,
 }
 
 /// The expressions, group keys and aggregate functions that are evaluated for each batch.
@@ -77,8 +74,7 @@ impl Aggregation {
         context: Arc<TaskContext>,
     ) -> Result<Aggregation> {
         let (time, batch_rows) = (MetricBuilder::new(&metrics).elapsed_compute(0), context.session_config().batch_size());
-        let (states, prefers_small_tables) = (state_schema(&definition)?, AtomicBool::new(false));
-        Ok(Aggregation { definition, options, context, metrics, time, batch_rows, states, prefers_small_tables })
+        Ok(Aggregation { states: state_schema(&definition)?, definition, options, context, metrics, time, batch_rows })
     }
 
     /// Executes one partition of the input, and returns its stream with fresh accumulators.

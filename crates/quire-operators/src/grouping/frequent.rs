@@ -30,7 +30,7 @@ use quire_vector::Integers;
 use tokio::sync::Barrier;
 
 use super::aggregation::Aggregation;
-use super::partial::{GroupStream, Groups, Reason};
+use super::partial::{Demand, GroupStream, Groups, Reason};
 use super::table::Table;
 use super::totals::is_total;
 use super::{GroupingExec, GroupingOptions, Kind};
@@ -99,8 +99,8 @@ fn below(
 
 /// Drops rare groups from all inputs of a final step. The streams wait for each other, so they must be read concurrently.
 pub(super) fn without_rare(
-    first: &Arc<Aggregation>,
     step: &Arc<Aggregation>,
+    demand: &Arc<Demand>,
     top: MostFrequent,
     inputs: Vec<GroupStream>,
 ) -> Result<Vec<GroupStream>> {
@@ -111,7 +111,7 @@ pub(super) fn without_rare(
     }
     let table = Table::new(step.states.fields()[..keys].iter().map(|key| key.data_type().clone()).collect());
     let sieve = Arc::new(Sieve {
-        first: first.clone(),
+        demand: demand.clone(),
         step: step.clone(),
         wanted: top.wanted,
         column,
@@ -130,7 +130,7 @@ fn sifted(sieve: Arc<Sieve>, mut input: GroupStream) -> GroupStream {
         while let Some(groups) = input.try_next().await? {
             let bytes = bytes_of(&groups, &mut counted);
             let waits = sieve.admit(&groups, bytes, &memory)?;
-            sieve.first.prefers_small_tables.store(sieve.prefers_small_tables(), Ordering::Relaxed);
+            sieve.demand.prefers_small_tables.store(sieve.prefers_small_tables(), Ordering::Relaxed);
             held.push((groups, bytes));
             if !waits {
                 counted.clear();
@@ -188,8 +188,7 @@ fn release(bytes: usize, memory: &MemoryReservation) -> Result<()> {
 
 /// The state that all inputs of a final step share while they drop rare groups.
 struct Sieve {
-    /// The step that makes the partial groups.
-    first: Arc<Aggregation>,
+    demand: Arc<Demand>,
     step: Arc<Aggregation>,
     wanted: usize,
     /// The index of the count among the columns of partial groups.

@@ -1,7 +1,7 @@
 //! The partial step of a hash aggregation: a partition's rows are grouped in a small table, which is flushed whenever it is full.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arrow::array::{Array, ArrayRef};
 use arrow::record_batch::RecordBatch;
@@ -61,7 +61,14 @@ pub(super) enum Reason {
 
 pub(super) type GroupStream = BoxStream<'static, Result<Groups>>;
 
-pub(super) fn groups(step: Arc<Aggregation>, partition: usize) -> Result<GroupStream> {
+/// What the operators above need from the partial steps that feed one final step. By default they need all groups.
+#[derive(Default)]
+pub(super) struct Demand {
+    /// Whether rare groups are dropped afterwards, while the others repeat within a batch. Large tables then gain nothing.
+    pub(super) prefers_small_tables: AtomicBool,
+}
+
+pub(super) fn groups(step: Arc<Aggregation>, demand: Arc<Demand>, partition: usize) -> Result<GroupStream> {
     let (mut input, accumulators) = step.input(partition)?;
     let mut partial = Partial {
         table: accumulators.table(),
@@ -75,6 +82,7 @@ pub(super) fn groups(step: Arc<Aggregation>, partition: usize) -> Result<GroupSt
         is_small: false,
         sample: HashSet::default(),
         sampled: 0,
+        demand,
         step: step.clone(),
     };
     let mut is_finished = step.definition.mode().output_mode() == AggregateOutputMode::Final;
@@ -95,6 +103,7 @@ pub(super) fn groups(step: Arc<Aggregation>, partition: usize) -> Result<GroupSt
 
 struct Partial {
     step: Arc<Aggregation>,
+    demand: Arc<Demand>,
     accumulators: Accumulators,
     table: Table,
     codes: Codes,
@@ -161,7 +170,7 @@ impl Partial {
     /// Decides whether the table, which must be empty, is small until it is flushed.
     fn choose_size(&mut self) {
         let was_small = self.is_small;
-        self.is_small = self.may_be_small && self.step.prefers_small_tables.load(Ordering::Relaxed);
+        self.is_small = self.may_be_small && self.demand.prefers_small_tables.load(Ordering::Relaxed);
         if self.is_small && !was_small {
             (self.table, self.unsearched) = (self.accumulators.table(), 0);
         }
