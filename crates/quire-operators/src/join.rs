@@ -3,6 +3,7 @@
 //!
 //! Like DataFusion's hash join, it fails if the build side is denied memory. The statement is then planned with joins that sort.
 
+mod hash_filter;
 mod probe;
 mod runtime_filter;
 mod table;
@@ -185,7 +186,7 @@ impl HashJoin {
             memory.try_grow(flags)?;
             let matched = (0..flags).map(|_| AtomicBool::new(false)).collect();
             if let Some(report) = report {
-                report.send(&join.probe_keys, &keys, &table)?;
+                report.send(&join.probe_keys, &keys, &table, &memory)?;
             }
             Ok::<_, DataFusionError>(Arc::new(BuildSide {
                 rows,

@@ -2,16 +2,20 @@
 //!
 //! It has the form that DataFusion's join gives it, which the scans know: the bounds of each key, and a list of the keys or a lookup in the
 //! join's table. A partitioned join has a CASE over the hash of the keys, with such a condition for each partition.
+//!
+//! A CASE copies the rows of each branch, and scans can neither list nor cache keys of several columns. So a partitioned join on such keys
+//! has the bounds of all partitions and a lookup in their Bloom filters, unless those are denied memory.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array};
+use arrow::array::{ArrayRef, BooleanArray, RecordBatch, UInt32Array};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, DynamicFilterPhysicalExpr, InListExpr, lit};
@@ -25,6 +29,7 @@ use parking_lot::Mutex;
 use quire_vector::gather;
 use quire_walk::Walk;
 
+use super::hash_filter::{HashFilter, may_match};
 use super::probe::present;
 use super::table::{Codes, Table};
 use super::{Join, SharedResult, evaluated};
@@ -33,18 +38,29 @@ type Expr = Arc<dyn PhysicalExpr>;
 
 /// A join's runtime filter, which is set once every part of the build side has reported its keys.
 pub(super) struct RuntimeFilter {
-    /// The sender for the condition of each part, until that part starts.
-    senders: Mutex<Vec<Option<Sender<Expr>>>>,
+    /// The sender for the keys of each part, until that part starts.
+    senders: Mutex<Vec<Option<Sender<PartKeys>>>>,
+    has_hash_filters: bool,
     probe_schema: SchemaRef,
     published: SharedResult<()>,
 }
 
 /// The means for one part of a build side to report its keys. If it is dropped instead, the filter keeps passing all rows.
 pub(super) struct Report {
-    sender: Sender<Expr>,
+    sender: Sender<PartKeys>,
+    has_hash_filter: bool,
     probe_schema: SchemaRef,
     /// The most keys that the condition lists. Scans search indexes for listed keys.
     listed_max: usize,
+}
+
+/// What one part of a build side reports about its keys.
+struct PartKeys {
+    /// The condition that a probe row of this part meets if it has a match.
+    condition: Expr,
+    /// The lowest and the highest value of each key column. It is empty if every key of the part has a NULL.
+    bounds: Vec<(i64, i64)>,
+    hashes: Option<HashFilter>,
 }
 
 impl RuntimeFilter {
@@ -56,17 +72,19 @@ impl RuntimeFilter {
         if join.keeps_unmatched_probe_rows() || !is_routed || !uses(operator.right(), &filter)? {
             return Ok(None);
         }
-        let (senders, receivers): (Vec<_>, Vec<_>) = (0..parts).map(|_| oneshot::channel::<Expr>()).unzip();
-        let published = publish(filter, join.probe_keys.clone(), receivers).map(|done| done.map_err(Arc::new)).boxed().shared();
+        let (senders, receivers): (Vec<_>, Vec<_>) = (0..parts).map(|_| oneshot::channel::<PartKeys>()).unzip();
+        let (probe_schema, has_hash_filters) = (operator.right().schema(), parts > 1 && join.probe_keys.len() > 1);
+        let publishing = publish(filter, join.probe_keys.clone(), probe_schema.clone(), receivers);
+        let published = publishing.map(|done| done.map_err(Arc::new)).boxed().shared();
         let senders = Mutex::new(senders.into_iter().map(Some).collect());
-        Ok(Some(RuntimeFilter { senders, probe_schema: operator.right().schema(), published }))
+        Ok(Some(RuntimeFilter { senders, has_hash_filters, probe_schema, published }))
     }
 
     /// Returns the report of a part of the build side, or `None` if that part has been started before.
     pub(super) fn report(&self, part: usize, context: &TaskContext) -> Option<Report> {
         let sender = self.senders.lock()[part].take()?;
         let listed_max = context.session_config().options().optimizer.hash_join_inlist_pushdown_max_distinct_values;
-        Some(Report { sender, probe_schema: self.probe_schema.clone(), listed_max })
+        Some(Report { sender, has_hash_filter: self.has_hash_filters, probe_schema: self.probe_schema.clone(), listed_max })
     }
 
     /// Returns the future that sets the filter. Each partition awaits it before it reads the right input.
@@ -76,31 +94,42 @@ impl RuntimeFilter {
 }
 
 impl Report {
-    /// Reports the keys of a part of the build side, as a condition on the probe side's keys.
-    pub(super) fn send(self, probe_keys: &[Expr], build_keys: &[ArrayRef], table: &Arc<Table>) -> Result<()> {
-        let condition = if table.distinct() == 0 { lit(false) } else { self.condition(probe_keys, build_keys, table)? };
+    /// Reports the keys of a part of the build side. A Bloom filter of them is added to `memory`.
+    pub(super) fn send(self, probe_keys: &[Expr], build_keys: &[ArrayRef], table: &Arc<Table>, memory: &MemoryReservation) -> Result<()> {
+        let bounds: Vec<(i64, i64)> = match table.distinct() {
+            0 => vec![],
+            _ => build_keys.iter().map(|key| Codes::of(std::slice::from_ref(key)).bounds().expect("a key has no NULL")).collect(),
+        };
+        let condition = if bounds.is_empty() { lit(false) } else { self.condition(probe_keys, build_keys, &bounds, table)? };
+        let hashes = if self.has_hash_filter { HashFilter::new(build_keys, table.distinct(), memory)? } else { None };
         // The receiver is gone only if another part was dropped, and then the filter stays as it is.
-        drop(self.sender.send(condition));
+        drop(self.sender.send(PartKeys { condition, bounds, hashes }));
         Ok(())
     }
 
-    fn condition(&self, probe_keys: &[Expr], build_keys: &[ArrayRef], table: &Arc<Table>) -> Result<Expr> {
-        let mut conditions: Vec<Expr> = vec![];
-        for (key, values) in probe_keys.iter().zip(build_keys) {
-            let (min, max) = Codes::of(std::slice::from_ref(values)).bounds().expect("the table has a key without NULL");
-            conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::GtEq, constant(min, values.data_type())?)));
-            conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::LtEq, constant(max, values.data_type())?)));
-        }
+    fn condition(&self, probe_keys: &[Expr], build_keys: &[ArrayRef], bounds: &[(i64, i64)], table: &Arc<Table>) -> Result<Expr> {
+        let mut conditions = within(probe_keys, bounds, &self.probe_schema)?;
         if let ([key], [values]) = (probe_keys, build_keys)
             && table.distinct() <= self.listed_max
         {
             let list = gather(values.as_ref(), &UInt32Array::from(table.distinct_rows()))?;
             conditions.push(Arc::new(InListExpr::try_new_from_array(key.clone(), list, false, &self.probe_schema)?));
         } else {
-            conditions.push(Arc::new(KeyLookup { keys: probe_keys.to_vec(), table: table.clone() }));
+            conditions.push(Arc::new(KeyLookup { keys: probe_keys.to_vec(), among: Arc::new(KeySet::Table(table.clone())) }));
         }
         Ok(conjunction(conditions))
     }
+}
+
+/// Returns the conditions that each key lies within its bounds.
+fn within(keys: &[Expr], bounds: &[(i64, i64)], schema: &Schema) -> Result<Vec<Expr>> {
+    let mut conditions: Vec<Expr> = vec![];
+    for (key, &(min, max)) in keys.iter().zip(bounds) {
+        let data_type = key.data_type(schema)?;
+        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::GtEq, constant(min, &data_type)?)));
+        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::LtEq, constant(max, &data_type)?)));
+    }
+    Ok(conditions)
 }
 
 /// Whether an operator of the plan has this runtime filter among its expressions.
@@ -116,24 +145,44 @@ fn uses(plan: &Arc<dyn ExecutionPlan>, filter: &Expr) -> Result<bool> {
     })
 }
 
-/// Waits for the condition of each part of the build side, and sets the filter.
-async fn publish(filter: Expr, probe_keys: Vec<Expr>, receivers: Vec<Receiver<Expr>>) -> Result<()> {
+/// Waits for the keys of each part of the build side, and sets the filter.
+async fn publish(filter: Expr, probe_keys: Vec<Expr>, probe_schema: SchemaRef, receivers: Vec<Receiver<PartKeys>>) -> Result<()> {
     let Some(filter) = filter.downcast_ref::<DynamicFilterPhysicalExpr>() else { return internal_err!("{filter} is no runtime filter") };
-    let mut branches = vec![];
+    let mut parts = vec![];
     for receiver in receivers {
         // A part that failed or was dropped has unknown keys. Its own partition reports the error.
-        let Ok(condition) = receiver.await else { return Ok(()) };
-        branches.push((lit(branches.len() as u64), condition));
+        let Ok(part) = receiver.await else { return Ok(()) };
+        parts.push(part);
     }
-    if let [(_, only)] = branches.as_slice() {
-        filter.update(only.clone())?;
-    } else {
-        let hash = Arc::new(HashExpr::new(probe_keys, REPARTITION_RANDOM_STATE, "hash_repartition".into()));
-        let part: Expr = Arc::new(BinaryExpr::new(hash, Operator::Modulo, lit(branches.len() as u64)));
-        filter.update(Arc::new(CaseExpr::try_new(Some(part), branches, Some(lit(false)))?))?;
-    }
+    filter.update(of_all_parts(parts, probe_keys, &probe_schema)?)?;
     filter.mark_complete();
     Ok(())
+}
+
+/// Returns the condition for the whole build side.
+fn of_all_parts(parts: Vec<PartKeys>, probe_keys: Vec<Expr>, probe_schema: &Schema) -> Result<Expr> {
+    if let [only] = parts.as_slice() {
+        return Ok(only.condition.clone());
+    }
+    if parts.iter().any(|part| part.hashes.is_none()) {
+        let hash = Arc::new(HashExpr::new(probe_keys, REPARTITION_RANDOM_STATE, "hash_repartition".into()));
+        let number: Expr = Arc::new(BinaryExpr::new(hash, Operator::Modulo, lit(parts.len() as u64)));
+        let branches = parts.into_iter().enumerate().map(|(at, part)| (lit(at as u64), part.condition)).collect();
+        return Ok(Arc::new(CaseExpr::try_new(Some(number), branches, Some(lit(false)))?));
+    }
+    if parts.iter().all(|part| part.bounds.is_empty()) {
+        return Ok(lit(false));
+    }
+    let mut bounds = vec![(i64::MAX, i64::MIN); probe_keys.len()];
+    for part in &parts {
+        for (all, &(min, max)) in bounds.iter_mut().zip(&part.bounds) {
+            *all = (all.0.min(min), all.1.max(max));
+        }
+    }
+    let mut conditions = within(&probe_keys, &bounds, probe_schema)?;
+    let among = Arc::new(KeySet::Hashes(parts.into_iter().filter_map(|part| part.hashes).collect()));
+    conditions.push(Arc::new(KeyLookup { keys: probe_keys, among }));
+    Ok(conjunction(conditions))
 }
 
 /// Returns a key's value as a constant of the key's type.
@@ -148,15 +197,22 @@ fn constant(value: i64, data_type: &DataType) -> Result<Expr> {
     }))
 }
 
-/// A condition that is true if a join's table has the code of the keys.
+/// A condition that is true if a join's build side has the keys, and for few other keys.
 pub struct KeyLookup {
     keys: Vec<Expr>,
-    table: Arc<Table>,
+    among: Arc<KeySet>,
+}
+
+/// The keys of a build side, as a [`KeyLookup`] tests them.
+enum KeySet {
+    Table(Arc<Table>),
+    /// The Bloom filter of each part.
+    Hashes(Vec<HashFilter>),
 }
 
 impl PartialEq for KeyLookup {
     fn eq(&self, other: &KeyLookup) -> bool {
-        self.keys == other.keys && Arc::ptr_eq(&self.table, &other.table)
+        self.keys == other.keys && Arc::ptr_eq(&self.among, &other.among)
     }
 }
 
@@ -190,8 +246,12 @@ impl PhysicalExpr for KeyLookup {
     }
 
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
-        let found = self.table.look_up(&evaluated(&self.keys, batch)?);
-        Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(present(&found), None))))
+        let keys = evaluated(&self.keys, batch)?;
+        let found = match self.among.as_ref() {
+            KeySet::Table(table) => present(&table.look_up(&keys)),
+            KeySet::Hashes(parts) => may_match(parts, &keys)?,
+        };
+        Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(found, None))))
     }
 
     fn children(&self) -> Vec<&Expr> {
@@ -199,7 +259,7 @@ impl PhysicalExpr for KeyLookup {
     }
 
     fn with_new_children(self: Arc<Self>, keys: Vec<Expr>) -> Result<Expr> {
-        Ok(Arc::new(KeyLookup { keys, table: self.table.clone() }))
+        Ok(Arc::new(KeyLookup { keys, among: self.among.clone() }))
     }
 
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -171,6 +171,15 @@ async fn the_runtime_filter_drops_the_rows_without_a_match() {
 }
 
 #[tokio::test]
+async fn the_bloom_filters_of_partitions_pass_every_match_and_few_other_rows() {
+    let left = with_keys((0..30_000).map(|key| 3 * key));
+    let join = operator(&left, &with_keys(0..9000), Shape { is_partitioned: true, keys: 2, ..PLAIN });
+    let (ours, context) = (HashJoin::of(&join).unwrap().unwrap(), context(64, 1 << 30));
+    assert_eq!(rows_of(&|partition| ours.run(partition, context.clone())).await.unwrap().concat().len(), 3000);
+    assert!(join.right().metrics().unwrap().output_rows().unwrap() < 3600);
+}
+
+#[tokio::test]
 async fn a_dropped_partition_does_not_block_the_others() {
     let rows = with_keys(0..100);
     let join = HashJoin::of(&operator(&rows, &rows, Shape { is_partitioned: true, ..PLAIN })).unwrap().unwrap();
