@@ -8,6 +8,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use quire_functions::functions::sum_overflow;
 use quire_operators::sort::Sort;
@@ -20,16 +21,24 @@ use super::long_limits;
 #[derive(Clone)]
 pub(super) enum ReplacementMode {
     Off,
-    /// Quire's own sort and window operators replace DataFusion's. A sort may have a filter that drops input rows early: see `top_rows`.
+    /// Quire's own sort and window operators replace DataFusion's. A sort, or the exchange below it, may have a filter that drops input
+    /// rows early: see `top_rows`.
     On(Option<TopRowsFilter>),
 }
 
-/// Returns Quire's own operator to run in place of a DataFusion sort or window, if quire-operators supports it.
+/// Returns Quire's own operator to run in place of a DataFusion sort or window, if quire-operators supports it. An exchange
+/// with a filter for the top rows is returned over its filtered input.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let ReplacementMode::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {
         let sort = of(limit.children()[0], direct)?;
         return sort.map(|sort| with_inputs(&limit, vec![sort])).transpose();
+    }
+    if let (Some(top), Some(exchange)) = (top, operator.downcast_ref::<RepartitionExec>()) {
+        let (input, properties) = (exchange.input().clone(), exchange.input().properties().clone());
+        let filtered: Arc<dyn ExecutionPlan> =
+            Arc::new(DirectExec { input, properties, kernel: Kernel::TopRows(top.clone()), metrics: ExecutionPlanMetricsSet::new() });
+        return with_inputs(operator, vec![filtered]).map(Some);
     }
     let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref(), sum_overflow)) {
         (Some(sort), _) => Kernel::Sort(sort, top.clone()),
@@ -43,6 +52,7 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) ->
 #[derive(Clone, Debug)]
 enum Kernel {
     Sort(Sort, Option<TopRowsFilter>),
+    TopRows(TopRowsFilter),
     Window(Window),
 }
 
@@ -82,6 +92,7 @@ impl ExecutionPlan for DirectExec {
         Ok(match &self.kernel {
             Kernel::Sort(sort, Some(top)) => sort.run(top.run(rows, partition, &context, metrics), partition, context, metrics),
             Kernel::Sort(sort, None) => sort.run(rows, partition, context, metrics),
+            Kernel::TopRows(top) => top.run(rows, partition, &context, metrics),
             Kernel::Window(window) => window.run(rows, partition, context, metrics),
         })
     }

@@ -1,4 +1,4 @@
-//! Pushes a filter such as `rank() <= 10` down to the window's sort, which then drops the rows that cannot pass.
+//! Pushes a filter such as `rank() <= 10` down to the window's sort and the exchange below it, which then drop the rows that cannot pass.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, IsNotNullExpr, IsNullExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use quire_functions::functions::sum_overflow;
 use quire_operators::window::{TopRowsFilter, Window};
 use quire_optimizer::is_less_known;
@@ -62,7 +62,20 @@ fn below_window(node: Plan, top: &TopRowsFilter) -> Result<Transformed<Plan>> {
     if !node.is::<SortExec>() || node.fetch().is_some() {
         return Ok(Transformed::no(node));
     }
-    Ok(Transformed::yes(Arc::new(ManagedExec::new(node, ReplacementMode::On(Some(top.clone())))?)))
+    let sort = node.map_children(|input| below_sort(input, top))?.data;
+    with_filter(sort, top)
+}
+
+/// Tells a hash exchange to drop rows before it copies them. A row that enough rows of its input partition beat is beaten among all rows.
+fn below_sort(node: Plan, top: &TopRowsFilter) -> Result<Transformed<Plan>> {
+    if node.downcast_ref::<RepartitionExec>().is_some_and(|exchange| matches!(exchange.partitioning(), Partitioning::Hash(..))) {
+        return with_filter(node, top);
+    }
+    if passes_all_rows(&node) { node.map_children(|input| below_sort(input, top)) } else { Ok(Transformed::no(node)) }
+}
+
+fn with_filter(operator: Plan, top: &TopRowsFilter) -> Result<Transformed<Plan>> {
+    Ok(Transformed::yes(Arc::new(ManagedExec::new(operator, ReplacementMode::On(Some(top.clone())))?)))
 }
 
 fn passes_all_rows(node: &Plan) -> bool {
