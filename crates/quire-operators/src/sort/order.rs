@@ -25,6 +25,10 @@ const STEP_ENTRIES: usize = 1 << 18;
 const SKIPPED_BYTES_MIN: usize = 4;
 /// The number of entries sampled to choose a pivot near the median.
 const SAMPLES: usize = 63;
+/// The fewest entries that are sorted by counting. For fewer, a pass over 256 counters costs more than it saves.
+const COUNTED_ENTRIES_MIN: usize = 1024;
+/// The most bytes in which the words of entries may differ for them to be sorted by counting, which takes a pass for each such byte.
+const COUNTED_BYTES_MAX: usize = 5;
 
 /// Returns the chunk of a sort entry's row, and the row's number in that chunk.
 #[inline]
@@ -114,8 +118,7 @@ impl Sorter {
         if !is_sorted && range.len() > self.at_once_max {
             self.tasks.push((Task::Sort, range));
         } else if !is_sorted {
-            // A stable sort by the words alone takes few passes where few words differ.
-            self.entries[range].sort_by_key(|entry| word(*entry));
+            sort_by_words(&mut self.entries[range]);
         }
         Ok(())
     }
@@ -180,7 +183,69 @@ impl Sorter {
     }
 }
 
+/// Sorts entries by their words, and keeps the order of ties. Words that differ in few bytes, as those of integers and dates do, are sorted
+/// by one such byte after another, from the lowest (a radix sort).
+fn sort_by_words(entries: &mut [Entry]) {
+    let bytes = if entries.len() < COUNTED_ENTRIES_MIN { vec![] } else { differing_bytes(entries) };
+    if bytes.is_empty() || bytes.len() > COUNTED_BYTES_MAX {
+        // A stable sort by the words alone takes few passes where few words differ.
+        entries.sort_by_key(|entry| word(*entry));
+        return;
+    }
+    let mut scratch = entries.to_vec();
+    // The passes alternate between the two copies, and the last one must write to `entries`.
+    let (mut from, mut to) = (entries, scratch.as_mut_slice());
+    if !bytes.len().is_multiple_of(2) {
+        std::mem::swap(&mut from, &mut to);
+    }
+    for at in bytes {
+        sort_by_byte(from, to, at);
+        std::mem::swap(&mut from, &mut to);
+    }
+}
+
+/// Returns the positions of the bytes in which the entries' words differ, from the least significant on.
+fn differing_bytes(entries: &[Entry]) -> Vec<usize> {
+    let first = entries[0];
+    let differing = entries.iter().fold(0_u128, |bits, entry| bits | (*entry ^ first)).to_le_bytes();
+    (size_of::<Entry>() - WORD_BYTES..size_of::<Entry>()).filter(|at| differing[*at] != 0).collect()
+}
+
+/// Copies entries in the order of one of their bytes, and keeps the order of ties.
+fn sort_by_byte(from: &[Entry], to: &mut [Entry], at: usize) {
+    let byte = |entry: Entry| usize::from((entry >> (8 * at)) as u8);
+    let (mut next, mut start) = ([0_usize; 256], 0_usize);
+    for entry in from {
+        next[byte(*entry)] += 1;
+    }
+    for count in &mut next {
+        (*count, start) = (start, start + *count);
+    }
+    for entry in from {
+        let place = &mut next[byte(*entry)];
+        to[*place] = *entry;
+        *place += 1;
+    }
+}
+
 #[inline]
 fn check_at(at: usize) -> Result<()> {
     if (at + 1).is_multiple_of(STEP_ENTRIES) { check_cancelled() } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_are_sorted_by_any_number_of_bytes_with_ties_in_input_order() {
+        for mask in [0xff_u128, 0x0300_0001, (0xff << 88) | 0x0101, 0x0101_0101_0100, 0x0101_0101_0101] {
+            let entry = |row: u128| ((row.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) & mask) << POSITION_BITS) | row;
+            let mut entries: Vec<Entry> = (0..3000).map(entry).collect();
+            let mut expected = entries.clone();
+            expected.sort_unstable();
+            sort_by_words(&mut entries);
+            assert_eq!(entries, expected, "{mask:x}");
+        }
+    }
 }
