@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray, UInt32Array};
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::compute::take;
-use arrow::datatypes::{DataType, Date32Type, Int8Type, Int16Type, Int32Type, Int64Type, UInt8Type, UInt16Type};
+use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int8Type, Int16Type, Int32Type, Int64Type, UInt8Type, UInt16Type};
 use arrow::error::ArrowError;
 
 /// The density threshold of [`positions`]: a mask with fewer than one set bit in this many rows is processed bit by bit, and otherwise byte
@@ -119,7 +119,7 @@ pub fn positions(mask: &BooleanBuffer) -> UInt32Array {
     })
 }
 
-/// Returns a column's rows at the given positions, like Arrow's `take`, but faster for integer columns with NULLs.
+/// Returns a column's rows at the given positions, like Arrow's `take`, but faster for columns of integers or decimals with NULLs.
 pub fn gather(column: &dyn Array, positions: &UInt32Array) -> Result<ArrayRef, ArrowError> {
     let Some(nulls) = column.nulls() else { return take(column, positions, None) };
     Ok(match column.data_type() {
@@ -128,6 +128,7 @@ pub fn gather(column: &dyn Array, positions: &UInt32Array) -> Result<ArrayRef, A
         DataType::Int32 => gather_nullable::<Int32Type>(column, nulls, positions.values()),
         DataType::Date32 => gather_nullable::<Date32Type>(column, nulls, positions.values()),
         DataType::Int64 => gather_nullable::<Int64Type>(column, nulls, positions.values()),
+        DataType::Decimal128(..) => gather_nullable::<Decimal128Type>(column, nulls, positions.values()),
         _ => take(column, positions, None)?,
     })
 }
@@ -135,7 +136,7 @@ pub fn gather(column: &dyn Array, positions: &UInt32Array) -> Result<ArrayRef, A
 fn gather_nullable<T: ArrowPrimitiveType>(column: &dyn Array, nulls: &NullBuffer, positions: &[u32]) -> ArrayRef {
     let values: &[T::Native] = column.as_primitive::<T>().values();
     let values: Vec<T::Native> = positions.iter().map(|row| values[*row as usize]).collect();
-    Arc::new(PrimitiveArray::<T>::new(values.into(), gather_nulls(nulls, positions)))
+    Arc::new(PrimitiveArray::<T>::new(values.into(), gather_nulls(nulls, positions)).with_data_type(column.data_type().clone()))
 }
 
 fn gather_nulls(nulls: &NullBuffer, positions: &[u32]) -> Option<NullBuffer> {
