@@ -5,6 +5,7 @@
 //!   an array by dictionary codes and dense integers ([`codes`]). Full tables are divided into buckets by their hashes, and each bucket is
 //!   merged separately ([`buckets`]). Grouping sets are computed from the groups of all keys ([`sets`]).
 //! - Below a sort that keeps only the groups with the highest counts, rare groups are not merged at all ([`frequent`]).
+//! - Below a limit without an order, the rows of surplus groups are not grouped at all ([`limited`]).
 //!
 //! A plan keeps its shape, but not all of its operators run. A partial step evaluates the projections below it and reads a scan's packed
 //! columns. A final step on the same node takes the partial step's groups with their hashes directly, bypassing the exchange between the
@@ -16,6 +17,7 @@ mod codes;
 mod frequent;
 mod functions;
 mod key_columns;
+mod limited;
 mod partial;
 mod repeats;
 mod runs;
@@ -27,6 +29,7 @@ mod totals;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
@@ -48,6 +51,7 @@ use quire_walk::Walk;
 
 use aggregation::{Aggregation, Batches};
 use frequent::MostFrequent;
+use limited::Limit;
 use partial::{Demand, GroupStream};
 
 /// A callback that executes a scan partition with packed output columns. It returns `None` for any other operator.
@@ -72,9 +76,14 @@ pub struct GroupingOptions {
 /// Replaces DataFusion's aggregations in a plan by Quire's. The plan must be fully optimized, because the rules know only DataFusion's
 /// operator.
 pub fn with_groupings(plan: Arc<dyn ExecutionPlan>, options: GroupingOptions) -> Result<Arc<dyn ExecutionPlan>> {
-    let replaced = plan.transform_up(|node| match frequent::below_sort(&node, options)? {
-        Some(sort) => Ok(Transformed::yes(sort)),
-        None => GroupingExec::in_place_of(node, options, None),
+    let replaced = plan.transform_up(|node| {
+        if let Some(sort) = frequent::below_sort(&node, options)? {
+            return Ok(Transformed::yes(sort));
+        }
+        match limited::below_limit(&node, options)? {
+            Some(limit) => Ok(Transformed::yes(limit)),
+            None => GroupingExec::in_place_of(node, options, None),
+        }
     });
     replaced.data()
 }
@@ -125,13 +134,20 @@ impl Kind {
     }
 }
 
+/// The groups that the operator above an aggregation needs, if it does not need all.
+#[derive(Clone, Debug)]
+enum Wanted {
+    MostFrequent(MostFrequent),
+    /// This many groups, whichever they are.
+    Any(usize),
+}
+
 struct GroupingExec {
     kind: Kind,
     options: GroupingOptions,
     /// The DataFusion aggregation that this operator replaces.
     aggregate: Arc<dyn ExecutionPlan>,
-    /// The groups that the sort above needs, if it does not need all.
-    top: Option<MostFrequent>,
+    wanted: Option<Wanted>,
     metrics: ExecutionPlanMetricsSet,
     /// The output streams of the partitions not yet executed, created when the first is executed. Only a final aggregation that runs its
     /// partial aggregation itself has them.
@@ -142,7 +158,7 @@ impl GroupingExec {
     fn in_place_of(
         aggregate: Arc<dyn ExecutionPlan>,
         options: GroupingOptions,
-        top: Option<MostFrequent>,
+        wanted: Option<Wanted>,
     ) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
         let kind = aggregate.downcast_ref().map(|aggregate| Kind::of(aggregate, options)).transpose()?.flatten();
         let Some(kind) = kind else { return Ok(Transformed::no(aggregate)) };
@@ -150,7 +166,7 @@ impl GroupingExec {
             kind,
             options,
             aggregate,
-            top,
+            wanted,
             metrics: ExecutionPlanMetricsSet::new(),
             outputs: Mutex::default(),
         })))
@@ -175,11 +191,17 @@ impl GroupingExec {
         (are_steps && is_by_keys && first.definition().output_group_expr() == keys).then_some(first)
     }
 
+    /// Returns what this aggregation needs from `first`, the step that reads the rows, which may be its own.
+    fn demand(&self, first: &AggregateExec) -> Arc<Demand> {
+        let limit = if let Some(Wanted::Any(wanted)) = &self.wanted { Limit::of(first, *wanted) } else { None };
+        Arc::new(Demand { prefers_small_tables: AtomicBool::new(false), limit })
+    }
+
     /// Drops the partial groups that the sort above does not need.
     fn needed(&self, step: &Arc<Aggregation>, demand: &Arc<Demand>, inputs: Vec<GroupStream>) -> Result<Vec<GroupStream>> {
-        match self.top {
-            Some(top) => frequent::without_rare(step, demand, top, inputs),
-            None => Ok(inputs),
+        match &self.wanted {
+            Some(Wanted::MostFrequent(top)) => frequent::without_rare(step, demand, top, inputs),
+            _ => Ok(inputs),
         }
     }
 
@@ -187,7 +209,7 @@ impl GroupingExec {
         if let Some(first) = self.first_step() {
             let mut outputs = self.outputs.lock();
             if outputs.is_empty() {
-                let (step, demand) = (first.aggregation(context)?, Arc::new(Demand::default()));
+                let (step, demand) = (first.aggregation(context)?, self.demand(first.definition()));
                 let inputs = (0..first.aggregate.output_partitioning().partition_count()).map(|input| {
                     let given = MetricBuilder::new(&first.metrics).output_rows(input);
                     let groups = partial::groups(step.clone(), demand.clone(), input)?;
@@ -201,7 +223,7 @@ impl GroupingExec {
             let output = outputs.get_mut(partition).and_then(Option::take);
             return output.ok_or_else(|| resources_datafusion_err!("a join keeps groups in memory that do not fit"));
         }
-        let (step, demand) = (self.aggregation(context)?, Arc::new(Demand::default()));
+        let (step, demand) = (self.aggregation(context)?, self.demand(self.definition()));
         Ok(match (self.kind, self.definition().mode()) {
             (Kind::Runs, _) => runs::grouped(step, partition)?,
             (Kind::Hash, AggregateMode::Partial) => partial::groups(step, demand, partition)?.map_ok(|groups| groups.batch).boxed(),
@@ -233,7 +255,11 @@ impl DisplayAs for GroupingExec {
             Kind::Hash => "hash",
         };
         write!(f, "GroupingExec: by={by}, {}", definition.trim_start_matches("AggregateExec: "))?;
-        self.top.map_or(Ok(()), |top| write!(f, ", most_frequent={}", top.wanted))
+        match &self.wanted {
+            Some(Wanted::MostFrequent(top)) => write!(f, ", most_frequent={}", top.wanted),
+            Some(Wanted::Any(wanted)) => write!(f, ", any_groups={wanted}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -252,11 +278,12 @@ impl ExecutionPlan for GroupingExec {
 
     /// Rebuilds the aggregation over new inputs and chooses its algorithm again, since their order may differ.
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        GroupingExec::in_place_of(replace_children_if_necessary(self.aggregate.clone(), children)?, self.options, self.top).data()
+        GroupingExec::in_place_of(replace_children_if_necessary(self.aggregate.clone(), children)?, self.options, self.wanted.clone())
+            .data()
     }
 
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        GroupingExec::in_place_of(self.aggregate.clone().reset_state()?, self.options, self.top).data()
+        GroupingExec::in_place_of(self.aggregate.clone().reset_state()?, self.options, self.wanted.clone()).data()
     }
 
     fn apply_expressions(&self, f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {

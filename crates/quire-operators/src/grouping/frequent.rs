@@ -14,7 +14,6 @@ use std::sync::{Arc, OnceLock};
 use arrow::array::{AsArray, UInt32Array};
 use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::Int64Type;
-use arrow::record_batch::RecordBatch;
 use async_stream::try_stream;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryReservation};
@@ -33,7 +32,7 @@ use super::aggregation::Aggregation;
 use super::partial::{Demand, GroupStream, Groups, Reason};
 use super::table::Table;
 use super::totals::is_total;
-use super::{GroupingExec, GroupingOptions, Kind};
+use super::{GroupingExec, GroupingOptions, Kind, Wanted};
 use crate::sort::check_cancelled;
 
 /// The largest LIMIT for which groups are dropped. Twice as many groups of each batch are added up under a lock.
@@ -47,7 +46,7 @@ const CELLS_MAX: u64 = 1 << 18;
 const ROWS_PER_BATCH_MIN: u64 = 4;
 
 /// The groups that a sort needs from an aggregation: those with the highest counts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct MostFrequent {
     pub(super) wanted: usize,
     /// The index of the count among the aggregate functions.
@@ -79,7 +78,10 @@ fn below(
             return Ok(None);
         }
         let Some(function) = column.checked_sub(aggregate.group_expr().num_group_exprs()).filter(is_count) else { return Ok(None) };
-        Some(GroupingExec::in_place_of(grouping.aggregate.clone(), options, Some(MostFrequent { wanted, function }))?.data)
+        Some(
+            GroupingExec::in_place_of(grouping.aggregate.clone(), options, Some(Wanted::MostFrequent(MostFrequent { wanted, function })))?
+                .data,
+        )
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         let columns = projection.expr();
         match columns[column].expr.downcast_ref::<Column>() {
@@ -101,7 +103,7 @@ fn below(
 pub(super) fn without_rare(
     step: &Arc<Aggregation>,
     demand: &Arc<Demand>,
-    top: MostFrequent,
+    top: &MostFrequent,
     inputs: Vec<GroupStream>,
 ) -> Result<Vec<GroupStream>> {
     let keys = step.definition.group_expr().num_group_exprs();
@@ -239,7 +241,7 @@ impl Sieve {
         let (_timer, counts) = (self.step.time.timer(), self.counts(groups));
         // A frequent group need not be among the most frequent of every batch, so more are taken than wanted.
         let rows = UInt32Array::from(largest(counts, 0, 2 * self.wanted));
-        let (taken, sum) = (gathered(groups, &rows)?, counts.iter().sum::<i64>());
+        let (taken, sum) = (groups.at(&rows)?, counts.iter().sum::<i64>());
         let mut shared = self.leaders.lock();
         let Some(leaders) = shared.as_mut() else { return Ok(false) };
         let (keys, bytes_before) = (&taken.batch.columns()[..leaders.table.types().len()], leaders.table.bytes());
@@ -296,7 +298,7 @@ impl Sieve {
         let (_timer, hashes) = (self.step.time.timer(), &groups.hashes);
         let full = self.full_cells.get_or_init(|| self.cells.lock().iter().map(|sum| *sum >= reached).collect());
         let kept = BooleanBuffer::collect_bool(hashes.len(), |row| full[cell(hashes[row], full.len())]);
-        gathered(groups, &quire_vector::positions(&kept))
+        groups.at(&quire_vector::positions(&kept))
     }
 }
 
@@ -314,10 +316,4 @@ fn largest(counts: &[i64], count_min: i64, most: usize) -> Vec<u32> {
         rows.truncate(most);
     }
     rows
-}
-
-fn gathered(groups: &Groups, rows: &UInt32Array) -> Result<Groups> {
-    let columns = groups.batch.columns().iter().map(|column| quire_vector::gather(column, rows)).collect::<Result<_, _>>()?;
-    let hashes = rows.values().iter().map(|row| groups.hashes[*row as usize]).collect();
-    Ok(Groups { batch: RecordBatch::try_new(groups.batch.schema(), columns)?, hashes, reason: groups.reason })
 }

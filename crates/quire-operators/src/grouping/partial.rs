@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, UInt32Array};
 use arrow::record_batch::RecordBatch;
 use async_stream::try_stream;
 use datafusion::common::Result;
@@ -17,6 +17,7 @@ use futures::stream::BoxStream;
 
 use super::aggregation::{Accumulators, Aggregation};
 use super::codes::Codes;
+use super::limited::Limit;
 use super::repeats::Repeats;
 use super::sets;
 use super::table::{Table, hashes};
@@ -48,6 +49,15 @@ pub(super) struct Groups {
     pub(super) reason: Reason,
 }
 
+impl Groups {
+    /// Returns the groups at the given positions.
+    pub(super) fn at(&self, rows: &UInt32Array) -> Result<Groups> {
+        let columns = self.batch.columns().iter().map(|column| quire_vector::gather(column, rows)).collect::<Result<_, _>>()?;
+        let hashes = rows.values().iter().map(|row| self.hashes[*row as usize]).collect();
+        Ok(Groups { batch: RecordBatch::try_new(self.batch.schema(), columns)?, hashes, reason: self.reason })
+    }
+}
+
 /// The reason why a partial aggregation flushed its groups.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
@@ -61,11 +71,11 @@ pub(super) enum Reason {
 
 pub(super) type GroupStream = BoxStream<'static, Result<Groups>>;
 
-/// What the operators above need from the partial steps that feed one final step. By default they need all groups.
-#[derive(Default)]
+/// What the operators above need from the partial steps that feed one final step.
 pub(super) struct Demand {
     /// Whether rare groups are dropped afterwards, while the others repeat within a batch. Large tables then gain nothing.
     pub(super) prefers_small_tables: AtomicBool,
+    pub(super) limit: Option<Limit>,
 }
 
 pub(super) fn groups(step: Arc<Aggregation>, demand: Arc<Demand>, partition: usize) -> Result<GroupStream> {
@@ -128,7 +138,10 @@ impl Partial {
         if self.rows == 0 {
             self.choose_size();
         }
-        let (_timer, rows) = (self.step.time.timer(), batch.num_rows());
+        let _timer = self.step.time.timer();
+        let kept = self.demand.limit.as_ref().map_or(Ok(None), |limit| limit.kept_rows(&self.accumulators, batch))?;
+        let batch = kept.as_ref().unwrap_or(batch);
+        let rows = batch.num_rows();
         if rows == 0 {
             return Ok(None);
         }
@@ -197,7 +210,11 @@ impl Partial {
         }
         self.memory.resize(if reason == Reason::Finished { self.memory.size() / 2 } else { 0 });
         self.rows = 0;
-        Ok(Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason })
+        let groups = Groups { batch: RecordBatch::try_new(schema, columns)?, hashes, reason };
+        match &self.demand.limit {
+            Some(limit) => limit.kept_groups(groups),
+            None => Ok(groups),
+        }
     }
 
     /// Decides, from the hashes in a partial aggregation's full hash table, whether the next table skips lookups, grows or may be small.

@@ -254,3 +254,20 @@ fn groups_that_become_frequent_late_are_counted_in_full() {
         assert_eq!(session.runtime_env().memory_pool.reserved(), 0);
     }
 }
+
+#[test]
+fn a_limit_without_an_order_returns_whole_groups() {
+    let text = |key: i32| (key % 10 != 0).then(|| format!("{key:20}"));
+    let rows: Vec<Row> = (0..30_000).map(|row| (Some(row % 7001), text(row % 7001), Some(row.into()))).collect();
+    let query = "SELECT k, s, count(*), sum(v) FROM t GROUP BY k, s";
+    for partitions in [1, 2, 3] {
+        let session = session(&rows, partitions, 64, 1 << 30);
+        let all = answer(&session, query, false).0.concat();
+        for (limit, count) in [("1", 1), ("20 OFFSET 30", 20), ("7000", 7000), ("9 OFFSET 6999", 2)] {
+            let some = answer(&session, &format!("{query} LIMIT {limit}"), true).0.concat();
+            let known = std::collections::BTreeSet::from_iter(&all);
+            assert_eq!(some.len(), count);
+            assert!(some.iter().all(|group| known.contains(&group)));
+        }
+    }
+}
