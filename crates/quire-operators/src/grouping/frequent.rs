@@ -17,7 +17,9 @@ use arrow::datatypes::Int64Type;
 use async_stream::try_stream;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryReservation};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Column, Literal};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::aggregates::AggregateOutputMode;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -33,6 +35,7 @@ use super::partial::{Demand, GroupStream, Groups, Reason};
 use super::table::Table;
 use super::totals::is_total;
 use super::{GroupingExec, GroupingOptions, Kind, Wanted};
+use crate::expressions::{Expressions, only_adds_constants};
 use crate::sort::check_cancelled;
 
 /// The largest LIMIT for which groups are dropped. Twice as many groups of each batch are added up under a lock.
@@ -51,6 +54,8 @@ pub(super) struct MostFrequent {
     pub(super) wanted: usize,
     /// The index of the count among the aggregate functions.
     function: usize,
+    /// Expressions of the keys that a projection computes for all groups before the sort. They must fail for dropped groups too.
+    checked: Vec<Arc<dyn PhysicalExpr>>,
 }
 
 /// Returns a copy of a sort whose aggregation drops rare groups, if the sort keeps only the groups with the highest counts.
@@ -58,7 +63,7 @@ pub(super) fn below_sort(node: &Arc<dyn ExecutionPlan>, options: GroupingOptions
     let Some(sort) = node.downcast_ref::<SortExec>() else { return Ok(None) };
     let first = &sort.expr()[0];
     match (sort.fetch(), first.expr.downcast_ref::<Column>()) {
-        (Some(wanted @ 1..=WANTED_MAX), Some(column)) if first.options.descending => below(node, column.index(), wanted, options),
+        (Some(wanted @ 1..=WANTED_MAX), Some(column)) if first.options.descending => below(node, column.index(), wanted, vec![], options),
         _ => Ok(None),
     }
 }
@@ -68,31 +73,39 @@ fn below(
     parent: &Arc<dyn ExecutionPlan>,
     column: usize,
     wanted: usize,
+    checked: Vec<Arc<dyn PhysicalExpr>>,
     options: GroupingOptions,
 ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let plan = parent.children()[0];
     let input = if let Some(grouping) = plan.downcast_ref::<GroupingExec>() {
         let aggregate = grouping.definition();
         let is_count = |at: &usize| is_total(&aggregate.aggr_expr()[*at]) && aggregate.aggr_expr()[*at].fun().name() == "count";
-        if grouping.kind != Kind::Hash || aggregate.mode().output_mode() != AggregateOutputMode::Final {
+        let reads_keys = checked.iter().flat_map(collect_columns).all(|read| read.index() < aggregate.group_expr().num_group_exprs());
+        if !reads_keys || grouping.kind != Kind::Hash || aggregate.mode().output_mode() != AggregateOutputMode::Final {
             return Ok(None);
         }
         let Some(function) = column.checked_sub(aggregate.group_expr().num_group_exprs()).filter(is_count) else { return Ok(None) };
         Some(
-            GroupingExec::in_place_of(grouping.aggregate.clone(), options, Some(Wanted::MostFrequent(MostFrequent { wanted, function })))?
-                .data,
+            GroupingExec::in_place_of(
+                grouping.aggregate.clone(),
+                options,
+                Some(Wanted::MostFrequent(MostFrequent { wanted, function, checked })),
+            )?
+            .data,
         )
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         let columns = projection.expr();
+        // An expression may fail for a rare group, so it must be cheap to check. Those that cannot fail are computed after the limit.
+        let mut computed: Vec<Arc<dyn PhysicalExpr>> = columns.iter().map(|any| any.expr.clone()).collect();
+        computed.retain(|expr| !expr.is::<Column>() && !expr.is::<Literal>());
         match columns[column].expr.downcast_ref::<Column>() {
-            // An expression may fail for a rare group. Those that cannot fail are computed after the limit.
-            Some(source) if columns.iter().all(|any| any.expr.is::<Column>() || any.expr.is::<Literal>()) => {
-                below(plan, source.index(), wanted, options)?
+            Some(source) if checked.is_empty() && computed.iter().all(only_adds_constants) => {
+                below(plan, source.index(), wanted, computed, options)?
             }
             _ => None,
         }
     } else if (options.is_marker)(plan.as_ref()) {
-        below(plan, column, wanted, options)?
+        below(plan, column, wanted, checked, options)?
     } else {
         None
     };
@@ -116,6 +129,7 @@ pub(super) fn without_rare(
         demand: demand.clone(),
         step: step.clone(),
         wanted: top.wanted,
+        checked: top.checked.clone(),
         column,
         leaders: Mutex::new(Some(Leaders { table, counts: vec![], reached: 0, groups: 0, rows: 0 })),
         cells: Mutex::default(),
@@ -149,6 +163,7 @@ fn sifted(sieve: Arc<Sieve>, mut input: GroupStream) -> GroupStream {
         let bound = sieve.bound();
         if let Some((_, cells)) = bound {
             memory.grow(cells * size_of::<i64>());
+            sieve.check(&held)?;
             sieve.add_to_cells(&held, cells)?;
             sieve.barrier.wait().await;
         }
@@ -193,6 +208,7 @@ struct Sieve {
     demand: Arc<Demand>,
     step: Arc<Aggregation>,
     wanted: usize,
+    checked: Vec<Arc<dyn PhysicalExpr>>,
     /// The index of the count among the columns of partial groups.
     column: usize,
     /// `None` once any input has passed groups on, after which no group may be dropped.
@@ -277,6 +293,20 @@ impl Sieve {
         let shared = self.leaders.lock();
         let leaders = shared.as_ref().filter(|leaders| leaders.groups > self.step.batch_rows)?;
         Some((leaders.reached, leaders.cells()?))
+    }
+
+    /// Fails if the projection above would fail for any of the groups. The bounds of a batch's keys usually show that it would not.
+    fn check(&self, held: &[(Groups, usize)]) -> Result<()> {
+        let mut expressions = Expressions::over(self.step.states.clone(), self.step.options.narrow);
+        let nodes = self.checked.iter().map(|expr| expressions.add(expr)).collect::<Result<Vec<_>>>()?;
+        for (groups, _) in held {
+            check_cancelled()?;
+            let values = expressions.of(&groups.batch);
+            for node in &nodes {
+                values.numbers(*node)?;
+            }
+        }
+        Ok(())
     }
 
     fn add_to_cells(&self, held: &[(Groups, usize)], cells: usize) -> Result<()> {
