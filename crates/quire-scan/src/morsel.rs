@@ -142,7 +142,7 @@ impl<'a> Keys<'a> {
     }
 
     /// Counts the keys that are less than `number`. The keys must be ascending.
-    fn below(&self, number: i64) -> usize {
+    pub(crate) fn below(&self, number: i64) -> usize {
         match self {
             Keys::Tiny(keys) => keys.partition_point(|key| i64::from(*key) < number),
             Keys::Small(keys) => keys.partition_point(|key| i64::from(*key) < number),

@@ -18,6 +18,9 @@ use crate::mask::{Form, Survivors, rows_of};
 
 /// A batch with fewer than the batch size divided by this number of rows is coalesced with others, which copies it once more.
 const SMALL_BATCH_DIVISOR: usize = 4;
+/// A batch that will be merged with out-of-order rows leaves room for them: the batch size divided by this number. A merged batch that
+/// exceeds the batch size is cut in two.
+const STRAYS_ROOM_DIVISOR: usize = 32;
 
 /// The representation in which a scan returns its columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +99,8 @@ impl Reader {
     /// Outputs the next batch of the pending rows.
     pub(super) fn emit_batch(&mut self, mut pending: PendingRows) -> Result<(), ScanError> {
         let batch_rows = self.scan.spec.batch_rows;
-        let rows = pending.take(batch_rows);
+        let is_merged = self.strays.as_ref().is_some_and(|strays| strays.len() > 0);
+        let rows = pending.take(if is_merged { batch_rows - batch_rows / STRAYS_ROOM_DIVISOR } else { batch_rows });
         let is_small = rows.count() < batch_rows / SMALL_BATCH_DIVISOR && !self.scan.spec.projection.is_empty();
         let batch = self.batch(&pending, &rows, if is_small || self.at_strays { Output::Unpacked } else { self.output })?;
         if !pending.rest.is_empty() {

@@ -52,17 +52,17 @@ impl OutOfOrderRows {
     /// Merges a sorted batch, which may be packed, with the buffered rows whose keys are below its last key.
     pub(super) fn merged_with(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ScanError> {
         self.sort()?;
-        let keys = Keys::known(batch.column(self.key))?.widened();
-        let last = keys.last().copied();
+        let (keys, rows) = (Keys::known(batch.column(self.key))?, batch.num_rows());
+        let last = rows.checked_sub(1).map(|row| keys.at(row));
         let end = last.map_or(self.given, |last| self.given + self.keys[self.given..].partition_point(|key| *key < last));
         if end == self.given {
             return Ok(batch.clone());
         }
-        let (runs, strays) = (runs(&keys, &self.keys[self.given..end]), self.rows.slice(self.given, end - self.given));
+        let (runs, strays) = (runs(&keys, rows, &self.keys[self.given..end]), self.rows.slice(self.given, end - self.given));
         self.given = end;
         let mut columns = Vec::with_capacity(batch.num_columns());
         for (in_order, of_strays) in batch.columns().iter().zip(strays.columns()) {
-            columns.push(spliced(&in_one_form(in_order, of_strays)?, &runs, batch.num_rows() + strays.num_rows())?);
+            columns.push(spliced(&in_one_form(in_order, of_strays)?, &runs, rows + strays.num_rows())?);
         }
         let keeps_types = columns.iter().zip(batch.columns()).all(|(merged, in_order)| merged.data_type() == in_order.data_type());
         Ok(RecordBatch::try_new(if keeps_types { batch.schema() } else { packed_schema(&columns) }, columns)?)
@@ -107,33 +107,20 @@ struct Run {
 
 /// Computes the runs that interleave a batch with out-of-order rows, given the keys of both. The latter are all below the batch's last key,
 /// and follow the batch's rows with the same key.
-fn runs(keys: &[i64], strays: &[i64]) -> Vec<Run> {
+fn runs(keys: &Keys<'_>, rows: usize, strays: &[i64]) -> Vec<Run> {
     let mut runs = Vec::with_capacity(2 * strays.len() + 1);
     let (mut at, mut next) = (0, 0);
-    while at < keys.len() {
-        let before = strays[next..].iter().take_while(|stray| **stray < keys[at]).count();
-        if before > 0 {
-            runs.push(Run { of: STRAYS, rows: next..next + before });
-            next += before;
+    for equal in strays.chunk_by(|one, other| one == other) {
+        // Each search covers the whole batch, so that it does not wait for the one before.
+        let upto = keys.below(equal[0] + 1);
+        if upto > at {
+            runs.push(Run { of: BATCH, rows: at..upto });
         }
-        let upto = strays.get(next).map_or(keys.len(), |stray| at + not_above(&keys[at..], *stray));
-        runs.push(Run { of: BATCH, rows: at..upto });
-        at = upto;
+        runs.push(Run { of: STRAYS, rows: next..next + equal.len() });
+        (at, next) = (upto, next + equal.len());
     }
+    runs.push(Run { of: BATCH, rows: at..rows });
     runs
-}
-
-/// Counts the ascending `keys` that are at most `bound`. There are usually few, so the search gallops from the start.
-fn not_above(keys: &[i64], bound: i64) -> usize {
-    let mut reach = 8;
-    while reach < keys.len() && keys[reach - 1] <= bound {
-        reach *= 2;
-    }
-    let known = reach / 2;
-    match keys.get(known - 1) {
-        Some(key) if *key <= bound => known + keys[known..reach.min(keys.len())].partition_point(|key| *key <= bound),
-        _ => keys[..known.min(keys.len())].partition_point(|key| *key <= bound),
-    }
 }
 
 /// Gives one type to a batch's column, which may be packed, and to the same column of out-of-order rows, which is not.
