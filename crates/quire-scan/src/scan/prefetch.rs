@@ -200,6 +200,9 @@ impl Scan {
 
     fn request_pages(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
         let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
+        if !part.is_first() {
+            return Ok(());
+        }
         let bytes_of = |column: &ColumnDef| segment.page_read(*row_group, column.id).map_or(0, |read| read.length);
         let is_resident = |column: &ColumnDef| self.source.resident(segment, *row_group, column).is_some();
         // Each column comes with the number under which its pages are counted.
@@ -212,7 +215,7 @@ impl Scan {
         }
         missing.retain(|(_, column)| bytes_of(column) <= bytes_max);
         // Pruning is checked last, because usually no page is missing.
-        if missing.is_empty() || !part.is_first() || self.is_pruned(segment, *row_group)? {
+        if missing.is_empty() || self.is_pruned(segment, *row_group)? {
             return Ok(());
         }
         if self.expects_few_rows(segment, *row_group)? {
