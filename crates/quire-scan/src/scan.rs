@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt32Array};
 use arrow::buffer::BooleanBuffer;
@@ -108,6 +108,8 @@ pub struct Scan {
     /// The number of partition streams that have been created.
     streams: AtomicUsize,
     readers: AtomicUsize,
+    /// The rows that each stream offers to those that have run out of morsels.
+    offers: Mutex<Vec<Weak<Mutex<Option<PendingRows>>>>>,
 }
 
 impl Drop for Scan {
@@ -192,15 +194,17 @@ impl Scan {
             rows_given: AtomicUsize::new(0),
             streams: AtomicUsize::new(0),
             readers: AtomicUsize::new(0),
+            offers: Mutex::default(),
         }))
     }
 
-    /// Creates the stream of one partition's batches. Each morsel, or key range, goes to exactly one of the scan's streams.
+    /// Creates the stream of one partition's batches. Each row goes to exactly one of the scan's streams, and so does each key range.
     pub fn partition(self: &Arc<Self>, output: Output) -> impl Stream<Item = Result<RecordBatch, ScanError>> + Send + use<> {
         let coalescer = BatchCoalescer::new(self.output.clone(), self.spec.batch_rows);
         self.readers.fetch_add(1, Ordering::Relaxed);
         self.streams.fetch_add(1, Ordering::Relaxed);
-        let key = self.spec.ordered_by();
+        let (key, offered) = (self.spec.ordered_by(), Arc::new(Mutex::new(None)));
+        self.offers.lock().push(Arc::downgrade(&offered));
         let reader = Reader {
             scan: self.clone(),
             taken: MorselRanges::default(),
@@ -208,6 +212,7 @@ impl Scan {
             at_strays: false,
             output,
             pending: VecDeque::new(),
+            offered,
             coalescer,
             ready: VecDeque::new(),
             done: false,
@@ -222,6 +227,11 @@ impl Scan {
             Some(ranges) => ranges.range(next),
             None => MorselRanges { strays: 0..0, in_order: next..self.morsels.len().min(next + 1) },
         }
+    }
+
+    /// Takes the rows that any stream offers, so that a scan of few row groups keeps all its consumers busy to the end.
+    fn take_offered(&self) -> Option<PendingRows> {
+        self.offers.lock().iter().filter_map(Weak::upgrade).find_map(|offered| offered.lock().take())
     }
 
     /// Whether all streams of a started scan have been dropped, so that prefetching stops.
@@ -378,6 +388,8 @@ struct Reader {
     at_strays: bool,
     output: Output,
     pending: VecDeque<PendingRows>,
+    /// The pending rows that another stream may take while this one's consumer is busy.
+    offered: Arc<Mutex<Option<PendingRows>>>,
     coalescer: BatchCoalescer,
     /// The batches that are ready to be returned. Batches without columns (`count(*)`) come here directly, because a coalescer cannot hold
     /// them.
@@ -401,8 +413,9 @@ impl Reader {
             if self.done {
                 return Ok(None);
             }
-            if let Some(pending) = self.pending.pop_front() {
+            if let Some(pending) = self.pending.pop_front().or_else(|| self.offered.lock().take()) {
                 self.emit_batch(pending)?;
+                self.offer();
                 continue;
             }
             if self.taken.is_empty() {
@@ -415,8 +428,11 @@ impl Reader {
             let limit_reached = self.scan.spec.limit.is_some_and(|limit| self.scan.rows_given.load(Ordering::Relaxed) >= limit);
             self.at_strays = !self.taken.strays.is_empty();
             let Some(index) = self.taken.next().filter(|_| !limit_reached) else {
-                self.done = true;
-                self.finish()?;
+                self.pending.extend(self.scan.take_offered());
+                if self.pending.is_empty() {
+                    self.done = true;
+                    self.finish()?;
+                }
                 continue;
             };
             let morsel = self.scan.morsels[index].clone();
@@ -434,6 +450,15 @@ impl Reader {
                 }
                 Morsel::Rows { rows, first, positions } => self.rows(&rows, first, positions.as_ref())?,
             }
+        }
+    }
+
+    /// Offers the rest of a morsel to the other streams, if they feed an aggregation that needs no order. A scan of one row group offers
+    /// nothing, so the rows of a small table stay in their order.
+    fn offer(&mut self) {
+        let is_unordered = self.output == Output::Packed && self.scan.spec.ordered.is_none();
+        if is_unordered && self.pending.len() == 1 && self.scan.survived_row_groups.load(Ordering::Relaxed) > 1 {
+            *self.offered.lock() = self.pending.pop_front();
         }
     }
 

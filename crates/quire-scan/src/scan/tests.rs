@@ -208,6 +208,12 @@ impl Rows {
     }
 
     fn counted(&self, tests: &[Test], ordered: bool, tabulated: bool) -> (RecordBatch, Arc<ScanCounters>) {
+        let scan = self.started(tests, ordered, tabulated);
+        let batches: Vec<RecordBatch> = block_on(scan.partition(crate::Output::Unpacked).try_collect()).unwrap();
+        (concat_batches(&schema(), &batches).unwrap(), scan.counters.clone())
+    }
+
+    fn started(&self, tests: &[Test], ordered: bool, tabulated: bool) -> Arc<Scan> {
         let ids: Vec<Vec<u64>> = (0..self.groups.len()).map(|group| self.ids(group)).collect();
         let all: Vec<u64> = ids.iter().flatten().copied().collect();
         let deleted = self.deleted.iter().filter_map(|&row| all.get(row).copied()).map(RowId).collect();
@@ -238,10 +244,7 @@ impl Rows {
             pushdown: crate::Pushdown::Off,
             share: None,
         };
-        let counters = Arc::new(ScanCounters::default());
-        let scan = Scan::new(spec, filters, vec![], Arc::new(source), counters.clone()).unwrap();
-        let batches: Vec<RecordBatch> = block_on(scan.partition(crate::Output::Unpacked).try_collect()).unwrap();
-        (concat_batches(&schema, &batches).unwrap(), counters)
+        Scan::new(spec, filters, vec![], Arc::new(source), Arc::default()).unwrap()
     }
 }
 
@@ -324,6 +327,19 @@ fn rows_between_few_deleted_ones_are_all_returned() {
         let (batch, _) = Rows { groups: vec![group.clone()], deleted: deleted().collect(), reordered }.scan(&[], false);
         assert_eq!(batch.columns()[..3].to_vec(), Rows::columns(&live));
     }
+}
+
+#[test]
+fn a_stream_without_morsels_takes_the_rest_of_another_streams() {
+    let rows = Rows { groups: vec![scattered().groups.remove(0); 2], ..scattered() };
+    let scan = rows.started(&[], false, false);
+    let (mut one, other) = (Box::pin(scan.partition(crate::Output::Packed)), scan.partition(crate::Output::Packed));
+    // These are the ten batches of the first row group, and one of the second.
+    let mut batches: Vec<RecordBatch> = block_on(one.by_ref().take(11).try_collect()).unwrap();
+    batches.extend(block_on(other.try_collect::<Vec<_>>()).unwrap());
+    assert!(block_on(one.next()).is_none());
+    let all = concat_batches(&batches[0].schema(), &batches).unwrap();
+    assert_eq!(all.columns(), rows.scan(&[], false).0.columns());
 }
 
 #[test]
