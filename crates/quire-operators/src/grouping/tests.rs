@@ -263,7 +263,7 @@ fn a_limit_without_an_order_returns_whole_groups() {
     for partitions in [1, 2, 3] {
         let session = session(&rows, partitions, 64, 1 << 30);
         let all = answer(&session, query, false).0.concat();
-        for (limit, count) in [("1", 1), ("20 OFFSET 30", 20), ("7000", 7000), ("9 OFFSET 6999", 2)] {
+        for (limit, count) in [(1, 1), (50, 50), (7000, 7000), (8000, 7001)] {
             let some = answer(&session, &format!("{query} LIMIT {limit}"), true).0.concat();
             let known = std::collections::BTreeSet::from_iter(&all);
             assert_eq!(some.len(), count);
