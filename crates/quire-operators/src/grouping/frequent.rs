@@ -85,14 +85,8 @@ fn below(
             return Ok(None);
         }
         let Some(function) = column.checked_sub(aggregate.group_expr().num_group_exprs()).filter(is_count) else { return Ok(None) };
-        Some(
-            GroupingExec::in_place_of(
-                grouping.aggregate.clone(),
-                options,
-                Some(Wanted::MostFrequent(MostFrequent { wanted, function, checked })),
-            )?
-            .data,
-        )
+        let top = Wanted::MostFrequent(MostFrequent { wanted, function, checked });
+        Some(GroupingExec::in_place_of(grouping.aggregate.clone(), options, Some(top))?.data)
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         let columns = projection.expr();
         // An expression may fail for a rare group, so it must be cheap to check. Those that cannot fail are computed after the limit.
