@@ -40,8 +40,10 @@ use crate::sort::check_cancelled;
 
 /// The largest LIMIT for which groups are dropped. Twice as many groups of each batch are added up under a lock.
 const WANTED_MAX: usize = 2048;
-/// The least ratio of the count that a group must reach to the average count of a cell, so that few cells reach it by chance.
+/// The preferred and the least ratio of the count that a group must reach to the average count of a cell, so that few cells reach it by
+/// chance.
 const CELL_MARGIN: u64 = 8;
+const CELL_MARGIN_MIN: u64 = 3;
 /// The fewest and the most cells in the array that adds up counts by hash. The most take 2 MiB.
 const CELLS_MIN: u64 = 1 << 12;
 const CELLS_MAX: u64 = 1 << 18;
@@ -229,8 +231,9 @@ struct Leaders {
 impl Leaders {
     /// Returns the number of cells that tells rare groups from frequent ones, or `None` if the counts are too even for that.
     fn cells(&self) -> Option<usize> {
-        let cells = self.rows.saturating_mul(CELL_MARGIN).checked_div(self.reached as u64)?;
-        (cells <= CELLS_MAX).then(|| cells.max(CELLS_MIN).next_power_of_two() as usize)
+        let cells = |margin: u64| self.rows.saturating_mul(margin).checked_div(self.reached as u64);
+        let (least, preferred) = (cells(CELL_MARGIN_MIN)?, cells(CELL_MARGIN)?);
+        (least <= CELLS_MAX).then(|| preferred.clamp(CELLS_MIN, CELLS_MAX).next_power_of_two() as usize)
     }
 }
 
