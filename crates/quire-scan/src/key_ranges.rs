@@ -6,16 +6,17 @@
 //! the range of the second, and is found by binary search without rewriting anything.
 //!
 //! All other rows are strays: those of segments sealed since the last compaction, of the delta, and of the transaction itself. Each range
-//! finds its strays by binary search too, and the scan merges them with the rest ([`crate::scan`]).
+//! finds its strays by binary search too, and the scan merges them with the rest ([`crate::scan`]). Scattered changes leave a few strays of
+//! every source in every range, so a stream takes several such ranges at once, and reads each source once for all of them.
 //!
 //! Compute nodes also divide a scan by whole ranges. Only segments decide where a range begins, so all nodes find the same ranges.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::ops::Range;
 
 use arrow::array::{Array, UInt32Array};
 use arrow::record_batch::RecordBatch;
-use quire_types::{ColumnId, Datum, PageMeta, RowId, SegmentId, TableDef};
+use quire_types::{ColumnId, Datum, PageMeta, ROW_GROUP_ROWS, RowId, SegmentId, TableDef};
 
 use crate::morsel::{Keys, Morsel, Part};
 use crate::{ColumnSource, ScanError, ScanSpec};
@@ -29,6 +30,11 @@ const IN_ORDER_FOR_STRAY: usize = 4;
 /// The most out-of-order row groups that may overlap one key range of a scan in key order, which holds their rows in memory. With more, the
 /// scan is not split into key ranges.
 const STRAY_ROW_GROUPS: usize = 64;
+/// The most key ranges that a stream takes at once. With more, streams would read further apart than the scan prefetches.
+const JOINED_RANGES_MAX: usize = 4;
+/// The most rows in the sources of a key range's out-of-order rows at which a stream takes the range with others. It holds the out-of-order
+/// rows of all of them in memory.
+const JOINED_STRAY_ROWS_MAX: usize = 4 * ROW_GROUP_ROWS;
 
 /// Ascending ranges of the clustering key's first column, with the morsels of each.
 #[derive(Debug)]
@@ -48,17 +54,11 @@ struct Begin {
     in_order: usize,
 }
 
-/// The index ranges of the morsels that one stream reads next: first the out-of-order ones, then the in-order ones.
+/// The index ranges of the morsels of one key range: first the out-of-order ones, then the in-order ones.
 #[derive(Debug, Default)]
 pub(crate) struct MorselRanges {
     pub strays: Range<usize>,
     pub in_order: Range<usize>,
-}
-
-impl MorselRanges {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.strays.is_empty() && self.in_order.is_empty()
-    }
 }
 
 impl Iterator for MorselRanges {
@@ -67,6 +67,15 @@ impl Iterator for MorselRanges {
     fn next(&mut self) -> Option<usize> {
         self.strays.next().or_else(|| self.in_order.next())
     }
+}
+
+/// A morsel that a stream has taken and not yet read.
+pub(crate) struct TakenMorsel {
+    pub morsel: Morsel,
+    /// The position in the scan's list of morsels that the stream has reached with this one. Prefetching continues from there.
+    pub reached: usize,
+    /// Whether the morsel's rows are out of key order.
+    pub is_stray: bool,
 }
 
 /// A row group with the minimum and maximum of its clustering key.
@@ -174,6 +183,36 @@ impl KeyRanges {
     pub(crate) fn morsels_of_row_group(&self) -> usize {
         let of_segments = self.morsels.iter().filter(|morsel| matches!(morsel, Morsel::RowGroup { .. }));
         of_segments.count().div_ceil(self.row_groups)
+    }
+
+    /// Returns how many key ranges from number `first` on one of `streams` streams takes at once. The first and the last ranges go singly,
+    /// so that all streams have work from the beginning to the end.
+    pub(crate) fn count_to_take(&self, first: usize, streams: usize) -> usize {
+        let most = if first < streams { 1 } else { (self.begins.len().saturating_sub(first) / streams).min(JOINED_RANGES_MAX) };
+        let has_few_strays = |number: &usize| {
+            let strays = &self.morsels[self.range(*number).strays];
+            (1..=STRAY_ROW_GROUPS).contains(&strays.len()) && strays.iter().map(Morsel::rows).sum::<usize>() <= JOINED_STRAY_ROWS_MAX
+        };
+        (first..first + most).take_while(has_few_strays).count().max(1)
+    }
+
+    /// Returns the morsels of the key ranges with these numbers as those of one range: first the out-of-order ones, joined where they
+    /// continue each other, and then the in-order ones.
+    pub(crate) fn joined(&self, numbers: Range<usize>) -> VecDeque<TakenMorsel> {
+        let (mut taken, in_order) = (VecDeque::<TakenMorsel>::new(), self.range(numbers.start).in_order.start);
+        for number in numbers.clone() {
+            let earlier = taken.len();
+            for index in self.range(number).strays {
+                let morsel = &self.morsels[index];
+                if !taken.range_mut(..earlier).any(|known| known.morsel.extend_by(morsel)) {
+                    taken.push_back(TakenMorsel { morsel: morsel.clone(), reached: index.min(in_order), is_stray: true });
+                }
+            }
+        }
+        for index in numbers.flat_map(|number| self.range(number).in_order) {
+            taken.push_back(TakenMorsel { morsel: self.morsels[index].clone(), reached: index, is_stray: false });
+        }
+        taken
     }
 
     /// Returns the indexes of the morsels (a scan's units of work) in the key range with this number. They are empty beyond the last range.

@@ -66,6 +66,27 @@ impl Morsel {
         }
     }
 
+    /// Adds the rows of `next` if it is the following part of the same row group, or has more positions of the same batch. Returns whether
+    /// it did.
+    pub(crate) fn extend_by(&mut self, next: &Morsel) -> bool {
+        match (self, next) {
+            (Morsel::RowGroup { segment, row_group, part, .. }, Morsel::RowGroup { segment: of, row_group: group, part: after, .. })
+                if segment.id == of.id && *row_group == *group && part.below.is_some() && part.below == after.from =>
+            {
+                part.below = after.below;
+                true
+            }
+            (Morsel::Rows { first, positions: Some(positions), .. }, Morsel::Rows { first: of, positions: Some(more), .. })
+                if *first == *of =>
+            {
+                let both: Vec<u32> = positions.values().iter().chain(more.values().iter()).copied().collect();
+                *positions = UInt32Array::from(both);
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the morsel is a whole row group or the first part of one.
     pub(crate) fn begins_row_group(&self) -> bool {
         matches!(self, Morsel::RowGroup { part, .. } if part.is_first())

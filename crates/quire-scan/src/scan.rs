@@ -19,7 +19,7 @@ use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentId, SegmentMeta};
 
-use crate::key_ranges::MorselRanges;
+use crate::key_ranges::TakenMorsel;
 use crate::mask::{PredicateStatistics, Survivors, select};
 use crate::morsel::{Morsel, Part, implicit_first, may_have_deletes};
 use crate::prune::Pruning;
@@ -207,7 +207,7 @@ impl Scan {
         self.offers.lock().push(Arc::downgrade(&offered));
         let reader = Reader {
             scan: self.clone(),
-            taken: MorselRanges::default(),
+            taken: VecDeque::new(),
             strays: key.map(|key| OutOfOrderRows::new(key, RecordBatch::new_empty(self.output.clone()))),
             at_strays: false,
             output,
@@ -220,13 +220,17 @@ impl Scan {
         stream::try_unfold(reader, |mut reader| async move { Ok(reader.next().await?.map(|batch| (batch, reader))) }).fuse()
     }
 
-    /// Takes the next morsel or key range for one stream. The result is empty when all are taken.
-    fn take(&self) -> MorselRanges {
-        let next = self.next.fetch_add(1, Ordering::Relaxed);
-        match &self.spec.ordered {
-            Some(ranges) => ranges.range(next),
-            None => MorselRanges { strays: 0..0, in_order: next..self.morsels.len().min(next + 1) },
-        }
+    /// Takes the next morsel or key ranges for one stream, whose queue `taken` is empty. It stays empty when all are taken.
+    fn take(&self, taken: &mut VecDeque<TakenMorsel>) {
+        let Some(ranges) = &self.spec.ordered else {
+            let reached = self.next.fetch_add(1, Ordering::Relaxed);
+            taken.extend(self.morsels.get(reached).map(|morsel| TakenMorsel { morsel: morsel.clone(), reached, is_stray: false }));
+            return;
+        };
+        // Another stream may take ranges in between. That is harmless, because any consecutive ranges can be read together.
+        let count = ranges.count_to_take(self.next.load(Ordering::Relaxed), self.streams.load(Ordering::Relaxed));
+        let first = self.next.fetch_add(count, Ordering::Relaxed);
+        *taken = ranges.joined(first..first + count);
     }
 
     /// Takes the rows that any stream offers, so that a scan of few row groups keeps all its consumers busy to the end.
@@ -381,7 +385,7 @@ fn consecutive_ids(first: RowId, rows: usize) -> ArrayRef {
 struct Reader {
     scan: Arc<Scan>,
     /// The morsels (units of scan work, such as row groups) that this stream has claimed and not yet started.
-    taken: MorselRanges,
+    taken: VecDeque<TakenMorsel>,
     /// In an ordered scan, the out-of-order rows that are merged into the output.
     strays: Option<OutOfOrderRows>,
     /// Whether an ordered scan is currently reading rows that are out of key order and must be merged into its output.
@@ -419,15 +423,14 @@ impl Reader {
                 continue;
             }
             if self.taken.is_empty() {
-                self.taken = self.scan.take();
+                self.scan.take(&mut self.taken);
                 // The remaining strays sort before all rows of the range just taken.
                 if self.strays.as_ref().is_some_and(|strays| strays.len() > STRAYS_KEPT) {
                     self.finish()?;
                 }
             }
             let limit_reached = self.scan.spec.limit.is_some_and(|limit| self.scan.rows_given.load(Ordering::Relaxed) >= limit);
-            self.at_strays = !self.taken.strays.is_empty();
-            let Some(index) = self.taken.next().filter(|_| !limit_reached) else {
+            let Some(TakenMorsel { morsel, reached, is_stray }) = self.taken.pop_front().filter(|_| !limit_reached) else {
                 self.pending.extend(self.scan.take_offered());
                 if self.pending.is_empty() {
                     self.done = true;
@@ -435,7 +438,7 @@ impl Reader {
                 }
                 continue;
             };
-            let morsel = self.scan.morsels[index].clone();
+            self.at_strays = is_stray;
             // Prefetching looks up each page in the cache, which takes longer than pruning.
             if let Morsel::RowGroup { segment, row_group, part, .. } = &morsel
                 && self.scan.is_pruned(segment, *row_group)?
@@ -443,7 +446,7 @@ impl Reader {
                 ScanCounters::add(&self.scan.counters.row_groups_pruned, usize::from(part.is_first()));
                 continue;
             }
-            self.scan.look_ahead(index)?;
+            self.scan.look_ahead(reached)?;
             match morsel {
                 Morsel::RowGroup { segment, row_group, first_row, part } => {
                     self.row_group(&segment, row_group, first_row, part).await?;

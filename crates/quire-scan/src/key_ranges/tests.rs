@@ -303,6 +303,22 @@ fn strays_are_shared_out() {
 }
 
 #[test]
+fn a_stream_reads_each_source_of_strays_once_for_several_ranges() {
+    let groups: Vec<Row> = (0..40).map(|group| (10 * group, i64::from(10 * group + 9))).collect();
+    let mut segments = Segments::of(&groups);
+    segments.segments.push(vec![vec![(5, 0), (95, 0)]]);
+    segments.delta = vec![vec![(45, 0), (21, 0), (395, 0)]];
+    let ranges = segments.ranges(&segments.spec(&[])).unwrap();
+    let counts = [(1, 2), (2, 2), (8, 2), (20, 2), (39, 2), (2, 32), (40, 2)].map(|(first, streams)| ranges.count_to_take(first, streams));
+    assert_eq!(counts, [1, 4, 2, 1, 1, 1, 1]);
+    let taken = ranges.joined(2..6);
+    assert_eq!(taken.iter().map(|taken| taken.is_stray).collect::<Vec<_>>(), [true, true, false, false, false, false]);
+    assert!(matches!(&taken[0].morsel, Morsel::RowGroup { part, .. } if (part.from, part.below) == (Some(20), Some(60))));
+    assert!(matches!(&taken[1].morsel, Morsel::Rows { positions: Some(positions), .. } if positions.values().to_vec() == [1, 0]));
+    assert!(ranges.joined(40..41).is_empty());
+}
+
+#[test]
 fn ranges_need_sorted_segments_and_keys_that_are_there() {
     let segments = Segments::of(&[(1, 2), (2, 3), (3, 4), (4, 5)]);
     let check = |segments: &Segments, change: &dyn Fn(&mut ScanSpec)| {
