@@ -10,6 +10,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion_common::cast::as_boolean_array;
 use quire_segment::unpack;
+use quire_types::RowSet;
 use quire_vector::gather;
 
 use crate::packed_test::PackedTest;
@@ -122,6 +123,14 @@ impl Survivors {
             }
             form => form,
         }
+    }
+
+    /// Removes the deleted rows from the selection. `ids` has the id of each row of the range.
+    pub(crate) fn remove_deleted(&mut self, ids: &[i64], deleted: &RowSet) {
+        let is_sparse = 2 * self.count < self.range.len() || matches!(self.form, Form::Positions(_));
+        let positions = if is_sparse { self.positions() } else { None };
+        let selected: Option<Vec<i64>> = positions.map(|positions| positions.values().iter().map(|at| ids[*at as usize]).collect());
+        self.keep(deleted.absent_among(selected.as_deref().unwrap_or(ids)));
     }
 
     /// Narrows the selection to the rows in `passed`, which has a bit for each selected position or, before there are positions, for each

@@ -17,7 +17,7 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
-use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentId, SegmentMeta};
+use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, SegmentId, SegmentMeta};
 
 use crate::key_ranges::TakenMorsel;
 use crate::mask::{PredicateStatistics, Survivors, select};
@@ -313,6 +313,14 @@ impl Scan {
         Ok(())
     }
 
+    /// Whether a segment's rows are looked up among the deleted ones after the predicates, because a lookup of a stored row id costs more
+    /// than most predicates. A user's function must not see a deleted row.
+    fn looks_up_deletes_last(&self, segment: &SegmentMeta) -> bool {
+        matches!(segment.row_ids, RowIds::Column)
+            && !self.spec.predicates.iter().any(|predicate| predicate.calls_user_function)
+            && may_have_deletes(&self.deleted, segment)
+    }
+
     /// Returns the row ids of a row group.
     async fn all_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, first_row: u64) -> Result<ArrayRef, ScanError> {
         match implicit_first(segment, first_row) {
@@ -539,12 +547,20 @@ impl Reader {
             return Ok(());
         }
         let (rows, looked_at) = (segment.row_groups[row_group].rows as usize, wanted.len());
-        let undeleted = undeleted_rows(segment, row_group, first_row, &wanted, &scan.deleted, scan.source.as_ref()).await?;
+        let (mut ids, mut undeleted) = (None, None);
+        if scan.looks_up_deletes_last(segment) {
+            ids = Some(scan.source.row_ids(segment, row_group).await?);
+        } else {
+            undeleted = undeleted_rows(segment, row_group, first_row, &wanted, &scan.deleted, scan.source.as_ref()).await?;
+        }
         scan.read_filters(segment, row_group, &mut columns).await?;
         if scan.row_ids_filter {
             columns.insert(scan.spec.table.columns.len(), scan.all_ids(segment, row_group, first_row).await?);
         }
-        let mut survivors = self.select(wanted, undeleted, &columns)?;
+        let mut survivors = match ids {
+            Some(ids) => self.select_then_remove_deleted(wanted, &ids, &columns)?,
+            None => self.select(wanted, undeleted, &columns)?,
+        };
         let left = survivors.count();
         ScanCounters::add(&scan.counters.rows_scanned, looked_at);
         ScanCounters::add(&scan.counters.rows_filtered, looked_at - left);
@@ -577,6 +593,25 @@ impl Reader {
         columns: &HashMap<usize, ArrayRef>,
     ) -> Result<Survivors, ScanError> {
         select(&self.scan.conditions(columns), rows, undeleted, columns, &self.scan.spec, &self.scan.counters)
+    }
+
+    /// Evaluates the predicates on a range of a row group's rows, and removes the deleted ones from those that pass. `ids` has the ids of
+    /// the whole row group.
+    fn select_then_remove_deleted(
+        &self,
+        rows: Range<usize>,
+        ids: &ArrayRef,
+        columns: &HashMap<usize, ArrayRef>,
+    ) -> Result<Survivors, ScanError> {
+        let ids: &[i64] = &ids.as_primitive::<Int64Type>().values()[rows.clone()];
+        // An error on a deleted row must not count. An error on another row comes again without the deleted ones.
+        let Ok(mut survivors) = self.select(rows.clone(), None, columns) else {
+            return self.select(rows, Some(self.scan.deleted.absent_among(ids)), columns);
+        };
+        if survivors.count() > 0 {
+            survivors.remove_deleted(ids, &self.scan.deleted);
+        }
+        Ok(survivors)
     }
 
     /// Filters and outputs a batch of rows outside segments: all of them, or those at `positions`.

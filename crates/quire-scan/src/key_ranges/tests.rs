@@ -353,6 +353,18 @@ fn ranges_need_sorted_segments_and_keys_that_are_there() {
     }));
 }
 
+#[test]
+fn deleted_rows_with_stored_ids_neither_pass_nor_fail_a_predicate() {
+    let rows = vec![(1, 5), (2, 0), (3, 5), (4, 20), (5, 20), (6, 20), (7, 20), (8, 20)];
+    let quotient = Arc::new(BinaryExpr::new(lit(10_i64), Operator::Divide, Arc::new(Column::new("v", 1))));
+    let fails_on_zero: Arc<dyn PhysicalExpr> = Arc::new(BinaryExpr::new(quotient, Operator::Gt, lit(0_i64)));
+    let segments = Segments { segments: vec![vec![rows]], deleted: vec![1, 2], reordered: true, ..Segments::default() };
+    let keys = |filter: Arc<dyn PhysicalExpr>| segments.read(&[filter], false, 1, &[]).0[0].iter().map(|row| row.0).collect::<Vec<_>>();
+    assert_eq!(keys(fails_on_zero), [1]);
+    assert_eq!(keys(filter(&(1, Operator::Lt, 10))), [1]);
+    assert_eq!(keys(filter(&(1, Operator::GtEq, 5))), [1, 4, 5, 6, 7, 8]);
+}
+
 /// A comparison of a column with a number.
 type Test = (usize, Operator, i32);
 
