@@ -20,6 +20,8 @@ const DENSE_ABOVE: u64 = 256;
 const LOOKS_MAX: u32 = 64;
 /// The maximum number of row ids that are inserted into a chunk of a row id set one by one. For more ids a merge is faster.
 const INSERTED_MAX: u64 = 16;
+/// The most row ids that a chunk of a row id set notes beside an outdated bit array. Each commit that changes the chunk copies them.
+const ADDED_MAX: usize = 64;
 /// The number of chunks whose bit arrays a bulk lookup keeps at hand. They cover 16 million consecutive row ids.
 const CHUNKS_AT_HAND: usize = 256;
 
@@ -47,21 +49,37 @@ type Chunks = OrdMap<u64, Arc<Chunk>>;
 struct Chunk {
     ids: RoaringBitmap,
     /// A lazily built bit array over all possible ids of the chunk, cached for repeated scans.
-    words: OnceLock<Box<[u64]>>,
+    words: OnceLock<Arc<[u64]>>,
+    /// The bit array from before the last few insertions, from which the next one is built much faster than from `ids`.
+    outdated: Option<OutdatedWords>,
     /// The number of lookups in this chunk of row ids that were made before it had a cached bit array.
     looks: AtomicU32,
 }
 
-impl From<RoaringBitmap> for Chunk {
-    fn from(ids: RoaringBitmap) -> Chunk {
-        Chunk { ids, words: OnceLock::new(), looks: AtomicU32::new(0) }
+/// An earlier bit array of a chunk, with the ids that were inserted since.
+#[derive(Clone)]
+struct OutdatedWords {
+    words: Arc<[u64]>,
+    added: Vec<u32>,
+}
+
+impl From<Arc<[u64]>> for OutdatedWords {
+    fn from(words: Arc<[u64]>) -> OutdatedWords {
+        OutdatedWords { words, added: vec![] }
     }
 }
 
-/// A chunk is cloned in order to be changed, so the clone omits the cached bit array.
+impl From<RoaringBitmap> for Chunk {
+    fn from(ids: RoaringBitmap) -> Chunk {
+        Chunk { ids, words: OnceLock::new(), outdated: None, looks: AtomicU32::new(0) }
+    }
+}
+
+/// A chunk is cloned in order to be changed, so the clone has the cached bit array only as an outdated one.
 impl Clone for Chunk {
     fn clone(&self) -> Chunk {
-        self.ids.clone().into()
+        let outdated = self.words.get().cloned().map(OutdatedWords::from).or_else(|| self.outdated.clone());
+        Chunk { outdated, ..Chunk::from(self.ids.clone()) }
     }
 }
 
@@ -73,11 +91,16 @@ impl PartialEq for Chunk {
 
 impl Chunk {
     fn forget_words(&mut self) {
-        (self.words, self.looks) = Default::default();
+        (self.words, self.outdated, self.looks) = Default::default();
     }
 
     fn insert(&mut self, low: u32) -> bool {
+        let outdated = self.words.take().map(OutdatedWords::from).or_else(|| self.outdated.take());
         self.forget_words();
+        self.outdated = outdated.filter(|outdated| outdated.added.len() < ADDED_MAX);
+        if let Some(outdated) = &mut self.outdated {
+            outdated.added.push(low);
+        }
         self.ids.insert(low)
     }
 
@@ -91,9 +114,13 @@ impl Chunk {
 
     fn words(&self) -> &[u64] {
         self.words.get_or_init(|| {
-            let mut words = vec![0; (1 << CHUNK_BITS) / 64];
-            self.ids.iter().for_each(|low| words[low as usize / 64] |= 1 << (low % 64));
-            words.into_boxed_slice()
+            let mut words: Vec<u64> = self.outdated.as_ref().map_or_else(|| NO_WORDS.to_vec(), |outdated| outdated.words.to_vec());
+            let set = |low: u32| words[low as usize / 64] |= 1 << (low % 64);
+            match &self.outdated {
+                Some(outdated) => outdated.added.iter().copied().for_each(set),
+                None => self.ids.iter().for_each(set),
+            }
+            Arc::from(words)
         })
     }
 
@@ -405,6 +432,22 @@ mod tests {
     }
 
     proptest! {
+        /// The bit arrays are right after any number of insertions between two scans, whether or not a reader holds the earlier version.
+        #[test]
+        fn bit_arrays_follow_insertions(steps in prop::collection::vec((prop::collection::vec(0..2_000u64, 0..100), any::<bool>()), 1..8)) {
+            let ids: Vec<i64> = (0..2_000).collect();
+            let (mut set, mut versions) = (RowSet::default(), Vec::<RowSet>::new());
+            for (rows, is_held) in steps {
+                for row in rows {
+                    set.insert(RowId(row));
+                    versions.extend(is_held.then(|| set.clone()));
+                }
+                for version in versions.iter().take(3).chain([&set]) {
+                    prop_assert!(version.absent_among(&ids).iter().eq((0..2_000).map(|id| !version.contains(RowId(id)))));
+                }
+            }
+        }
+
         #[test]
         fn absent_are_the_others(
             // Few in a chunk and many.
