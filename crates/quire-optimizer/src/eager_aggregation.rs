@@ -16,6 +16,7 @@ mod partial;
 pub(crate) mod split;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod unique;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::{Estimator, TableStatistics, with_true_dependencies};
 use cost::CostAbove;
 use partial::Partial;
 use split::{DeferredCalls, Split};
+pub(crate) use totals::TotalsOfGroups;
 
 /// The fewest input batches for which splitting an aggregate into two groupings repays planning and starting the second.
 const BATCHES_MIN: f64 = 4.0;

@@ -15,7 +15,7 @@ use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::contains_expression;
 use crate::distinct_counts::DistinctCounts;
-use crate::eager_aggregation::EagerAggregation;
+use crate::eager_aggregation::{EagerAggregation, TotalsOfGroups};
 use crate::estimate::Estimator;
 use crate::excluded_branches::ExcludedBranches;
 use crate::existence_joins::ExistenceJoins;
@@ -66,12 +66,13 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     first.into_iter().chain(again).chain(own).chain(keys).chain(last).chain([existence, merged]).collect()
 }
 
-/// Adds the optimizer rules for distinct counts and eager aggregation, which split an aggregate into two steps. They must run after joins
-/// are ordered, and before other rules take the aggregates' arguments apart.
+/// Adds the optimizer rules that split an aggregate into two steps. They must run after joins are ordered, and before other rules take the
+/// aggregates' arguments apart.
 fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     let place = last.iter().position(|rule| rule.name() == "eliminate_group_by_constant").expect("DataFusion has this rule");
-    last.insert(place + 1, Arc::new(DistinctCounts::new(tables.clone())));
-    last.insert(place + 2, Arc::new(EagerAggregation::new(tables.clone())));
+    last.insert(place + 1, Arc::new(TotalsOfGroups(Estimator::new(tables.clone()))));
+    last.insert(place + 2, Arc::new(DistinctCounts::new(tables.clone())));
+    last.insert(place + 3, Arc::new(EagerAggregation::new(tables.clone())));
     last
 }
 

@@ -113,7 +113,7 @@ pub(crate) fn equalities(join: &Join) -> Vec<(usize, usize)> {
 }
 
 /// Returns the index of the column that `expr` refers to, looking through aliases.
-fn column_of(expr: &Expr, schema: &DFSchema) -> Option<usize> {
+pub(crate) fn column_of(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     match expr {
         Expr::Column(column) => resolve(column, schema),
         Expr::Alias(alias) => column_of(&alias.expr, schema),
