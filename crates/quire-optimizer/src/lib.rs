@@ -63,6 +63,7 @@ pub use security_barrier::{GuardPlanner, guarded, is_guard};
 mod barrier;
 mod conditions;
 mod cross_joins;
+mod dependent_keys;
 mod distinct_counts;
 mod eager_aggregation;
 mod empty_queries;

@@ -14,6 +14,7 @@ use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRul
 use quire_walk::{PlanWalk, Walk};
 
 use crate::contains::contains_expression;
+use crate::dependent_keys::DependentKeys;
 use crate::distinct_counts::DistinctCounts;
 use crate::eager_aggregation::{EagerAggregation, TotalsOfGroups};
 use crate::estimate::Estimator;
@@ -73,6 +74,7 @@ fn with_split_aggregates(mut last: Vec<Rule>, tables: &Arc<dyn TableStatistics>)
     last.insert(place + 1, Arc::new(TotalsOfGroups(Estimator::new(tables.clone()))));
     last.insert(place + 2, Arc::new(DistinctCounts::new(tables.clone())));
     last.insert(place + 3, Arc::new(EagerAggregation::new(tables.clone())));
+    last.insert(place + 4, Arc::new(DependentKeys(Estimator::new(tables.clone()))));
     last
 }
 
