@@ -12,15 +12,16 @@ use tokio_postgres::Client;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Statements that create 400,003 rows in two segments and four row groups, three rows per key. Key 119,999 has three in each segment;
-/// other keys span the border of two row groups.
+/// other keys span the border of two row groups. Each row has one or two partners in `weight`.
 const TABLE: &str = "CREATE TABLE line (ok int, ln int, v int, t text, PRIMARY KEY (ok, ln));
     INSERT INTO line SELECT i / 3, i % 3, i % 977, 'more than a view has room for: ' || i FROM generate_series(0, 359999) AS s(i);
-    INSERT INTO line SELECT i / 3, i % 3 + 10, i % 977, 'the same: ' || i FROM generate_series(359997, 399999) AS s(i)";
+    INSERT INTO line SELECT i / 3, i % 3 + 10, i % 977, 'the same: ' || i FROM generate_series(359997, 399999) AS s(i);
+    CREATE TABLE weight AS SELECT i % 977 AS v, i AS w FROM generate_series(0, 1200) AS s(i)";
 
 /// Whether a query must use ordered grouping when its table can be read in key order; `None` where estimates decide.
 type Expected = Option<bool>;
 
-const QUERIES: [(Expected, &str); 10] = [
+const QUERIES: [(Expected, &str); 11] = [
     (Some(true), "SELECT count(*), sum(length(m)), max(m), min(m) FROM (SELECT ok, max(t) AS m FROM line GROUP BY ok) q"),
     (
         Some(true),
@@ -30,6 +31,11 @@ const QUERIES: [(Expected, &str); 10] = [
     (Some(true), "SELECT count(*), sum(ok * s % 10007) FROM (SELECT ln, ok, max(v) AS s FROM line GROUP BY ln, ok) q"),
     (Some(true), "SELECT count(*), sum(ok) FROM (SELECT DISTINCT ok FROM line) q"),
     (Some(true), "SELECT ok, sum(v) AS s FROM line GROUP BY ok ORDER BY s DESC, ok LIMIT 20"),
+    (
+        Some(true),
+        "SELECT count(*), sum(ok * s % 10007)
+         FROM (SELECT ok, sum(line.v * w) AS s FROM line JOIN weight ON line.v = weight.v GROUP BY ok) q",
+    ),
     (None, "SELECT count(*), sum(ok * s % 10007) FROM (SELECT ok, sum(v) AS s FROM line WHERE v % 3 = 1 GROUP BY ok) q"),
     (
         None,

@@ -3,6 +3,7 @@
 //! DataFusion groups in two steps: each partition groups what it reads, and the results are repartitioned by a hash of the keys and grouped
 //! again. For millions of groups, that takes two hash tables that fit no cache. If a scan can return its rows in key order, with all rows
 //! of one key in one partition, a group is final as soon as the next key arrives. That takes one step and almost no hash table.
+//! The rows may pass inner joins on the way, as the probe side, whose order and partitions such a join keeps.
 //!
 //! The rows are the same, but they are partitioned differently. Where a node above may rely on hash partitioning, the rows are
 //! repartitioned again, above HAVING, which usually leaves few groups. This module lists the nodes that do not rely on it, and assumes that
@@ -14,7 +15,7 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
-use datafusion::common::Result;
+use datafusion::common::{JoinType, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::expressions::{Column, UnKnownColumn};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -22,6 +23,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -37,6 +39,9 @@ pub type LeafInOrder = Arc<dyn Fn(&dyn ExecutionPlan, usize) -> Result<Option<Ar
 
 /// The fewest estimated groups for streaming aggregation. With fewer, hash tables stay in a core's caches and order gains nothing.
 const GROUPS_MIN: usize = 100_000;
+/// The fewest estimated groups of joined rows for streaming aggregation, if there are at most two rows for each. A partial step then
+/// reduces nothing, and nearly every row would be inserted into two hash tables.
+const UNREDUCED_GROUPS_MIN: usize = 16_384;
 
 /// The physical rule that replaces a two-step hash aggregation by a streaming one over a sorted scan. It must run once plans have their
 /// final shape.
@@ -99,15 +104,21 @@ impl OrderedGrouping {
     /// Rewrites a two-step aggregation as one step over a sorted scan. Returns `None` for other nodes, and if that is impossible or does
     /// not pay off.
     fn grouped_in_order(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        let Some(partial) = two_steps(plan).filter(|partial| reads_leaf(partial.input())) else { return Ok(None) };
-        let expected = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new())?;
-        if expected.num_rows.get_value().is_none_or(|groups| *groups < GROUPS_MIN) {
+        let Some(partial) = two_steps(plan) else { return Ok(None) };
+        let is_joined = !reads_leaf(partial.input());
+        // Joined rows must have one key. With several they would be only partly sorted, and go to DataFusion's slower operator.
+        let may_pay = if is_joined { partial.group_expr().expr().len() == 1 } else { expected_rows(plan)? >= GROUPS_MIN };
+        if !may_pay {
             return Ok(None);
         }
         for (key, _) in partial.group_expr().expr() {
             // An expression over the column will not do: rows with one value of it may be in two partitions.
             let Some(column) = key.downcast_ref::<Column>() else { continue };
             let Some(input) = self.in_order(partial.input(), column.index())? else { continue };
+            // The statistics of joins are costly, so they are asked for last.
+            if is_joined && !has_many_groups(plan, partial.input())? {
+                return Ok(None);
+            }
             let grouped = AggregateExec::try_new(
                 AggregateMode::SinglePartitioned,
                 partial.group_expr().clone(),
@@ -127,6 +138,11 @@ impl OrderedGrouping {
 
     /// Rebuilds a chain of operators over a scan that is sorted by the given output column, if the scan supports that.
     fn in_order(&self, plan: &Arc<dyn ExecutionPlan>, column: usize) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+            let Some(column) = column_of_probe(join, column) else { return Ok(None) };
+            let Some(probe) = self.in_order(join.right(), column)? else { return Ok(None) };
+            return replace_children_if_necessary(plan.clone(), vec![self.rewrite(join.left(), true)?, probe]).map(Some);
+        }
         let children = plan.children();
         let [input] = children[..] else {
             return if children.is_empty() { (self.leaf_in_order)(plan.as_ref(), column) } else { Ok(None) };
@@ -135,6 +151,27 @@ impl OrderedGrouping {
         let Some(input) = self.in_order(input, column)? else { return Ok(None) };
         replace_children_if_necessary(plan.clone(), vec![input]).map(Some)
     }
+}
+
+/// Returns a plan's estimated row count, or 0 if it has none.
+fn expected_rows(plan: &Arc<dyn ExecutionPlan>) -> Result<usize> {
+    Ok(StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().copied().unwrap_or(0))
+}
+
+/// Whether an aggregation of joined rows has enough groups to gain by their order.
+fn has_many_groups(aggregation: &Arc<dyn ExecutionPlan>, input: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let groups = expected_rows(aggregation)?;
+    Ok(groups >= GROUPS_MIN || groups >= UNREDUCED_GROUPS_MIN && expected_rows(input)? <= 2 * groups)
+}
+
+/// Returns the probe column that is a join's output `column`, if the join keeps the order and the partitions of its probe side.
+fn column_of_probe(join: &HashJoinExec, column: usize) -> Option<usize> {
+    let keeps_order = *join.join_type() == JoinType::Inner && *join.partition_mode() == PartitionMode::CollectLeft;
+    let column = match &join.projection {
+        Some(kept) => *kept.get(column)?,
+        None => column,
+    };
+    column.checked_sub(join.left().schema().fields().len()).filter(|_| keeps_order && join.fetch().is_none())
 }
 
 /// Whether the partitioning is a hash of columns that all still exist, so that a node above can refer to it.
@@ -164,7 +201,7 @@ fn passes_on(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.is::<FilterExec>() || plan.is::<ProjectionExec>() || plan.is::<CooperativeExec>() || is_less_known(plan.as_ref())
 }
 
-/// Whether the plan is a leaf with only filters and projections above it. That is cheaper to check than the statistics of joins.
+/// Whether the plan is a leaf with only filters and projections above it.
 fn reads_leaf(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.children().into_iter().all(|input| passes_on(plan) && reads_leaf(input))
 }
