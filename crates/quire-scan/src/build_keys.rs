@@ -109,17 +109,26 @@ impl BuildKeys {
 
     /// Sets the bits of `keys`. For an out-of-range key, only records on which side it lies.
     fn set(&self, words: &[AtomicU64], keys: impl Iterator<Item = i64>) {
+        let add = |word: usize, bits: u64| {
+            if words[word].load(Ordering::Relaxed) & bits != bits {
+                words[word].fetch_or(bits, Ordering::Relaxed);
+            }
+        };
+        // An atomic write is slow, so consecutive keys of one word share it.
+        let (mut word, mut bits) = (0_usize, 0_u64);
         for key in keys {
             let place = place(key, self.base);
-            if place < self.numbers {
-                let (word, bit) = (&words[place / 64], 1 << (place % 64));
-                if word.load(Ordering::Relaxed) & bit == 0 {
-                    word.fetch_or(bit, Ordering::Relaxed);
-                }
-            } else {
+            if place >= self.numbers {
                 self.has_outside[usize::from(key > self.base)].store(true, Ordering::Relaxed);
+                continue;
             }
+            if place / 64 != word {
+                add(word, bits);
+                (word, bits) = (place / 64, 0);
+            }
+            bits |= 1 << (place % 64);
         }
+        add(word, bits);
     }
 
     /// Records that one partition of the build side has been read to its end.
@@ -158,7 +167,8 @@ impl BuildKeys {
         if let Some((min, max)) = self.gapless.get_or_init(|| self.gapless_range(words)) {
             return Some(values.between(*min, *max));
         }
-        let Some(table) = self.table(words, column.len()) else { return Some(values.among(self.base, words)) };
+        let table = if values.are_clustered() { None } else { self.table(words, column.len()) };
+        let Some(table) = table else { return Some(values.among(self.base, words)) };
         let rows = values.among_low_bits(table);
         if !self.has_outside.iter().any(|has| has.load(Ordering::Relaxed)) {
             return Some(rows);
@@ -262,8 +272,11 @@ mod tests {
             let keys = BuildKeys::between(-10, max, 1).unwrap();
             keys.insert(&ints(&[Some(-10), Some(7), None, Some(999), Some(-2000)]), |_| true);
             keys.end_of_part();
-            let rows = keys.rows(&ints(&(-10..1000).chain([-2000]).map(Some).collect::<Vec<_>>())).unwrap();
-            assert_eq!(rows.set_indices().collect::<Vec<_>>(), [0, 17, 1009, 1010]);
+            let mut values: Vec<Option<i32>> = (-10..1000).chain([-2000]).map(Some).collect();
+            assert_eq!(keys.rows(&ints(&values)).unwrap().set_indices().collect::<Vec<_>>(), [0, 17, 1009, 1010]);
+            assert!(keys.table.get().is_none(), "sorted values are looked up in the bitmap");
+            values.reverse();
+            assert_eq!(keys.rows(&ints(&values)).unwrap().set_indices().collect::<Vec<_>>(), [0, 1, 993, 1010]);
             assert_eq!(keys.table.get().is_some(), has_table);
         }
     }

@@ -8,6 +8,8 @@ use crate::integers::{Integers, of_any_width};
 
 /// The number of rows that are looked up in a bitmap together. In a sorted column of keys, so many rows mostly span less than one word.
 const BLOCK_ROWS: usize = 32;
+/// The number of blocks that are sampled to tell whether a column's values are close together.
+const SAMPLED_BLOCKS: usize = 8;
 
 impl Integers<'_> {
     /// Returns the mask of the rows whose value has its bit set in `bitmap`, where bit 0 stands for `base`. Values outside the bitmap are
@@ -17,12 +19,24 @@ impl Integers<'_> {
         BooleanBuffer::new(Buffer::from_vec(bits), 0, rows)
     }
 
+    /// Whether a sample shows that neighbouring rows have values close together, as the first column of a table's key has.
+    /// [`Integers::among`] then reads one word for many rows, and is faster than [`Integers::among_low_bits`].
+    pub fn are_clustered(self) -> bool {
+        of_any_width!(self, values => are_clustered(values))
+    }
+
     /// Returns the mask of the rows whose value's lowest bits are the index of a true entry of `table`, whose length must be a power of
     /// two. This is about twice as fast as [`Integers::among`] while the table stays in the cache of a core.
     pub fn among_low_bits(self, table: &[bool]) -> BooleanBuffer {
         let (bits, rows) = of_any_width!(self, values => (among_bytes(values, table), values.len()));
         BooleanBuffer::new(Buffer::from_vec(bits), 0, rows)
     }
+}
+
+fn are_clustered<T: Copy + Into<i64>>(values: &[T]) -> bool {
+    let (blocks, _) = values.as_chunks::<BLOCK_ROWS>();
+    let mut sample = blocks.iter().step_by(blocks.len() / SAMPLED_BLOCKS + 1);
+    !blocks.is_empty() && sample.all(|block| is_within_word(block, block[0].into()))
 }
 
 #[inline(always)]
