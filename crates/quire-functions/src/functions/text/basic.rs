@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, MAX_INLINE_VIEW_LEN, StringViewArray, make_view};
+use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
@@ -15,7 +16,7 @@ use quire_values::characters::{self, prefix_bytes};
 use super::regexp::{substring_by_pattern, substring_by_similar};
 use super::strings::occurrences;
 use super::text_search;
-use crate::functions::base::column_builders::{Row, int4s};
+use crate::functions::base::column_builders::{Row, check_cancelled, int4s};
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, ResultType, costly, each1, form, variadic};
 use crate::functions::base::prepared::PreparedTexts;
@@ -99,8 +100,32 @@ pub(crate) fn cut(text: &str, (skip, take): (usize, usize)) -> &str {
 
 fn substring(call: &Call) -> Result<ArrayRef> {
     let counts = (call.arrays.len() > 2).then(|| call.int4(2));
+    if let Some(counts) = counts
+        && let Some(parts) = short_parts(call, counts)?
+    {
+        return Ok(parts);
+    }
     let (texts, starts) = (call.text(0), call.int4(1));
     call.texts(call.strict(|row| Ok(Some(cut(texts.value(row), part(starts.value(row), counts.map(|c| c.value(row)))?)))))
+}
+
+/// Computes `substring` without a builder if no argument is NULL and every part fits in its view, as a code or a prefix does.
+fn short_parts(call: &Call, counts: &Int32Array) -> Result<Option<ArrayRef>> {
+    if call.arrays.iter().any(|argument| argument.null_count() > 0) {
+        return Ok(None);
+    }
+    let (texts, starts) = (call.text(0), call.int4(1));
+    let mut views: Vec<u128> = Vec::with_capacity(call.rows);
+    for row in 0..call.rows {
+        check_cancelled(row)?;
+        let text = cut(texts.value(row), part(starts.value(row), Some(counts.value(row))).map_err(sql_error)?);
+        if text.len() > MAX_INLINE_VIEW_LEN as usize {
+            return Ok(None);
+        }
+        views.push(make_view(text.as_bytes(), 0, 0));
+    }
+    call.room.take(size_of_val(views.as_slice())).map_err(sql_error)?;
+    Ok(Some(Arc::new(StringViewArray::try_new(views.into(), Vec::<Buffer>::new(), None)?)))
 }
 
 fn bytes_part(call: &Call) -> Result<ArrayRef> {
