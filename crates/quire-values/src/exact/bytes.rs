@@ -124,8 +124,6 @@ impl Decimal {
 
 /// The number of digit pairs that are computed at a time in a 64-bit word.
 const WORD_PAIRS: usize = 8;
-/// The maximum number of digit pairs of a 128-bit number, which come from three 64-bit words.
-const SHORT_PAIRS: usize = 3 * WORD_PAIRS;
 
 impl ShortNumeric {
     /// Decodes a stored numeric. Returns `None` unless it is finite and fits into 128 bits.
@@ -160,32 +158,35 @@ impl ShortNumeric {
         // A zero completes the last pair of an odd scale.
         let padding = self.scale % 2;
         let pairs = (digit_count(magnitude) + padding).div_ceil(2);
-        let mut bytes = [1 ^ turn; HEAD + SHORT_PAIRS + 1 + TAIL];
-        let (mut rest, mut word) = TENS[2 * WORD_PAIRS - padding].div_rem(magnitude);
-        word *= TENS[padding].value;
-        let mut word_end = HEAD + SHORT_PAIRS;
-        loop {
-            let (mut digits, mut at) = (word as u64, word_end);
-            while digits > 0 {
-                at -= 1;
-                bytes[at] = ((digits % 100) as u8 + 1) ^ turn;
-                digits /= 100;
-            }
-            if rest == 0 {
-                break;
-            }
-            (rest, word) = TENS[2 * WORD_PAIRS].div_rem(rest);
-            word_end -= WORD_PAIRS;
-        }
-        let (start, mut end) = (SHORT_PAIRS - pairs, HEAD + SHORT_PAIRS);
-        while bytes[end - 1] == (1 ^ turn) {
-            end -= 1;
-        }
         let [_, a, b, c] = ((WEIGHTS + pairs as i64 - self.scale.div_ceil(2) as i64) as u32).to_be_bytes();
-        (bytes[start], bytes[start + 1], bytes[start + 2]) = (a ^ turn, b ^ turn, c ^ turn);
-        (bytes[end], bytes[end + 1], bytes[end + 2]) = (turn, high, low);
-        out.extend_from_slice(&bytes[start..end + 1 + TAIL]);
+        out.extend_from_slice(&[a ^ turn, b ^ turn, c ^ turn]);
+        let (rest, last) = TENS[2 * WORD_PAIRS - padding].div_rem(magnitude);
+        let (first, middle) = if pairs > 2 * WORD_PAIRS { TENS[2 * WORD_PAIRS].div_rem(rest) } else { (0, rest) };
+        let words = [last as u64 * TENS[padding].value as u64, middle as u64, first as u64];
+        let mut end = out.len();
+        for (at, word) in words[..pairs.div_ceil(WORD_PAIRS)].iter().enumerate().rev() {
+            let (start, count) = (out.len(), WORD_PAIRS.min(pairs - at * WORD_PAIRS));
+            let digits = digit_pairs(*word) << (8 * (WORD_PAIRS - count));
+            // A whole word is appended and then cut, because a copy of a fixed length is one instruction.
+            let stored = (digits + u64::from_be_bytes([1; WORD_PAIRS])) ^ u64::from_be_bytes([turn; WORD_PAIRS]);
+            out.extend_from_slice(&stored.to_be_bytes());
+            out.truncate(start + count);
+            if digits != 0 {
+                end = start + WORD_PAIRS - digits.trailing_zeros() as usize / 8;
+            }
+        }
+        out.truncate(end);
+        out.extend_from_slice(&[turn, high, low]);
     }
+}
+
+/// Spreads a number below 10¹⁶ over the bytes of a word, two decimal digits in each. The number is split in halves, so that few steps
+/// wait for another and none branches.
+#[inline]
+fn digit_pairs(number: u64) -> u64 {
+    let two = |digits: u32| ((digits / 100) << 8) | (digits % 100);
+    let four = |digits: u32| u64::from((two(digits / 10_000) << 16) | two(digits % 10_000));
+    (four((number / 100_000_000) as u32) << 32) | four((number % 100_000_000) as u32)
 }
 
 /// Returns the sort key of a stored numeric: its bytes without the scale, which are the same for equal values.
