@@ -162,30 +162,35 @@ impl BufferedRows {
         self.headroom.free();
         self.reserved.resize(self.buffers.memory_usage() + size_of_val(entries.as_slice()));
         let schema = self.schema.clone();
+        let mut numbers: Vec<Option<usize>> = vec![None; self.batches.len()];
         let batches = stream::iter((0..entries.len()).step_by(batch_rows)).map(move |start| -> Result<RecordBatch> {
             let _timer = self.metrics.elapsed_compute().timer();
-            let batch = self.gather(&entries[start..entries.len().min(start + batch_rows)])?;
+            let batch = self.gather(&entries[start..entries.len().min(start + batch_rows)], &mut numbers)?;
             let batch = if entries.len() > batch_rows { unshared(batch)? } else { batch };
             Ok(batch.record_output(&self.metrics))
         });
         Box::pin(RecordBatchStreamAdapter::new(schema, batches))
     }
 
-    fn gather(&self, entries: &[Entry]) -> Result<RecordBatch> {
+    /// Copies the rows of some entries into a batch. `numbers` is scratch space with a `None` for each buffered batch, and is left so.
+    fn gather(&self, entries: &[Entry], numbers: &mut [Option<usize>]) -> Result<RecordBatch> {
         // `interleave` looks at each array that it is given. Were it given all batches, time would grow with the square of their number.
-        let (mut rows, mut used, mut numbers) = (Vec::with_capacity(entries.len()), vec![], foldhash::HashMap::default());
+        let (mut rows, mut used) = (Vec::with_capacity(entries.len()), Vec::<usize>::new());
         for entry in entries {
             let (piece, row) = order::position(*entry);
             let (batch, start) = self.origins[piece];
-            let number = *numbers.entry(batch).or_insert(used.len());
-            if number == used.len() {
-                used.push(&self.batches[batch]);
-            }
+            let number = *numbers[batch].get_or_insert_with(|| {
+                used.push(batch);
+                used.len() - 1
+            });
             rows.push((number, start + row));
+        }
+        for batch in &used {
+            numbers[*batch] = None;
         }
         let mut columns = Vec::with_capacity(self.schema.fields().len());
         for column in 0..self.schema.fields().len() {
-            let parts: Vec<&dyn Array> = used.iter().map(|batch| batch.column(column).as_ref()).collect();
+            let parts: Vec<&dyn Array> = used.iter().map(|batch| self.batches[*batch].column(column).as_ref()).collect();
             columns.push(interleave(&parts, &rows)?);
         }
         // A single batch keeps its own fields, as in DataFusion's sort.
