@@ -64,6 +64,9 @@ impl Accumulator {
         sum_overflow: fn() -> DataFusionError,
     ) -> Result<ArrayRef> {
         let slides = frame.start != Bound::Partition;
+        if !slides && frame.end == Bound::Rows(0) {
+            return self.running(aggregate, ty, places, argument, sum_overflow);
+        }
         let (mut results, mut valid) = (Vec::with_capacity(places.len()), Vec::with_capacity(places.len()));
         for place in places {
             if place.row == place.partition.start {
@@ -95,6 +98,40 @@ impl Accumulator {
             valid.push(aggregate == Aggregate::Count || self.count > 0);
         }
         argument.release_before(if slides { self.rows.start } else { self.rows.end }, None);
+        narrowed(results, valid, ty)
+    }
+
+    /// Computes a running aggregate, whose frames reach from the partition's first row to the current one. Each row adds just its own
+    /// value, so the loop needs no frames and keeps its state in registers.
+    fn running(
+        &mut self,
+        aggregate: Aggregate,
+        ty: &DataType,
+        places: &[RowPosition],
+        argument: &mut Backlog,
+        sum_overflow: fn() -> DataFusionError,
+    ) -> Result<ArrayRef> {
+        let (mut results, mut valid) = (Vec::with_capacity(places.len()), Vec::with_capacity(places.len()));
+        let (mut count, mut result) = (self.count, self.value);
+        for place in places {
+            if place.row == place.partition.start {
+                (count, result) = (0, 0);
+            }
+            if let Some(value) = self.entering.get(place.row, argument)? {
+                result = match aggregate {
+                    Aggregate::Count => result + 1,
+                    Aggregate::Sum => result.checked_add(value).ok_or_else(sum_overflow)?,
+                    _ if count == 0 => value,
+                    Aggregate::Min => result.min(value),
+                    Aggregate::Max => result.max(value),
+                };
+                count += 1;
+            }
+            results.push(result);
+            valid.push(aggregate == Aggregate::Count || count > 0);
+        }
+        (self.count, self.value) = (count, result);
+        argument.release_before(places.last().map_or(0, |place| place.row + 1), None);
         narrowed(results, valid, ty)
     }
 
