@@ -56,7 +56,14 @@ fn of_two(run: fn(&Call) -> Result<ArrayRef>) -> Form {
 }
 
 pub(crate) fn absolute() -> Form {
-    of_one(|call| call.exacts(each1(call.exact(0), |v| Ok(Some(v.absolute())))))
+    of_one(|call| {
+        let values = call.arrays[0].as_binary::<i64>();
+        let short = |row: usize| {
+            let value = ShortNumeric::read(values.value(row))?;
+            Some(ShortNumeric { unscaled: value.unscaled.checked_abs()?, ..value })
+        };
+        call.short_or_long(&short, &|row| Ok(Number::read(values.value(row)).absolute()))
+    })
 }
 
 pub(crate) fn sign() -> Form {
