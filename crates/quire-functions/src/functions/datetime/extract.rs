@@ -137,7 +137,25 @@ fn with_scale(part: i128, scale: u32) -> i128 {
     }
 }
 
+/// Extracts the hours or minutes of finite timestamps without a time zone in one loop. Returns `None` for any other call. The unit must be
+/// constant.
+fn hours_or_minutes(call: &Call) -> Option<Decimal128Array> {
+    if !matches!(call.arrays[1].data_type(), DataType::Timestamp(_, None)) {
+        return None;
+    }
+    let (unit, moments) = (Unit::parse(call.text(0).iter().next()??)?, call.micros(1));
+    match unit {
+        Unit::Hour | Unit::Minute if moments.values().iter().any(|micros| is_infinite(*micros)) => None,
+        Unit::Hour => Some(moments.unary(|micros| i128::from(micros.rem_euclid(DAY) / HOUR))),
+        Unit::Minute => Some(moments.unary(|micros| i128::from(micros.rem_euclid(HOUR) / (60 * SECOND)))),
+        _ => None,
+    }
+}
+
 fn decimals(call: &Call) -> Result<ArrayRef> {
+    if let Some(parts) = hours_or_minutes(call) {
+        return Ok(Arc::new(parts.with_data_type(call.returns.data_type().clone())));
+    }
     let scale = result_scale(call) as u32;
     let (_, parts, nulls) = millionths(call)?.into_parts();
     let mut parts: Vec<i128> = parts.into();
