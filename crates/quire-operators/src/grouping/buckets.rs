@@ -19,6 +19,7 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::aggregation::{Aggregation, Batches, Merger};
+use super::key_columns::compacted;
 use super::partial::{GroupStream, Groups, Reason};
 use crate::sort::check_cancelled;
 use spill::Spill;
@@ -182,12 +183,12 @@ impl Buckets {
     }
 }
 
-/// Gathers rows of a column and compacts its strings in the new order, so that a bucket's strings are adjacent.
+/// Gathers rows of a column and compacts its strings in the new order, so that a bucket's strings are adjacent or few.
 fn copied(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
     let taken = quire_vector::gather(column, rows)?;
     Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
-        (Some(texts), _) if !texts.data_buffers().is_empty() => Arc::new(texts.gc()),
-        (_, Some(bytes)) if !bytes.data_buffers().is_empty() => Arc::new(bytes.gc()),
+        (Some(texts), _) if !texts.data_buffers().is_empty() => Arc::new(compacted(texts)),
+        (_, Some(bytes)) if !bytes.data_buffers().is_empty() => Arc::new(compacted(bytes)),
         _ => taken,
     })
 }

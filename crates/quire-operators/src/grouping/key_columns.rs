@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayData, ArrayRef, AsArray, GenericByteViewBuilder, MAX_INLINE_VIEW_LEN, UInt32Array, make_array};
+use arrow::array::{
+    Array, ArrayData, ArrayRef, AsArray, GenericByteViewArray, GenericByteViewBuilder, MAX_INLINE_VIEW_LEN, UInt32Array, make_array,
+};
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::compute::{cast, take};
 use arrow::datatypes::{ArrowNativeType, BinaryViewType, ByteViewType, DataType, StringViewType};
@@ -165,6 +167,13 @@ fn head(view: u128) -> u128 {
     std::hint::select_unpredictable(is_long(view), u128::from(view as u64), view)
 }
 
+/// Copies long keys into a buffer of their own, unless the buffers that they point into take at most half as much memory, as those of a
+/// dictionary do. A buffer counts as at least one block, so that the buffers stay few.
+pub(super) fn compacted<T: ByteViewType>(keys: &GenericByteViewArray<T>) -> GenericByteViewArray<T> {
+    let held: usize = keys.data_buffers().iter().map(|buffer| buffer.capacity().max(buffer.len()).max(BLOCK_BYTES as usize)).sum();
+    if 2 * held <= keys.total_buffer_bytes_used() { keys.clone() } else { keys.gc() }
+}
+
 impl<T: ByteViewType> Views<T> {
     fn empty() -> Self {
         let values = GenericByteViewBuilder::new().with_fixed_block_size(BLOCK_BYTES);
@@ -195,7 +204,7 @@ impl<T: ByteViewType> KeyColumn for Views<T> {
             if self.shares_buffers && self.has_long {
                 return self.values.append_array(taken);
             }
-            return self.values.append_array(&taken.gc());
+            return self.values.append_array(&compacted(taken));
         }
         for (&row, &view) in rows.iter().zip(&self.seen[first..]) {
             if view == NULL_VIEW { self.values.append_null() } else { self.values.append_value(keys.value(row as usize)) }

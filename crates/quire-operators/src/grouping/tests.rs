@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, Decimal128Array, Int32Array, Int64Array, StringViewArray};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int32Array, Int64Array, StringViewArray};
 use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
@@ -207,6 +207,20 @@ fn keys_are_kept_whether_few_or_many_arrive_together() {
     let groups = table.find_or_insert(std::slice::from_ref(&keys), &hashes(std::slice::from_ref(&keys), 3000).unwrap()).unwrap();
     let stored = table.take().unwrap().0.remove(0);
     assert!(groups.iter().enumerate().all(|(row, group)| stored.slice(*group, 1).to_data() == keys.slice(row, 1).to_data()));
+}
+
+#[test]
+fn keys_share_only_buffers_that_are_smaller_than_a_copy() {
+    let texts = |count: u32| StringViewArray::from_iter_values((0..count).map(|key| format!("{key:40}"))).gc();
+    for (count, is_shared) in [(10, true), (5000, false)] {
+        let source = texts(count);
+        let keys = arrow::compute::take(&source, &Int32Array::from_iter_values((0..2000).map(|row| row % 10)), None).unwrap();
+        let mut table = Table::new(vec![DataType::Utf8View]);
+        table.append(std::slice::from_ref(&keys), &[7; 2000]).unwrap();
+        let stored = table.take().unwrap().0.remove(0);
+        assert_eq!(stored.to_data(), keys.to_data());
+        assert_eq!(stored.as_string_view().data_buffers()[0].ptr_eq(&source.data_buffers()[0]), is_shared);
+    }
 }
 
 #[test]
