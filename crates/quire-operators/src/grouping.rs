@@ -128,8 +128,11 @@ impl Kind {
         }
         let can_merge = keys.is_single() || *aggregate.mode() == AggregateMode::Partial && are_small;
         let is_unordered = aggregate.properties().output_ordering().is_none() && *aggregate.mode() != AggregateMode::PartialReduce;
-        let is_flat =
-            !aggregation::state_schema(aggregate)?.fields().iter().chain(schema.fields()).any(|field| field.data_type().is_nested());
+        let mut is_flat = true;
+        // The state of a DISTINCT count is a list of integers. Other nested states and results stay with DataFusion.
+        for function in functions.iter().filter(|function| !function.is_distinct()) {
+            is_flat &= !function.state_fields()?.iter().chain([&function.field()]).any(|field| field.data_type().is_nested());
+        }
         Ok((options.hashed && can_merge && is_unordered && is_flat && all_keys(key_columns::is_key)).then_some(Kind::Hash))
     }
 }

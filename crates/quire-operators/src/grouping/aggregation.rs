@@ -47,7 +47,7 @@ pub(super) struct Accumulators {
     pub(super) functions: Functions,
 }
 
-pub(super) fn state_schema(aggregate: &AggregateExec) -> Result<SchemaRef> {
+fn state_schema(aggregate: &AggregateExec) -> Result<SchemaRef> {
     if aggregate.mode().output_mode() == AggregateOutputMode::Partial {
         return Ok(aggregate.schema());
     }

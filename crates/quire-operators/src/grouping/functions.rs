@@ -120,12 +120,15 @@ impl Functions {
 
 /// Whether an aggregate function has one accumulator for all groups and takes rows in any order.
 pub(super) fn is_grouped(function: &AggregateFunctionExpr) -> bool {
-    !function.is_distinct() && function.order_bys().is_empty() && function.groups_accumulator_supported()
+    (!function.is_distinct() || function.fun().name() == "count")
+        && function.order_bys().is_empty()
+        && function.groups_accumulator_supported()
 }
 
 /// Whether an aggregate function keeps only a number or two for each group, whatever the rows and their order.
 pub(super) fn is_small(function: &AggregateFunctionExpr) -> bool {
     match function.fun().name() {
+        _ if function.is_distinct() => false,
         "count" | "sum" | "avg" | "bool_and" | "bool_or" | "bit_and" | "bit_or" | "bit_xor" => true,
         "min" | "max" => function.field().data_type().is_primitive(),
         _ => false,

@@ -33,13 +33,14 @@ const OPTIONS: GroupingOptions = GroupingOptions {
     overflow: || DataFusionError::Execution("overflow".into()),
 };
 
-const QUERIES: [&str; 11] = [
+const QUERIES: [&str; 12] = [
     "SELECT k, count(*), count(v), sum(n), max(s), sum(k) FILTER (WHERE v > 0) FROM t GROUP BY k",
     "SELECT s, k % 3, min(v), sum(n * (1 - k)), count(n + 1) FILTER (WHERE k < 5) FROM t GROUP BY 1, 2",
     "SELECT upper(s), nullif(s, 'a'), sum(length(s)), sum(CASE WHEN s = 'a' THEN n * 2 END) FROM t GROUP BY 1, 2",
     "SELECT DISTINCT v, n, k > 3, arrow_cast(s, 'Utf8'), arrow_cast(arrow_cast(s, 'Utf8'), 'LargeBinary') FROM t",
     "SELECT nullif(k % 2, 0), nullif(k % 3, 0), count(DISTINCT s) FROM t GROUP BY 1, 2",
     "SELECT count(*), count(s), sum(k + 1), sum(n * k + 2), sum(CASE WHEN v > 0 THEN k ELSE 7 END), sum(v::numeric(25, 1)) FROM t",
+    "SELECT s, count(DISTINCT k), count(DISTINCT v) FILTER (WHERE k > 0), count(k) FROM t GROUP BY s",
     "SELECT k, sum(n * 100000000000), sum(n) FROM t GROUP BY k",
     "SELECT s, k, v, count(*), sum(n), min(k) FROM t GROUP BY ROLLUP (s, k, v)",
     "SELECT s, k, sum(n), grouping(s, k) FROM t GROUP BY GROUPING SETS ((s), (k), (k), (), (k, s))",
