@@ -3,10 +3,11 @@
 //! One table of groups then replaces a set of values for each group. The other calls are [split](crate::eager_aggregation::split) between
 //! both steps. DataFusion's `single_distinct_aggregation_to_group_by` leaves out plain counts, FILTER and aliased calls.
 //! An aggregate whose DISTINCT calls have different arguments stays as it is. So does one with grouping sets, whose coarser groups
-//! would meet a value more than once.
+//! would meet a value more than once. Small groups with text keys [keep their sets](prefers_sets) too.
 
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::expr::{AggregateFunction, Alias};
@@ -20,6 +21,10 @@ use crate::{Estimator, TableStatistics, with_true_dependencies};
 
 /// The name prefix of the computed keys in the first of the two groupings that replace a DISTINCT aggregate.
 const KEY: &str = "quire:distinct_";
+/// The most estimated rows, in all and for an average group, whose distinct values are counted in sets. One group's set cannot spill, and
+/// large sets miss the processor's cache.
+const SET_ROWS_MAX: f64 = 500_000.0;
+const SET_ROWS_PER_GROUP_MAX: f64 = 64.0;
 
 /// The rule that computes DISTINCT aggregates as two groupings. `SET quire.eager_aggregation` switches it.
 #[derive(Debug)]
@@ -45,11 +50,27 @@ impl OptimizerRule for DistinctCounts {
         // A rewritten aggregate hands its schema to a projection, where no later rule would look for an untrue dependency.
         everywhere(with_true_dependencies(plan)?, &|node| match candidate(node) {
             Some((aggregate, value)) if self.estimator.estimate(&aggregate.input).rows >= rows_min(config) => {
-                in_two_steps(aggregate, value)
+                if prefers_sets(node, &self.estimator, config)? { Ok(None) } else { in_two_steps(aggregate, value) }
             }
             _ => Ok(None),
         })
     }
+}
+
+/// Whether a node only counts distinct integers in small groups with a text key. Two groupings would copy and compare that text for each
+/// value, whereas a set holds only the group's number.
+pub(crate) fn prefers_sets(node: &LogicalPlan, estimator: &Estimator, config: &dyn OptimizerConfig) -> Result<bool> {
+    let Some((aggregate, value)) = candidate(node) else { return Ok(false) };
+    let mut keys = aggregate.schema.fields().iter().take(aggregate.group_expr.len());
+    let are_counts = aggregate.aggr_expr.iter().all(|call| distinct_call(call).is_some_and(|call| call.func.name() == "count"));
+    if !are_counts || !keys.any(|key| *key.data_type() == DataType::Utf8View) {
+        return Ok(false);
+    }
+    let input = estimator.estimate(&aggregate.input);
+    let rows = input.rows;
+    Ok(value.get_type(aggregate.input.schema().as_ref())?.is_integer()
+        && (rows_min(config)..=SET_ROWS_MAX).contains(&rows)
+        && rows <= SET_ROWS_PER_GROUP_MAX * estimator.of_inputs(node, vec![input]).rows)
 }
 
 fn distinct_call(expr: &Expr) -> Option<&AggregateFunction> {

@@ -47,7 +47,7 @@ const PUSH_DOWN_FILTER: &str = "push_down_filter";
 
 /// Returns DataFusion's logical rules with Quire's among them. Both passes are in one list, for an optimizer with `max_passes = 1`.
 pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) -> Vec<Rule> {
-    let mut first: Vec<Rule> = defaults.into_iter().flat_map(on_true_grounds).map(in_our_terms).collect();
+    let mut first: Vec<Rule> = defaults.into_iter().flat_map(on_true_grounds).map(|rule| in_our_terms(rule, &tables)).collect();
     let place = first.iter().position(|rule| rule.name() == "eliminate_outer_join").expect("DataFusion has this rule");
     first.insert(place + 1, Arc::new(OuterJoins));
     let place = first.iter().position(|rule| rule.name() == PUSH_DOWN_FILTER).expect("DataFusion has this rule");
@@ -89,7 +89,7 @@ fn on_true_grounds(rule: Rule) -> impl Iterator<Item = Rule> {
     before.into_iter().chain([rule])
 }
 
-fn in_our_terms(rule: Rule) -> Rule {
+fn in_our_terms(rule: Rule, tables: &Arc<dyn TableStatistics>) -> Rule {
     match rule.name() {
         "simplify_expressions" => Arc::new(null_simplifications::NullSafeSimplifier(rule)),
         "decorrelate_lateral_join" => Arc::new(LateralJoins(rule)),
@@ -98,7 +98,7 @@ fn in_our_terms(rule: Rule) -> Rule {
         "eliminate_cross_join" => Arc::new(cross_joins::ListedJoins(rule)),
         "replace_distinct_aggregate" => Arc::new(distinct_on::PlainKeys(rule)),
         "propagate_empty_relation" => Arc::new(empty_queries::EmptyRelationsByPosition(rule)),
-        "single_distinct_aggregation_to_group_by" => Arc::new(single_distinct::ThroughAliases(rule)),
+        "single_distinct_aggregation_to_group_by" => Arc::new(single_distinct::ThroughAliases(rule, Estimator::new(tables.clone()))),
         PUSH_DOWN_FILTER => Arc::new(conditions::PushedConditions(rule)),
         _ => rule,
     }

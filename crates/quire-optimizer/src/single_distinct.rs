@@ -9,10 +9,13 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use quire_walk::Walk;
 
+use crate::Estimator;
+use crate::distinct_counts::prefers_sets;
+
 /// A wrapper around DataFusion's `SingleDistinctToGroupBy` that removes aliases from the aggregate calls first. The rule takes the result's
 /// names from the node's schema.
 #[derive(Debug)]
-pub(crate) struct ThroughAliases(pub(crate) Arc<dyn OptimizerRule + Send + Sync>);
+pub(crate) struct ThroughAliases(pub(crate) Arc<dyn OptimizerRule + Send + Sync>, pub(crate) Estimator);
 
 impl OptimizerRule for ThroughAliases {
     fn name(&self) -> &str {
@@ -35,6 +38,7 @@ impl OptimizerRule for ThroughAliases {
             *expr = std::mem::take(expr).unalias();
         }
         if !is_splittable(&bare.aggr_expr, &bare.group_expr)
+            || prefers_sets(&plan, &self.1, config)?
             || bare.group_expr.iter().zip(bare.schema.columns()).any(|(key, own)| key.try_as_col().is_some_and(|key| *key != own))
         {
             return Ok(Transformed::no(plan));
