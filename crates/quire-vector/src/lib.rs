@@ -35,6 +35,9 @@ pub use masks::{count, gather, positions, rows_of_entries, runs};
 mod numbers;
 pub use numbers::{Numbers, Operation};
 
+mod ranks;
+pub use ranks::RankedSet;
+
 mod sets;
 
 #[cfg(test)]

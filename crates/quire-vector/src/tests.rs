@@ -8,7 +8,7 @@ use arrow::compute::{cast, filter};
 use arrow::datatypes::{DataType, Int64Type};
 use proptest::prelude::*;
 
-use crate::{Integers, Numbers, Operation, count, gather, positions, rows_of_entries, runs};
+use crate::{Integers, Numbers, Operation, RankedSet, count, gather, positions, rows_of_entries, runs};
 
 /// Generates columns whose values have up to a random number of bits.
 fn column(rows: usize) -> impl Strategy<Value = Vec<Option<i64>>> {
@@ -106,4 +106,12 @@ proptest! {
         let expected: Vec<_> = pairs().zip(&mask).map(|((left, right), is_left)| if is_left { left } else { right }).collect();
         prop_assert_eq!(values(&ours.or(&mask, &other)), expected);
     }
+}
+
+#[test]
+fn a_ranked_set_numbers_the_values_within_its_range() {
+    let set = RankedSet::new(-10, 100, &[89, -10, 22, 21, 22, 90, -11, i64::MIN]);
+    assert_eq!(set.count(), 4);
+    assert_eq!(set.ranks(&[22, -10, 89, 21]), [2, 0, 3, 1]);
+    assert_eq!(set.ranks(&[-11, 0, 90, 1000, i64::MIN, i64::MAX]), [RankedSet::ABSENT; 6]);
 }
