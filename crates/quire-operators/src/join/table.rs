@@ -10,7 +10,7 @@ use arrow::buffer::NullBuffer;
 use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::MemoryReservation;
 use foldhash::quality::RandomState;
-use quire_vector::Integers;
+use quire_vector::{Integers, RankedSet};
 
 use crate::sort::check_cancelled;
 
@@ -25,6 +25,9 @@ const DIRECT_NUMBERS_PER_ROW_MAX: usize = 8;
 const RANKED_NUMBERS_PER_ROW_MAX: usize = 256;
 /// The number of rows that are inserted between two checks for cancellation: a few milliseconds of work.
 const CHECKED_ROWS: usize = 1 << 16;
+/// The number of rows whose slots are located together, before they are inserted. These slots fit in a core's first cache.
+const INSERTED_ROWS: usize = 128;
+const _: () = assert!(CHECKED_ROWS.is_multiple_of(INSERTED_ROWS), "the checks for cancellation fall between blocks of rows");
 /// The number of slots of a hash table that are brought into a core's first cache together, before they are searched.
 const PRELOADED_SLOTS: usize = 64;
 /// The odd factor that combines several key columns into one code. It is 2⁶⁴ divided by the golden ratio, which spreads similar keys.
@@ -45,8 +48,8 @@ pub(super) struct Table {
 enum Slots {
     /// The slot is the code's distance from `base`.
     Direct { base: i64 },
-    /// The slot is the number of lower codes, counted in a bitmap that starts at `base`. Probes in key order read it sequentially.
-    Ranked { base: i64, words: Vec<Word> },
+    /// The slot is the number of lower codes, counted in a bitmap. Probes in key order read it sequentially.
+    Ranked(RankedSet),
     /// The slot is found by linear probing.
     Hashed(HashedSlots),
 }
@@ -59,13 +62,6 @@ struct HashedSlots {
     /// A byte for each slot, in which every code whose search starts there sets one bit. The bytes are a twelfth of the table, so they
     /// reject most absent codes without a cache miss.
     marks: Vec<u8>,
-}
-
-/// A word of a bitmap of codes, with the number of set bits in the words before it.
-#[derive(Clone, Copy, Default)]
-struct Word {
-    bits: u32,
-    before: u32,
 }
 
 /// The codes of the keys of some rows. The code of a single column is its value.
@@ -86,23 +82,31 @@ impl Table {
         let (mut slots, count) = Slots::new(&codes, memory)?;
         let (mut firsts, mut nexts, mut distinct) = (vec![NONE; count], vec![], 0);
         // Rows are inserted from the last to the first, so that each chain is in input order.
-        for (row, code) in codes.values.iter().copied().enumerate().rev() {
-            if row.is_multiple_of(CHECKED_ROWS) {
+        for (index, block) in codes.values.chunks(INSERTED_ROWS).enumerate().rev() {
+            let first = index * INSERTED_ROWS;
+            if first.is_multiple_of(CHECKED_ROWS) {
                 check_cancelled()?;
             }
-            if !codes.is_valid(row) {
-                continue;
+            let starts = slots.starts(block, &firsts);
+            for at in (0..block.len()).rev() {
+                let row = first + at;
+                if !codes.is_valid(row) {
+                    continue;
+                }
+                let slot = match &mut slots {
+                    Slots::Direct { .. } | Slots::Ranked(_) => starts[at],
+                    Slots::Hashed(slots) => slots.insert(starts[at], block[at], &firsts),
+                };
+                let next = std::mem::replace(&mut firsts[slot], row as u32);
+                if next == NONE {
+                    distinct += 1;
+                    continue;
+                }
+                if nexts.is_empty() {
+                    nexts = vec![NONE; rows];
+                }
+                nexts[row] = next;
             }
-            let slot = slots.insert(code, &firsts);
-            let next = std::mem::replace(&mut firsts[slot], row as u32);
-            if next == NONE {
-                distinct += 1;
-                continue;
-            }
-            if nexts.is_empty() {
-                nexts = vec![NONE; rows];
-            }
-            nexts[row] = next;
         }
         memory.shrink((rows - nexts.len()) * size_of::<u32>());
         Ok(Table { slots, firsts, nexts, distinct })
@@ -128,10 +132,10 @@ impl Table {
     /// Returns, for each row of the key columns, the first build row with the same code, or `NONE`.
     pub(super) fn look_up(&self, keys: &[ArrayRef]) -> Vec<u32> {
         let (sought, firsts) = (Codes::of(keys), self.firsts.as_slice());
-        let (values, first) = (sought.values.iter().copied(), |slot: usize| firsts.get(slot).copied().unwrap_or(NONE));
+        let first = |slot: usize| firsts.get(slot).copied().unwrap_or(NONE);
         let mut found: Vec<u32> = match &self.slots {
-            Slots::Direct { base } => values.map(|code| first(distance(*base, code))).collect(),
-            Slots::Ranked { base, words } => values.map(|code| rank(words, distance(*base, code)).map_or(NONE, first)).collect(),
+            Slots::Direct { base } => sought.values.iter().map(|code| first(distance(*base, *code))).collect(),
+            Slots::Ranked(set) => set.ranks(&sought.values).into_iter().map(|rank| first(rank as usize)).collect(),
             Slots::Hashed(slots) => slots.look_up(&sought.values, firsts),
         };
         if let Some(nulls) = &sought.nulls {
@@ -154,17 +158,11 @@ impl Slots {
         if numbers <= DIRECT_NUMBERS_FREE.max(rows * DIRECT_NUMBERS_PER_ROW_MAX) && memory.try_grow(numbers * size_of::<u32>()).is_ok() {
             return Ok((Slots::Direct { base }, numbers));
         }
-        let words = numbers.div_ceil(32);
-        if numbers <= rows * RANKED_NUMBERS_PER_ROW_MAX && memory.try_grow(words * size_of::<Word>() + rows * size_of::<u32>()).is_ok() {
-            let (mut words, mut count) = (vec![Word::default(); words], 0);
-            for bit in codes.valid().map(|code| distance(base, code)) {
-                words[bit / 32].bits |= 1 << (bit % 32);
-            }
-            for word in &mut words {
-                word.before = count;
-                count += word.bits.count_ones();
-            }
-            return Ok((Slots::Ranked { base, words }, count as usize));
+        if numbers <= rows * RANKED_NUMBERS_PER_ROW_MAX && memory.try_grow(RankedSet::bytes(numbers) + rows * size_of::<u32>()).is_ok() {
+            // The arbitrary code of a key with a NULL may get a slot too, which stays free.
+            let set = RankedSet::new(base, numbers, &codes.values);
+            let count = set.count();
+            return Ok((Slots::Ranked(set), count));
         }
         // At least half of the slots stay free, so every search ends, and most end at once.
         let count = (2 * rows).next_power_of_two();
@@ -172,18 +170,19 @@ impl Slots {
         Ok((Slots::Hashed(HashedSlots { hasher: RandomState::default(), codes: vec![0; count], marks: vec![0; count] }), count))
     }
 
-    /// Returns the slot of a build row's code. The caller must then store a row in that slot of `firsts`.
-    #[inline]
-    fn insert(&mut self, code: i64, firsts: &[u32]) -> usize {
+    /// Returns the slot of each build row's code, or in a hash table the slot at which its search starts. A hash table also marks the
+    /// codes, and brings these slots into the cache. The result for a key with a NULL is arbitrary.
+    fn starts(&mut self, codes: &[i64], firsts: &[u32]) -> Vec<usize> {
         match self {
-            Slots::Direct { base } => distance(*base, code),
-            Slots::Ranked { base, words } => rank(words, distance(*base, code)).expect("the bitmap has the code of every build row"),
+            Slots::Direct { base } => {
+                let base = *base;
+                codes.iter().map(|code| distance(base, *code)).collect()
+            }
+            Slots::Ranked(set) => set.ranks(codes).into_iter().map(|rank| rank as usize).collect(),
             Slots::Hashed(slots) => {
-                let (start, mark) = slots.start(code);
-                let slot = slots.search(start, code, firsts);
-                slots.marks[start] |= mark;
-                slots.codes[slot] = code;
-                slot
+                let starts: Vec<usize> = codes.iter().map(|code| slots.mark(*code)).collect();
+                slots.preload(starts.iter().copied(), firsts);
+                starts
             }
         }
     }
@@ -195,19 +194,34 @@ fn distance(base: i64, code: i64) -> usize {
     code.wrapping_sub(base) as u64 as usize
 }
 
-/// Returns the number of set bits below a bit, or `None` if that bit is not set.
-#[inline]
-fn rank(words: &[Word], bit: usize) -> Option<usize> {
-    let (word, mask) = (words.get(bit / 32)?, 1_u32 << (bit % 32));
-    (word.bits & mask != 0).then(|| (word.before + (word.bits & (mask - 1)).count_ones()) as usize)
-}
-
 impl HashedSlots {
     /// Returns the slot at which the search for a code starts, and the code's bit in that slot's mark.
     #[inline]
     fn start(&self, code: i64) -> (usize, u8) {
         let hash = self.hasher.hash_one(code);
         (hash as usize & (self.codes.len() - 1), 1 << (hash >> 61))
+    }
+
+    /// Sets a code's bit in its mark, and returns the slot at which its search starts. A needless bit only costs a search.
+    #[inline]
+    fn mark(&mut self, code: i64) -> usize {
+        let (start, mark) = self.start(code);
+        self.marks[start] |= mark;
+        start
+    }
+
+    /// Brings slots into the cache. The cache misses of this loop overlap, whereas searches would wait for them one by one.
+    #[inline]
+    fn preload(&self, slots: impl Iterator<Item = usize>, firsts: &[u32]) {
+        std::hint::black_box(slots.fold(0_i64, |bits, slot| bits | self.codes[slot] | i64::from(firsts[slot])));
+    }
+
+    /// Returns the slot of a marked code, searching from `start` on. The caller must then store a row in that slot of `firsts`.
+    #[inline]
+    fn insert(&mut self, start: usize, code: i64, firsts: &[u32]) -> usize {
+        let slot = self.search(start, code, firsts);
+        self.codes[slot] = code;
+        slot
     }
 
     /// Returns the first slot from `slot` on that has the code or is free.
@@ -229,8 +243,7 @@ impl HashedSlots {
         }
         let mut found = vec![NONE; sought.len()];
         for rows in marked[..count].chunks(PRELOADED_SLOTS) {
-            // The cache misses of this loop overlap, whereas the searches would wait for them one by one.
-            std::hint::black_box(rows.iter().fold(0_i64, |bits, (_, start)| bits | self.codes[*start] | i64::from(firsts[*start])));
+            self.preload(rows.iter().map(|(_, start)| *start), firsts);
             for &(row, start) in rows {
                 found[row] = firsts[self.search(start, sought[row], firsts)];
             }

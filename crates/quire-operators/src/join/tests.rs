@@ -144,6 +144,17 @@ async fn many_keys_are_found_at_every_density() {
 }
 
 #[tokio::test]
+async fn null_keys_match_nothing_at_every_density() {
+    // The value under a NULL is zero, which is below the first range of keys and within the second.
+    for (step, lowest) in [(1, 1), (1, -500), (100, 1), (100, -500), (1 << 40, 1), (1 << 40, -500)] {
+        let right = with_keys((lowest..lowest + 1000).map(|key| key * step));
+        let mut left = right.clone();
+        left.iter_mut().step_by(4).for_each(|row| row.0 = None);
+        assert_eq!(compare(&left, &right, PLAIN, 64).await, 750);
+    }
+}
+
+#[tokio::test]
 async fn extreme_keys_and_empty_sides_are_joined() {
     let sides = [vec![], vec![(None, None, None)], with_keys([i64::MAX].into_iter()), with_keys([i64::MIN, 0, i64::MAX].into_iter())];
     for (left, right) in sides.iter().flat_map(|left| sides.iter().map(move |right| (left, right))) {
