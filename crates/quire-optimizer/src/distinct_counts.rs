@@ -16,13 +16,14 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use crate::eager_aggregation::rows_min;
 use crate::eager_aggregation::split::{self, DeferredCalls, Split, as_states, call_of, interned, is_bytewise, unaliased};
+use crate::estimate::column_of;
 use crate::rule::{contains, enabled, everywhere};
 use crate::{Estimator, TableStatistics, with_true_dependencies};
 
 /// The name prefix of the computed keys in the first of the two groupings that replace a DISTINCT aggregate.
 const KEY: &str = "quire:distinct_";
-/// The most estimated rows, in all and for an average group, whose distinct values are counted in sets. One group's set cannot spill, and
-/// large sets miss the processor's cache.
+/// The most estimated rows, in all and for an average group, whose distinct values are counted in sets. Large sets miss the processor's
+/// cache. One group's set cannot spill, so the first limit also holds for the values that the counted column has before any filter.
 const SET_ROWS_MAX: f64 = 500_000.0;
 const SET_ROWS_PER_GROUP_MAX: f64 = 64.0;
 
@@ -67,8 +68,11 @@ pub(crate) fn prefers_sets(node: &LogicalPlan, estimator: &Estimator, config: &d
         return Ok(false);
     }
     let input = estimator.estimate(&aggregate.input);
-    let rows = input.rows;
+    let (rows, counted) = (input.rows, column_of(value, aggregate.input.schema(), &input));
+    // Only a column of a table has bounds, and a number of values that is no guess.
     Ok(value.get_type(aggregate.input.schema().as_ref())?.is_integer()
+        && counted.max.is_some()
+        && counted.of_distinct <= SET_ROWS_MAX
         && (rows_min(config)..=SET_ROWS_MAX).contains(&rows)
         && rows <= SET_ROWS_PER_GROUP_MAX * estimator.of_inputs(node, vec![input]).rows)
 }
