@@ -20,7 +20,7 @@ use super::Group;
 
 /// The pause between appends to a follower that the majority does not need, as a multiple of its last append's duration. The pause is
 /// clamped, and its maximum is the most that a commit loses when another follower stalls.
-const PAUSE_APPENDS: u32 = 12;
+const PAUSE_APPENDS: u32 = 24;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// The number of entries in a Raft append from which the follower's next append is not delayed: the append is worth its cost, and the
