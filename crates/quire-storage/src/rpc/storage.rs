@@ -54,6 +54,7 @@ pub(crate) struct StorageService {
     guards: Guards,
     locks: LockService,
     watched: Arc<WatchedTables>,
+    commit_metrics: CommitMetrics,
     /// The shutdown signal, which ends the streaming calls.
     stopping: Shutdown,
 }
@@ -80,7 +81,7 @@ pub(crate) struct Guards {
 impl StorageService {
     pub(crate) fn new(replica: Arc<Replica>, guards: Guards, locks: LockService, stopping: Shutdown) -> StorageService {
         let decisions = Decisions::new(replica.clone(), guards.objects.clone(), guards.uploads.clone());
-        StorageService { replica, decisions, guards, locks, watched: Arc::default(), stopping }
+        StorageService { replica, decisions, guards, locks, watched: Arc::default(), commit_metrics: CommitMetrics::new(), stopping }
     }
 
     /// Waits until this node has applied the LSN.
@@ -347,22 +348,14 @@ impl v1::storage_server::Storage for StorageService {
         let (caller, wanted) = (request.caller, request.interest.take().map(|tables| (request.log_id.clone(), request.known_lsn, tables)));
         let result = self.certify(request).await;
         let seconds = clock::since(began).as_secs_f64();
-        let count = |label: &'static str, count: usize| {
-            metrics::counter!("quire_storage_commits_total", "outcome" => label).increment(count as u64)
-        };
-        metrics::histogram!("quire_storage_commit_seconds").record(seconds);
+        self.commit_metrics.seconds.record(seconds);
         match &result {
             Ok(answers) => {
-                metrics::histogram!("quire_storage_commits_per_request").record(answers.len() as f64);
-                for alike in answers.chunk_by(|a, b| label(a) == label(b)) {
-                    if let Some(label) = label(&alike[0]) {
-                        count(label, alike.len());
-                    }
-                }
+                self.commit_metrics.count(answers);
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, ?answers);
             }
             Err(status) => {
-                count("error", 1);
+                commits_total("error").increment(1);
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, outcome = ?status.code(), reason = status.message());
             }
         }
@@ -456,11 +449,37 @@ impl v1::storage_server::Storage for StorageService {
     }
 }
 
-fn label(answer: &Answer) -> Option<&'static str> {
-    match answer {
-        Answer::Decided(Outcome::Committed(_)) => Some("committed"),
-        Answer::Decided(outcome) if outcome.retryable() => Some("conflict"),
-        Answer::Decided(_) => Some("refused"),
-        Answer::Waits(_) => None,
+/// The metrics that nearly every commit request updates. They are resolved once, because a lookup hashes the name and takes a lock.
+#[derive(Clone)]
+struct CommitMetrics {
+    seconds: metrics::Histogram,
+    per_request: metrics::Histogram,
+    committed: metrics::Counter,
+}
+
+impl CommitMetrics {
+    fn new() -> CommitMetrics {
+        CommitMetrics {
+            seconds: metrics::histogram!("quire_storage_commit_seconds"),
+            per_request: metrics::histogram!("quire_storage_commits_per_request"),
+            committed: commits_total("committed"),
+        }
     }
+
+    /// Counts the answers to one request by their outcomes.
+    fn count(&self, answers: &[Answer]) {
+        self.per_request.record(answers.len() as f64);
+        for answer in answers {
+            match answer {
+                Answer::Decided(Outcome::Committed(_)) => self.committed.increment(1),
+                Answer::Decided(outcome) if outcome.retryable() => commits_total("conflict").increment(1),
+                Answer::Decided(_) => commits_total("refused").increment(1),
+                Answer::Waits(_) => {}
+            }
+        }
+    }
+}
+
+fn commits_total(outcome: &'static str) -> metrics::Counter {
+    metrics::counter!("quire_storage_commits_total", "outcome" => outcome)
 }
