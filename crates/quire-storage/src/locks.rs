@@ -6,6 +6,7 @@
 //! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes locally. A request that this mode
 //! blocks revokes it, and the node replies with the locks that it has granted. The locks on keys are [delegated](delegation) in the same way.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quire_types::{LockMode, LockName, RowSet, TableId};
@@ -306,18 +307,24 @@ impl LockTable {
     }
 
     fn remove_hold(&mut self, owner: OwnerId, held: (u64, LockName, LockMode)) {
-        self.remove_hold_unsettled(owner, held);
-        self.settle(held.1);
+        if self.remove_hold_unsettled(owner, held) {
+            self.settle(held.1);
+        }
     }
 
-    /// Removes a hold from its lock, and grants nothing to the lock's waiters yet.
-    fn remove_hold_unsettled(&mut self, owner: OwnerId, (mark, name, mode): (u64, LockName, LockMode)) {
-        if let Some(lock) = self.locks.get_mut(&name) {
-            lock.holds.retain(|hold| (hold.owner, hold.mark, hold.mode) != (owner, mark, mode));
-        }
+    /// Removes a hold from its lock, and grants nothing to the lock's waiters yet. Returns whether the lock has waiters.
+    fn remove_hold_unsettled(&mut self, owner: OwnerId, (mark, name, mode): (u64, LockName, LockMode)) -> bool {
         if let LockName::RowSet(table, number) = name {
             self.sets.remove(&(table, number));
         }
+        let Entry::Occupied(mut entry) = self.locks.entry(name) else { return false };
+        let lock = entry.get_mut();
+        lock.holds.retain(|hold| (hold.owner, hold.mark, hold.mode) != (owner, mark, mode));
+        let has_waiters = !lock.waits.is_empty();
+        if !has_waiters && lock.holds.is_empty() {
+            entry.remove();
+        }
+        has_waiters
     }
 
     /// Releases an owner's locks and removes the owner, as soon as it has no commit in flight.
