@@ -90,16 +90,30 @@ impl Write {
     }
 }
 
-/// Returns equivalent but cheaper writes. Between range deletions the keys are sorted, so that RocksDB inserts each beside the last. Only
-/// the last write of each key is kept, since every entry rewrites the log's position and a table's LSNs.
+/// Returns equivalent but cheaper writes. Between range deletions the writes are sorted by [`rank`], so that RocksDB inserts each beside
+/// the last. Of adjacent writes of one key only the last is kept, since every entry rewrites the log's position and a table's LSNs.
 pub(crate) fn in_order(mut writes: Vec<Write>) -> Vec<Write> {
     for between in writes.split_mut(|write| write.key().is_none()) {
-        // The last write of a key comes first, and stays.
-        between.reverse();
-        between.sort_by(|a, b| a.key().cmp(&b.key()));
+        // The sort is stable, so the writes of one key keep their order.
+        between.sort_by_cached_key(|write| write.key().map_or(0, |(family, key)| rank(family, key)));
     }
-    writes.dedup_by(|a, b| a.key().is_some() && a.key() == b.key());
+    writes.dedup_by(|later, kept| {
+        let overwrites = later.key().is_some() && later.key() == kept.key();
+        if overwrites {
+            std::mem::swap(later, kept);
+        }
+        overwrites
+    });
     writes
+}
+
+/// Returns a number that sorts like the family and the first 15 bytes of the key, and is much cheaper to compare and to move than a write.
+/// The rest of a commit's longer keys is an LSN or a row id, so those with the same rank already come in ascending order.
+fn rank(family: Family, key: &[u8]) -> u128 {
+    let (mut bytes, len) = ([0_u8; 16], key.len().min(15));
+    bytes[0] = family as u8;
+    bytes[1..][..len].copy_from_slice(&key[..len]);
+    u128::from_be_bytes(bytes)
 }
 
 /// Drops from a write batch each range deletion that a later one covers. These are common: once the log's window of recently written unique
@@ -495,13 +509,22 @@ mod tests {
         Ok(RocksStore::check(dir.path())?)
     }
 
+    #[test]
+    fn short_keys_are_sorted_and_written_once() {
+        let put = |key: u8, value: u8| Write::Put(Family::State, vec![key].into(), vec![value].into());
+        let writes = in_order(vec![put(2, 1), put(1, 2), put(2, 3), put(2, 4), put(1, 5)]);
+        assert_eq!(format!("{writes:?}"), format!("{:?}", [put(1, 5), put(2, 4)]));
+    }
+
     proptest! {
         #[test]
         fn writes_in_order_come_to_the_same(steps in prop::collection::vec((0..10, 0..2usize, 0..6u8, any::<u8>()), 0..40)) {
+            // The long keys all have the same rank.
+            let bytes = |key: u8| SmallBytes::from(if key < 3 { vec![key] } else { [vec![3; 15], vec![key]].concat() });
             let write = |(kind, family, key, value): (i32, usize, u8, u8)| match kind {
-                0 => Write::DeleteRange(FAMILIES[family], vec![key].into(), vec![key + 2].into()),
-                1 | 2 => Write::Delete(FAMILIES[family], vec![key].into()),
-                _ => Write::Put(FAMILIES[family], vec![key].into(), vec![value].into()),
+                0 => Write::DeleteRange(FAMILIES[family], bytes(key), bytes(key + 2)),
+                1 | 2 => Write::Delete(FAMILIES[family], bytes(key)),
+                _ => Write::Put(FAMILIES[family], bytes(key), vec![value].into()),
             };
             let writes: Vec<Write> = steps.into_iter().map(write).collect();
             let mut fewer = writes.clone();
