@@ -22,10 +22,13 @@ use crate::{Estimator, TableStatistics, with_true_dependencies};
 
 /// The name prefix of the computed keys in the first of the two groupings that replace a DISTINCT aggregate.
 const KEY: &str = "quire:distinct_";
-/// The most estimated rows, in all and for an average group, whose distinct values are counted in sets. Large sets miss the processor's
-/// cache. One group's set cannot spill, so the first limit also holds for the values that the counted column has before any filter.
+/// The most estimated rows whose distinct values are counted in sets. Large sets miss the processor's cache. One group's set cannot spill,
+/// so the limit also holds for the values that the counted column has before any filter.
 const SET_ROWS_MAX: f64 = 500_000.0;
-const SET_ROWS_PER_GROUP_MAX: f64 = 64.0;
+/// The most estimated rows of an average group whose distinct values are counted in a set. One thread merges all sets of a group, so there
+/// must be enough groups to share out: this leaves 128 at [`rows_min`] with batches of 8192 rows. The limit is generous because the
+/// estimator takes keys to be correlated, and so expects too few groups of independent ones: 1,260 for 150 × 25 × 8 values.
+const SET_ROWS_PER_GROUP_MAX: f64 = 256.0;
 
 /// The rule that computes DISTINCT aggregates as two groupings. `SET quire.eager_aggregation` switches it.
 #[derive(Debug)]
@@ -132,5 +135,44 @@ fn named(number: usize, key: Expr) -> Expr {
         Expr::Column(_) => key,
         Expr::Alias(alias) => Expr::Alias(Alias { relation: None, name, ..alias }),
         computed => computed.alias(name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow::datatypes::{DataType, Field, Schema};
+    use datafusion::common::stats::Precision;
+    use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
+    use datafusion::datasource::MemTable;
+
+    use crate::fixture::{FixedStatistics, context, optimized};
+
+    #[tokio::test]
+    async fn only_small_groups_keep_their_sets() {
+        let column = |distinct: usize| ColumnStatistics::new_unknown().with_distinct_count(Precision::Inexact(distinct));
+        let counted = ColumnStatistics { max_value: Precision::Inexact(ScalarValue::Int64(Some(10_000))), ..column(10_000) };
+        let column_statistics = vec![column(25), column(150), column(8), counted];
+        let statistics = Statistics { num_rows: Precision::Exact(120_000), total_byte_size: Precision::Absent, column_statistics };
+        let mut known = FixedStatistics::default();
+        known.0.insert("ta".to_string(), Arc::new(statistics));
+        let session = context(Arc::new(known), true);
+        let fields = vec![
+            Field::new("ta", DataType::Utf8View, false),
+            Field::new("tb", DataType::Utf8View, false),
+            Field::new("tc", DataType::Int64, false),
+            Field::new("tv", DataType::Int64, false),
+        ];
+        let table = MemTable::try_new(Arc::new(Schema::new(fields)), vec![vec![]]).expect("a schema");
+        session.register_table("t", Arc::new(table)).expect("a new name");
+        for (expected, query) in [
+            // The estimate is 95 rows for each group.
+            (1, "select ta, tb, tc, count(distinct tv) from t group by ta, tb, tc"),
+            (2, "select ta, count(distinct tv) from t group by ta"),
+        ] {
+            let plan = optimized(&session, query).await.to_string();
+            assert_eq!(plan.matches("Aggregate:").count(), expected, "{plan}");
+        }
     }
 }
