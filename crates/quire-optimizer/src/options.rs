@@ -18,7 +18,8 @@ extensions_options! {
         pub magic_sets: bool, default = true
         /// Whether a subplan that occurs twice in a query is computed once.
         pub shared_subplans: bool, default = true
-        /// Whether counts and sums without groups over the same filtered scan are computed together.
+        /// Whether counts and sums without groups over the same filtered scan are computed together, and a total over a join is
+        /// computed from that join's groups.
         pub merged_aggregates: bool, default = true
         /// Whether numerics whose values fit into 64 bits use 64-bit arithmetic.
         pub narrow_decimals: bool, default = true
@@ -30,7 +31,8 @@ extensions_options! {
         pub ordered_grouping: bool, default = true
         /// Whether consecutive groups, and groups of dictionary codes or dense integers, are identified without a hash table.
         pub direct_grouping: bool, default = true
-        /// Whether rows are grouped below joins, and DISTINCT aggregates are computed in two steps.
+        /// Whether rows are grouped below joins, DISTINCT aggregates are computed in two steps, and texts that a primary key determines
+        /// are fetched after grouping.
         pub eager_aggregation: bool, default = true
         /// Whether rows are grouped by Quire's own hash aggregation.
         pub hash_grouping: bool, default = true

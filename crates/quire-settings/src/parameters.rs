@@ -107,7 +107,12 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("quire.direct_joins", "on", Kind::Bool, "Hash joins on integers, dates and timestamps use Quire's own operator."),
     p("quire.direct_windows", "on", Kind::Bool, "Windows, the top rows of each group and sorts use Quire's own operators."),
     p("quire.distribute", "auto", Kind::OneOf(&["auto", "off", "always"]), "When a query runs on all compute nodes of its group."),
-    p("quire.eager_aggregation", "on", Kind::Bool, "Rows are grouped below joins, and DISTINCT aggregates in two steps."),
+    p(
+        "quire.eager_aggregation",
+        "on",
+        Kind::Bool,
+        "Rows are grouped below joins, DISTINCT aggregates in two steps, and texts that a primary key determines are fetched later.",
+    ),
     p("quire.explain_operators", "off", Kind::Bool, "EXPLAIN shows every operator of the engine, in the place of PostgreSQL's nodes."),
     p("quire.filtered_builds", "on", Kind::Bool, "Joins keep in memory the side that is smaller after other joins' keys filter it."),
     Parameter {
@@ -122,7 +127,12 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("quire.join_reordering", "on", Kind::Bool, "Joins run in the order of least estimated cost."),
     p("quire.late_columns", "on", Kind::Bool, "Columns that no sort key reads are computed after ORDER BY and LIMIT."),
     p("quire.magic_sets", "on", Kind::Bool, "Grouped subqueries compute only the keys that the outer query asks for."),
-    p("quire.merged_aggregates", "on", Kind::Bool, "Subqueries that count and sum the same rows of a table share one scan."),
+    p(
+        "quire.merged_aggregates",
+        "on",
+        Kind::Bool,
+        "Subqueries that count and sum the same rows of a table share one scan, and a total over a join is computed from its groups.",
+    ),
     p("quire.narrow_decimals", "on", Kind::Bool, "Numerics are calculated in 64 bits where they fit."),
     p("quire.ordered_grouping", "on", Kind::Bool, "Rows are grouped as they come if the table is stored in the key's order."),
     p(
