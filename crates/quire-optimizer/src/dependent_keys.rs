@@ -153,3 +153,44 @@ impl<'a> Lookup<'a> {
         Projection::try_new_with_schema(columns, Arc::new(LogicalPlan::Join(join)), aggregate.schema.clone()).map(LogicalPlan::Projection)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow::datatypes::{DataType, Field, Schema};
+    use datafusion::common::{Constraint, Constraints};
+    use datafusion::datasource::MemTable;
+
+    use super::LOOKUP;
+    use crate::OptimizerOptions;
+    use crate::fixture::{optimized, tpch};
+
+    #[tokio::test]
+    async fn two_texts_of_a_primary_key_are_looked_up() {
+        let session = tpch(true);
+        // The table gets the statistics of `customer`, whose first column has the same name.
+        let fields = vec![
+            Field::new("c_custkey", DataType::Int64, false),
+            Field::new("c_name", DataType::Utf8, true),
+            Field::new("c_nationkey", DataType::Int64, true),
+            Field::new("c_mktsegment", DataType::Utf8, true),
+        ];
+        let table = MemTable::try_new(Arc::new(Schema::new(fields)), vec![vec![]]).expect("a schema");
+        let key = Constraints::new_unverified(vec![Constraint::PrimaryKey(vec![0])]);
+        session.register_table("keyed", Arc::new(table.with_constraints(key))).expect("a new name");
+        for (table, keys, eager_aggregation, expected) in [
+            ("keyed", "c_custkey, c_name, c_mktsegment", true, true),
+            ("keyed", "c_custkey, c_name, c_mktsegment", false, false),
+            ("keyed", "c_custkey, c_name, c_nationkey", true, false),
+            ("customer", "c_custkey, c_name, c_mktsegment", true, false),
+        ] {
+            let options = OptimizerOptions { eager_aggregation, ..OptimizerOptions::default() };
+            session.state_ref().write().config_mut().options_mut().extensions.insert(options);
+            // Eager aggregation does not split `avg`, so the grouping stays above the join.
+            let query = format!("select {keys}, avg(o_totalprice) from {table}, orders where c_custkey = o_custkey group by {keys}");
+            let plan = optimized(&session, &query).await.to_string();
+            assert_eq!(plan.contains(LOOKUP), expected, "{query}\n{plan}");
+        }
+    }
+}

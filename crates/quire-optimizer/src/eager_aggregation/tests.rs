@@ -218,3 +218,22 @@ async fn estimates_decide() {
         assert_eq!(aggregates(&optimized(&session, query).await), expected, "{query}");
     }
 }
+
+#[tokio::test]
+async fn a_total_gets_the_grouping_of_the_same_join() -> Result<()> {
+    let star = session(&[vec![], vec![], vec![]], STAR, false)?;
+    for (total, merged_aggregates, expected) in [
+        ("select sum(fn) as whole from f, d where fa = da", true, 3),
+        ("select sum(fn) as whole from f, d where fa = da", false, 2),
+        ("select max(fn) as whole from f, d where fa = da", true, 2),
+        ("select sum(fn) as whole from f, d where fa = db", true, 2),
+    ] {
+        // Eager aggregation would add aggregates of its own.
+        let options = OptimizerOptions { merged_aggregates, eager_aggregation: false, ..OptimizerOptions::default() };
+        star.state_ref().write().config_mut().options_mut().extensions.insert(options);
+        let query = format!("select fb, s, whole from (select fb, sum(fn) as s from f, d where fa = da group by fb) g, ({total}) t");
+        let plan = optimized(&star, &query).await;
+        assert_eq!(aggregates(&plan), expected, "{query}\n{plan}");
+    }
+    Ok(())
+}
