@@ -17,6 +17,7 @@ use tonic::Status;
 use crate::client::{Inner, StorageClient};
 use crate::error::ClientError;
 use crate::leader::{FailedKind, LeaderCallError};
+use crate::lock_connection::Contention;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
 use crate::snapshot;
 use crate::transaction_locks::TransactionLocks;
@@ -37,6 +38,9 @@ const SHARED_MAX: usize = 256;
 const REQUESTS_MAX: usize = 1;
 /// The fewest commits that the last request must have carried for the next to wait for more (PostgreSQL's `commit_siblings`).
 const SIBLINGS_MIN: usize = 4;
+/// The fewest transactions that can run, for each that waits for a lock, with which a request still waits for more commits. With fewer, the
+/// rate depends on how soon locks are passed on.
+const RUNNING_PER_WAITER_MIN: usize = 2;
 /// The longest that a request waits for more commits (PostgreSQL's `commit_delay`).
 const DELAY_MAX: Duration = Duration::from_millis(2);
 /// The leader counts as congested while requests take this much longer than the fastest one did.
@@ -107,8 +111,16 @@ impl Pace {
         };
     }
 
-    fn delay(&self, queued: usize) -> Duration {
-        if queued >= self.wanted.min(SHARED_MAX) { Duration::ZERO } else { self.delay }
+    /// Returns how long the next request waits. A queued commit keeps its locks, so transactions that wait for locks may be unable to join
+    /// it. They are delayed only briefly, only if they are few, and only if the others can fill the request.
+    fn delay(&self, queued: usize, contention: Option<Contention>) -> Duration {
+        let wanted = self.wanted.min(SHARED_MAX);
+        match contention {
+            _ if queued >= wanted => Duration::ZERO,
+            None => self.delay,
+            Some(Contention { waiting, running }) if running >= wanted.max(RUNNING_PER_WAITER_MIN * waiting) => self.delay.min(DELAY_MAX),
+            Some(_) => Duration::ZERO,
+        }
     }
 }
 
@@ -223,10 +235,7 @@ impl Drop for SenderGuard {
 async fn send_waiting(inner: Arc<Inner>, log_id: String) {
     let mut sending = SenderGuard { inner: inner.clone(), ended: false };
     loop {
-        // Do not delay while transactions wait for locks: a queued commit keeps its locks, so they could not join it.
-        if !inner.locks.has_waiters() {
-            gather(&inner.commits).await;
-        }
+        gather(&inner.commits, inner.locks.contention()).await;
         let waiting = {
             let mut queue = inner.commits.queue.lock();
             if queue.waiting.is_empty() {
@@ -247,11 +256,11 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
 }
 
 /// Waits briefly for more commits to join the next request.
-async fn gather(commits: &Commits) {
+async fn gather(commits: &Commits, contention: Option<Contention>) {
     let gathered = commits.gathered.notified();
     let delay = {
         let queue = commits.queue.lock();
-        queue.pace.delay(queue.waiting.len())
+        queue.pace.delay(queue.waiting.len(), contention)
     };
     if !delay.is_zero() {
         // The queue is sent whether or not the wait timed out.
@@ -454,7 +463,16 @@ mod tests {
     fn delay(requests: &[(usize, u64, usize)], queued: usize) -> u128 {
         let mut pace = Pace::default();
         requests.iter().for_each(|&(carried, ms, queued)| pace.note(carried, Duration::from_millis(ms), queued));
-        pace.delay(queued).as_millis()
+        pace.delay(queued, None).as_millis()
+    }
+
+    #[test]
+    fn only_few_lock_waiters_are_delayed() {
+        let pace = Pace { wanted: 8, delay: CONGESTED_DELAY_MAX, ..Pace::default() };
+        let delay = |waiting, running| pace.delay(4, Some(Contention { waiting, running }));
+        assert_eq!(delay(6, 26), DELAY_MAX);
+        assert_eq!(delay(20, 12), Duration::ZERO, "a hot row");
+        assert_eq!(delay(1, 7), Duration::ZERO, "the others cannot fill the request");
     }
 
     #[test]

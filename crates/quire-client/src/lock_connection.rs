@@ -34,6 +34,13 @@ pub struct LostLocks {
     pub are_advisory: bool,
 }
 
+/// The numbers of this node's lock owners that wait for a lock, and that do not.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Contention {
+    pub(crate) waiting: usize,
+    pub(crate) running: usize,
+}
+
 struct LossHandler(Box<dyn Fn(LostLocks) + Send + Sync>);
 
 impl std::fmt::Debug for LossHandler {
@@ -320,6 +327,13 @@ impl LockConnections {
 
     pub(crate) fn has_waiters(&self) -> bool {
         Arc::strong_count(&self.waiters) > 1
+    }
+
+    /// Returns `None` if no transaction waits for a lock.
+    pub(crate) fn contention(&self) -> Option<Contention> {
+        let waiting = Arc::strong_count(&self.waiters) - 1;
+        let owners = || self.current.lock().as_ref().map_or(0, |connection| connection.owners.len());
+        (waiting > 0).then(|| Contention { waiting, running: owners().saturating_sub(waiting) })
     }
 
     /// Takes the queued lock operations, as the message to send with the next snapshot request.
