@@ -1,7 +1,7 @@
 //! Sends commits to the leader, and retries them until there is an answer. Concurrent commits share a request, and thus a log entry, a
 //! flush and a round trip between storage nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,11 +56,18 @@ pub(crate) struct Commits {
     queue: Mutex<Queue>,
     /// Notified when as many commits are queued as the next request waits for.
     gathered: Notify,
+    /// The histogram of commits per request. The handle is cached, because every request updates it.
+    per_request: OnceLock<metrics::Histogram>,
 }
 
 impl Default for Commits {
     fn default() -> Commits {
-        Commits { large: ByteQueue::new(LARGE_IN_FLIGHT_BYTES_MAX), queue: Mutex::default(), gathered: Notify::new() }
+        Commits {
+            large: ByteQueue::new(LARGE_IN_FLIGHT_BYTES_MAX),
+            queue: Mutex::default(),
+            gathered: Notify::new(),
+            per_request: OnceLock::new(),
+        }
     }
 }
 
@@ -248,7 +255,7 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
             queue.waiting.drain(..count).collect::<Vec<_>>()
         };
         let (count, began) = (waiting.len(), clock::now());
-        metrics::histogram!("quire_client_commits_per_request").record(count as f64);
+        inner.commits.per_request.get_or_init(|| metrics::histogram!("quire_client_commits_per_request")).record(count as f64);
         Box::pin(send_together(&inner, &log_id, waiting)).await;
         let queue = &mut *inner.commits.queue.lock();
         queue.pace.note(count, clock::since(began), queue.waiting.len());
