@@ -130,14 +130,32 @@ impl Connection {
         self.owners.get_mut(&number).into_iter().for_each(|owner| owner.add(name, mode, Grant { mark, is_local: true }));
     }
 
+    /// Whether the node may grant an owner `wanted` of `locks` under the savepoint `mark`, if they are free.
+    fn may_grant(&self, number: u64, mark: u64, locks: &[Lock], wanted: usize) -> bool {
+        let Some(owner) = self.owners.get(&number) else { return false };
+        let is_small = self.owners.len() <= OWNERS_MAX && owner.held.len() + wanted <= HELD_MAX;
+        // A key that was reserved before a savepoint must keep its earlier number.
+        let is_reserved = mark > 0 && locks.iter().any(|(name, _)| owner.reserved.has_any(*name));
+        self.delegation.is_held && is_small && !is_reserved
+    }
+
+    /// Grants all of `locks` if they are free keys. Otherwise returns false and changes nothing.
+    pub(crate) fn take_free_keys(&mut self, number: u64, mark: u64, locks: &[Lock]) -> bool {
+        let is_free = |lock: &Lock| is_key(lock) && matches!(self.verdict(number, *lock), Verdict::Free);
+        if !self.may_grant(number, mark, locks, locks.len()) || !locks.iter().all(is_free) {
+            return false;
+        }
+        self.delegation.is_used = true;
+        self.owners.get_mut(&number).into_iter().for_each(|owner| owner.is_unreported = true);
+        locks.iter().for_each(|lock| self.grant_key(number, *lock, mark));
+        true
+    }
+
     /// Answers a request for `locks` as the leader would, for as many of them as the node can. Returns `None` if the leader must answer.
     pub(crate) fn take_keys(&mut self, take: &v1::TakeLocks, locks: &[Lock]) -> Option<v1::LockAnswer> {
         let (number, policy) = (take.owner?.number, take.policy());
         let wanted = if policy == Policy::Skip { locks.len().min(take.enough as usize) } else { locks.len() };
-        let is_small = self.owners.len() <= OWNERS_MAX && self.owners.get(&number)?.held.len() + wanted <= HELD_MAX;
-        // A key that was reserved before a savepoint must keep its earlier number.
-        let is_reserved = |owner: &Owner| take.mark > 0 && locks.iter().any(|(name, _)| owner.reserved.has_any(*name));
-        if !self.delegation.is_held || !is_small || policy == Policy::Outwait || self.owners.get(&number).is_some_and(is_reserved) {
+        if policy == Policy::Outwait || !self.may_grant(number, take.mark, locks, wanted) {
             return None;
         }
         self.delegation.is_used = true;

@@ -217,6 +217,21 @@ impl TransactionLocks {
         self.with(|connection| wanted.iter().try_fold(Lsn(0), |since, lock| Some(since.max(self.take_locally(connection, lock)?))))?
     }
 
+    /// Acquires locks without a request, if the missing ones are keys that are free and delegated to this node. Otherwise returns false and
+    /// acquires no key. Only a snapshot that is taken after this call is sure to include the commits of the earlier holders.
+    pub fn take_free_keys(&self, wanted: &[WantedLock]) -> bool {
+        let Ok(_asking) = self.asking.try_lock() else { return false };
+        let is_taken = self.with(|connection| {
+            if !connection.is_attached || !connection.has_keys() {
+                return false;
+            }
+            let places = self.missing(connection, wanted, &mut AcquiredLocks::default(), IfLocked::Wait);
+            let locks: Vec<_> = places.into_iter().map(|place| (wanted[place].name, wanted[place].mode)).collect();
+            connection.take_free_keys(self.wire.number, self.mark(), &locks)
+        });
+        is_taken.unwrap_or(false)
+    }
+
     fn take_locally(&self, connection: &mut Connection, lock: &WantedLock) -> Option<Lsn> {
         let cached = match lock.name {
             LockName::Table(table) if lock.mode.is_weak() => connection.cached.get(&table).copied(),

@@ -114,6 +114,18 @@ fn a_key_goes_to_its_waiters_in_their_order_without_a_message() {
 }
 
 #[test]
+fn free_keys_are_granted_all_or_none_and_reported() {
+    let mut node = Node::new();
+    node.hold(1, key(7, Update));
+    let take = |locks: &[Lock]| node.with(|connection, _| connection.take_free_keys(2, 0, locks));
+    assert!(!take(&[key(6, Delete), key(7, Update)]));
+    assert!(!take(&[key(6, Delete), (LockName::Table(TableId(1)), LockMode::Share)]));
+    assert!(take(&[key(8, Update)]));
+    assert_eq!(text(&node.revoked()), "1 Skip [Update], 2 Skip [Update], surrender 0");
+    assert!(!take(&[key(9, Update)]));
+}
+
+#[test]
 fn a_waiter_outlasts_all_holders_of_a_shared_mode() {
     let mut node = Node::new();
     node.hold(1, key(7, ForKeyShare));

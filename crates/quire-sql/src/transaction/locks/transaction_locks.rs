@@ -252,10 +252,8 @@ impl Locks {
         let skips = if let IfLocked::Skip { enough } = if_locked { Some(enough) } else { None };
         let done = skips.unwrap_or(usize::MAX).min(wanted.len());
         let Some(held) = self.0.as_ref().filter(|_| done > 0) else { return Ok(AcquiredLocks { done, ..AcquiredLocks::default() }) };
-        if skips.is_none()
-            && if_locked != IfLocked::Outwait
-            && let Some(since) = held.owner.take_at_once(wanted)
-        {
+        let takes_all = skips.is_none() && if_locked != IfLocked::Outwait;
+        if takes_all && let Some(since) = held.owner.take_at_once(wanted) {
             held.locker.client.known_view().filter(|_| since > seen).into_iter().for_each(|view| held.note_view(view));
             return Ok(AcquiredLocks { done, since, ..AcquiredLocks::default() });
         }
@@ -265,6 +263,16 @@ impl Locks {
             // The locks on generated keys go with this request.
             self.reserve_drawn_keys();
             self.take_postponed().await?;
+        }
+        if takes_all && held.owner.take_free_keys(wanted) {
+            // The lease is tested after the grant, because an earlier holder may have committed just before it.
+            let view = match held.locker.client.leased_view() {
+                Some(view) => view,
+                None => Box::pin(held.locker.client.ask_leader()).await.map_err(client_error)?,
+            };
+            let since = view.lsn;
+            held.note_view(view);
+            return Ok(AcquiredLocks { done, since, has_asked: true, ..AcquiredLocks::default() });
         }
         Box::pin(held.ask_with_view(Request::Named(wanted), if_locked, None)).await
     }
