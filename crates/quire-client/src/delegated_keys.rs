@@ -69,7 +69,7 @@ impl Owner {
     /// Tells whether this owner keeps another transaction from a key.
     fn verdict(&self, (name, mode): Lock) -> Verdict {
         let (number, table) = (self.wire.number, name.table().map(|table| table.0));
-        if self.held.range(Owner::modes(name)).any(|((_, held), _)| mode.waits_for(*held)) {
+        if self.blocks(name, mode) {
             return Verdict::Held(number);
         }
         let is_asking_for_set = self.asking.iter().any(|(asked, _)| matches!(asked, LockName::RowSet(of, _) if Some(of.0) == table));
@@ -124,6 +124,13 @@ impl Connection {
         let is_upgrade = || self.owners.get(&number).is_some_and(|owner| owner.held.range(Owner::modes(lock.0)).next().is_some());
         // The other owner may be waiting for this one.
         if matches!(verdict, Verdict::Unsettled(_)) && is_upgrade() { Verdict::Unknown } else { verdict }
+    }
+
+    /// Returns the verdict for a waiter. It looks first at the owner that has just been granted a key, which is usually the same key.
+    fn verdict_after(&self, holder: Option<u64>, waiter: &Waiter) -> Verdict {
+        let (name, mode) = waiter.lock;
+        let blocks = |holder: &u64| *holder != waiter.owner && self.owners.get(holder).is_some_and(|owner| owner.blocks(name, mode));
+        holder.filter(blocks).map_or_else(|| self.verdict(waiter.owner, waiter.lock), Verdict::Held)
     }
 
     fn grant_key(&mut self, number: u64, (name, mode): Lock, mark: u64) {
@@ -191,12 +198,13 @@ impl Connection {
 
     /// Tries again the locks of those that wait for an owner, after the owner has released locks or its request has ended.
     pub(crate) fn wake_waiters_for(&mut self, blocker: u64) {
-        let mut place = 0;
+        let (mut place, mut holder) = (0, None);
         while let Some(waiter) = self.delegation.waiters.get(place) {
-            match (waiter.blocker == blocker).then(|| self.verdict(waiter.owner, waiter.lock)) {
+            match (waiter.blocker == blocker).then(|| self.verdict_after(holder, waiter)) {
                 Some(Verdict::Free) => {
                     let Waiter { owner, lock, take, .. } = self.delegation.waiters.remove(place);
                     self.grant_key(owner, lock, take.mark);
+                    holder = Some(owner);
                     let answer = v1::LockAnswer { request: take.request, ..Default::default() };
                     // A caller that gave up keeps the lock, as if the leader had granted it.
                     let _gone = self.events.remove(&take.request).map(|caller| caller.send((answer, None)));

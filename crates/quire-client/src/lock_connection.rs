@@ -97,6 +97,8 @@ pub(crate) struct Connection {
 pub(crate) struct Owner {
     pub(crate) wire: v1::LockOwner,
     pub(crate) held: BTreeMap<(LockName, LockMode), Grant>,
+    /// A Bloom filter of the names that were ever in `held`. A grant looks at every transaction, and this spares it most searches.
+    name_bits: u64,
     /// The transaction's held locks in the order of their savepoint numbers. Some may have been released already.
     pub(crate) order: Vec<(u64, LockName, LockMode)>,
     /// Whether the leader knows the transaction and must be told of its end.
@@ -169,6 +171,7 @@ impl Owner {
         Owner {
             wire,
             held: BTreeMap::new(),
+            name_bits: 0,
             order: vec![],
             is_remote: false,
             was_surrendered: false,
@@ -197,7 +200,18 @@ impl Owner {
         self.held.range(Owner::modes(name)).any(|((_, held), _)| held.covers(mode))
     }
 
+    /// Whether the transaction holds the lock in a mode that `mode` waits for.
+    pub(crate) fn blocks(&self, name: LockName, mode: LockMode) -> bool {
+        self.name_bits & Owner::bit(name) != 0 && self.held.range(Owner::modes(name)).any(|((_, held), _)| mode.waits_for(*held))
+    }
+
+    /// Returns a name's bit in the filter. All names but keys share one.
+    fn bit(name: LockName) -> u64 {
+        if let LockName::Key(_, hash) = name { 1 << (hash % u64::from(u64::BITS)) } else { 1 }
+    }
+
     pub(crate) fn add(&mut self, name: LockName, mode: LockMode, grant: Grant) {
+        self.name_bits |= Owner::bit(name);
         self.held.entry((name, mode)).or_insert_with(|| {
             self.order.push((grant.mark, name, mode));
             grant
