@@ -1,6 +1,5 @@
 //! A transaction's uncommitted writes to each table.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow::compute::concat_batches;
@@ -361,9 +360,12 @@ impl PendingWrite {
     }
 }
 
-/// A transaction's pending writes to all tables. Clones share them, copy-on-write.
+/// A transaction's pending writes to all tables, sorted by table id. Clones share them, copy-on-write. Statements copy and walk the few
+/// entries far more often than they add one, which a vector does faster than a tree.
 #[derive(Clone, Default)]
-pub(crate) struct Writes(Option<Arc<BTreeMap<TableId, Arc<PendingWrite>>>>);
+pub(crate) struct Writes(Option<Arc<Vec<TableEntry>>>);
+
+type TableEntry = (TableId, Arc<PendingWrite>);
 
 impl Writes {
     /// Returns the transaction's uncommitted rows in a table.
@@ -374,12 +376,12 @@ impl Writes {
 
     #[inline]
     pub(crate) fn of(&self, table: TableId) -> Option<&PendingWrite> {
-        self.0.as_ref()?.get(&table).map(Arc::as_ref)
+        self.place(table).ok().map(|place| self.tables()[place].1.as_ref())
     }
 
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.as_ref().is_none_or(|writes| writes.is_empty())
+        self.tables().is_empty()
     }
 
     /// Whether the transaction has deleted or replaced a row.
@@ -390,19 +392,52 @@ impl Writes {
 
     #[inline]
     pub(super) fn iter(&self) -> impl Iterator<Item = (&TableId, &PendingWrite)> {
-        self.0.iter().flat_map(|writes| writes.iter()).map(|(table, write)| (table, write.as_ref()))
+        self.tables().iter().map(|(table, write)| (table, write.as_ref()))
     }
 
-    pub(super) fn tables_mut(&mut self) -> &mut BTreeMap<TableId, Arc<PendingWrite>> {
+    #[inline]
+    fn tables(&self) -> &[TableEntry] {
+        self.0.as_deref().map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Returns the index of a table's entry, or as an error the index at which it belongs.
+    #[inline]
+    fn place(&self, table: TableId) -> Result<usize, usize> {
+        self.tables().binary_search_by_key(&table, |(id, _)| *id)
+    }
+
+    fn tables_mut(&mut self) -> &mut Vec<TableEntry> {
         Arc::make_mut(self.0.get_or_insert_default())
     }
 
     pub(super) fn get_mut(&mut self, table: TableId) -> Option<&mut PendingWrite> {
-        self.tables_mut().get_mut(&table).map(Arc::make_mut)
+        let place = self.place(table).ok()?;
+        Some(Arc::make_mut(&mut self.tables_mut()[place].1))
+    }
+
+    pub(super) fn get_or_insert_with(&mut self, table: TableId, new: impl FnOnce() -> PendingWrite) -> &mut PendingWrite {
+        let (found, tables) = (self.place(table), self.tables_mut());
+        let place = found.unwrap_or_else(|place| {
+            tables.insert(place, (table, Arc::new(new())));
+            place
+        });
+        Arc::make_mut(&mut tables[place].1)
+    }
+
+    /// Sets or replaces the pending write of a table.
+    pub(super) fn insert(&mut self, table: TableId, write: PendingWrite) {
+        match self.place(table) {
+            Ok(place) => self.tables_mut()[place].1 = Arc::new(write),
+            Err(place) => self.tables_mut().insert(place, (table, Arc::new(write))),
+        }
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&TableId) -> bool) {
+        self.tables_mut().retain(|(id, _)| keeps(id));
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&TableId, &mut PendingWrite)> {
-        self.0.iter_mut().flat_map(|writes| Arc::make_mut(writes).iter_mut()).map(|(table, write)| (table, Arc::make_mut(write)))
+        self.0.iter_mut().flat_map(|writes| Arc::make_mut(writes).iter_mut()).map(|(table, write)| (&*table, Arc::make_mut(write)))
     }
 }
 

@@ -275,7 +275,7 @@ impl Transaction {
     pub(crate) fn with_temp(mut self, temp: &TempObjects) -> Transaction {
         if temp.schema.is_some() {
             temp.add_to(Arc::make_mut(&mut self.catalog));
-            self.writes.tables_mut().extend(temp.rows.iter().map(|(id, write)| (*id, Arc::new(write.clone()))));
+            temp.rows.iter().for_each(|(id, write)| self.writes.insert(*id, write.clone()));
             self.on_commit = temp.on_commit.clone();
         }
         self
@@ -310,7 +310,7 @@ impl Transaction {
 
     /// Adds a transition table with the given rows, which every role may read.
     pub(crate) fn add_temporary(&mut self, def: TableDef, rows: PendingWrite) {
-        self.writes.tables_mut().insert(def.id, Arc::new(rows));
+        self.writes.insert(def.id, rows);
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([TRANSITION_GRANT]));
         catalog.tables.insert(def.id, Arc::new(def));
@@ -319,7 +319,7 @@ impl Transaction {
     /// Removes the given temporary tables, and restores those in `back` that they had hidden. With `and_schema`, also removes the temporary
     /// schema if no table is left.
     pub(crate) fn remove_temporary(&mut self, tables: &[TableId], back: Vec<Arc<TableDef>>, and_schema: bool) {
-        self.writes.tables_mut().retain(|id, _| !tables.contains(id));
+        self.writes.retain(|id| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.tables.retain(|id, _| !tables.contains(id));
         catalog.access.grants.retain(|on, _| !matches!(on, RightsTarget::Relation(id) if tables.contains(id)));
@@ -346,7 +346,7 @@ impl Transaction {
         }
         catalog.access.owners.retain(|of, _| !temp.owners.contains_key(of));
         catalog.access.grants.retain(|on, _| !temp.grants.contains_key(on));
-        self.writes.tables_mut().retain(|id, _| !temp.tables.contains_key(id));
+        self.writes.retain(|id| !temp.tables.contains_key(id));
     }
 
     pub(super) fn is_temp(&self, table: TableId) -> bool {
@@ -466,7 +466,7 @@ impl Transaction {
     pub(crate) fn change(&mut self, what: &str, mut change: CatalogChange) -> Result<(), SqlError> {
         if is_temporary(&change, &self.catalog) || self.drops_temporary_function(&change) {
             if let CatalogChange::DropTable { id, .. } = &change {
-                self.writes.tables_mut().remove(id);
+                self.writes.retain(|table| table != id);
                 self.on_commit.remove(id);
             }
             let rights = initial_privileges(&change, &self.catalog, self.role);
@@ -497,7 +497,7 @@ impl Transaction {
             _ => {}
         }
         if let CatalogChange::DropTable { id, .. } = &change {
-            self.writes.tables_mut().remove(id);
+            self.writes.retain(|table| table != id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
                 // Created and dropped by the same transaction: nothing goes to the log.
                 Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
@@ -564,7 +564,7 @@ impl Transaction {
             }
         }
         let unseen_from = || self.view.tables.get(&table).map(|rows| rows.next_row_id).unwrap_or_default();
-        Ok(Arc::make_mut(self.writes.tables_mut().entry(table).or_insert_with(|| Arc::new(PendingWrite::new(version, unseen_from())))))
+        Ok(self.writes.get_or_insert_with(table, || PendingWrite::new(version, unseen_from())))
     }
 
     /// Returns the pending write of a table, if there is one.
