@@ -31,7 +31,9 @@ const NAMES_MAX: usize = 100_000;
 /// The portals of a connection, by name; the unnamed portal has the name "". Prepared statements are stored in the session.
 #[derive(Default)]
 pub(crate) struct ExtendedQueryState {
-    portals: HashMap<String, Portal>,
+    /// The unnamed portal is kept outside the map, because drivers bind and run it for nearly every statement.
+    unnamed: Option<Portal>,
+    named: HashMap<String, Portal>,
 }
 
 struct Portal {
@@ -56,16 +58,37 @@ enum Progress {
 
 impl ExtendedQueryState {
     pub(crate) fn forget_unnamed(&mut self) {
-        self.portals.remove("");
+        self.unnamed = None;
     }
 
     pub(crate) fn has(&self, portal: &str) -> bool {
-        self.portals.contains_key(portal)
+        self.get(portal).is_some()
     }
 
     /// Closes all portals, at the end of their transaction.
     pub(crate) fn close_portals(&mut self) {
-        self.portals.clear();
+        self.unnamed = None;
+        self.named.clear();
+    }
+
+    fn get(&self, name: &str) -> Option<&Portal> {
+        if name.is_empty() { self.unnamed.as_ref() } else { self.named.get(name) }
+    }
+
+    fn take(&mut self, name: &str) -> Option<Portal> {
+        if name.is_empty() { self.unnamed.take() } else { self.named.remove(name) }
+    }
+
+    fn put(&mut self, name: String, portal: Portal) {
+        if name.is_empty() {
+            self.unnamed = Some(portal);
+        } else {
+            self.named.insert(name, portal);
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.named.len() + usize::from(self.unnamed.is_some()) >= NAMES_MAX
     }
 }
 
@@ -143,7 +166,7 @@ impl Connection {
     pub(crate) fn bind(&mut self, bind: Bind) -> Result<(), WireError> {
         match self.portal(&bind) {
             Ok(portal) => {
-                self.extended.portals.insert(bind.portal_name.unwrap_or_default(), portal);
+                self.extended.put(bind.portal_name.unwrap_or_default(), portal);
                 self.wire.send(Out::BindComplete(BindComplete::new()));
             }
             Err(error) => self.reject(&error),
@@ -153,10 +176,10 @@ impl Connection {
 
     fn portal(&self, bind: &Bind) -> Result<Portal, SqlError> {
         let name = bind.portal_name.as_deref().unwrap_or_default();
-        if !name.is_empty() && self.extended.portals.contains_key(name) {
+        if !name.is_empty() && self.extended.has(name) {
             return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
         }
-        if self.extended.portals.len() >= NAMES_MAX {
+        if self.extended.is_full() {
             return Err(SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, format!("a session has at most {NAMES_MAX} portals")));
         }
         let prepared = self.session.statement_named(bind.statement_name.as_deref().unwrap_or_default())?;
@@ -176,7 +199,7 @@ impl Connection {
             return Ok(());
         }
         if describe.target_type == TARGET_TYPE_BYTE_PORTAL
-            && !self.extended.portals.contains_key(&name)
+            && !self.extended.has(&name)
             && let Some(columns) = self.session.cursor_columns(&name)
         {
             if let Err(error) = self.wire.send_description(&columns, None) {
@@ -187,7 +210,7 @@ impl Connection {
         let described = if describe.target_type == b'S' {
             self.session.statement_named(&name).map(|prepared| (prepared, None))
         } else {
-            let portal = self.extended.portals.get(&name).ok_or_else(|| no_portal(&name));
+            let portal = self.extended.get(&name).ok_or_else(|| no_portal(&name));
             portal.map(|p| (p.prepared.clone(), Some(p.formats.clone())))
         };
         match described {
@@ -214,7 +237,7 @@ impl Connection {
         let name = close.name.as_deref().unwrap_or_default();
         match close.target_type {
             TARGET_TYPE_BYTE_STATEMENT => self.session.close_statement(name),
-            TARGET_TYPE_BYTE_PORTAL => match self.extended.portals.remove(name) {
+            TARGET_TYPE_BYTE_PORTAL => match self.extended.take(name) {
                 Some(_) => {}
                 None => self.session.close_cursor_if_open(name),
             },
@@ -227,8 +250,8 @@ impl Connection {
     pub(crate) async fn execute(&mut self, execute: Execute) -> Result<(), WireError> {
         let name = execute.name.unwrap_or_default();
         let limit = if execute.max_rows > 0 { execute.max_rows as usize } else { usize::MAX };
-        // The portal is taken out of the map while it runs, because running it borrows the whole connection.
-        let own = self.extended.portals.remove(&name);
+        // The portal is taken out while it runs, because running it borrows the whole connection.
+        let own = self.extended.take(&name);
         let is_cursor = own.is_none();
         let mut portal = match own.map_or_else(|| self.cursor_portal(&name, limit), Ok) {
             Ok(portal) => portal,
@@ -248,7 +271,7 @@ impl Connection {
                     self.extended.close_portals();
                 }
                 if !is_cursor {
-                    self.extended.portals.insert(name, portal);
+                    self.extended.put(name, portal);
                 }
                 if let Some(tag) = done.tag {
                     self.send_complete(tag);
@@ -264,7 +287,7 @@ impl Connection {
         if self.session.transaction_status() == TransactionStatus::Failed {
             return Ok(Err(SqlError::aborted_block()));
         }
-        let Some(mut portal) = self.extended.portals.remove(&name) else { return Ok(Err(no_portal(&name))) };
+        let Some(mut portal) = self.extended.take(&name) else { return Ok(Err(no_portal(&name))) };
         let (PortalCommand::Fetch(rows) | PortalCommand::Move(rows)) = command else {
             return Ok(Ok(Completion { tag: Some("CLOSE CURSOR".into()), rows: 0 }));
         };
@@ -281,7 +304,7 @@ impl Connection {
             _ => self.move_in(&mut portal, rows).await?,
         };
         if done.is_ok() {
-            self.extended.portals.insert(name, portal);
+            self.extended.put(name, portal);
         }
         Ok(done)
     }
