@@ -178,6 +178,15 @@ impl TableRuns {
         if missing.is_empty() { Ok(found) } else { Err(missing) }
     }
 
+    /// Returns the batches of a table's delta that follow its last cached one, oldest first.
+    pub(crate) fn uncached_tail(&self, deltas: &Delta) -> SmallVec<[DeltaMeta; 4]> {
+        let runs = self.runs.lock();
+        let newest_first = (0..deltas.len()).rev().filter_map(|at| deltas.get(at));
+        let mut tail: SmallVec<[DeltaMeta; 4]> = newest_first.take_while(|delta| holder(&runs, delta).is_none()).copied().collect();
+        tail.reverse();
+        tail
+    }
+
     /// Converts decoded rows to the schema of the table definition.
     pub(crate) fn widened(&self, rows: RecordBatch) -> Result<RecordBatch, ScanError> {
         if let Some([_, own]) = self.alike.get().filter(|[decoded, _]| Arc::ptr_eq(decoded, rows.schema_ref())) {
@@ -299,6 +308,19 @@ mod tests {
                 let expected: Vec<_> = seen.iter().flat_map(|d| d.first.0..d.first.0 + d.rows).map(|id| (id, id as i64)).collect();
                 prop_assert_eq!(rows_of(&runs.cover(&seen.into_iter().collect()).unwrap()), expected);
             }
+        }
+    }
+
+    #[test]
+    fn the_uncached_tail_follows_the_last_cached_batch() {
+        let table = table();
+        let runs = DeltaRuns::default().of(&table);
+        let all: Vec<DeltaMeta> = (1..=4).map(|first| batch(&table, first, 1).0).collect();
+        let view: Delta = all.iter().copied().collect();
+        assert_eq!(runs.uncached_tail(&view).as_slice(), all.as_slice());
+        for cached in [1, 3] {
+            runs.insert(&[all[cached]], batch(&table, all[cached].first.0, 1).1, RowId(0)).unwrap();
+            assert_eq!(runs.uncached_tail(&view).as_slice(), &all[cached + 1..]);
         }
     }
 

@@ -225,6 +225,13 @@ impl PageColumns {
             return Ok(Ok(vec![]));
         }
         let runs = self.deltas.of(table);
+        // A new snapshot usually lacks only its newest batches. Caching those first saves a pass over all cached rows.
+        let tail = runs.uncached_tail(delta);
+        if !tail.is_empty()
+            && let Some(encoded) = self.client.deltas_at_hand(table.id, &tail)
+        {
+            self.keep_deltas(&runs, delta, &tail, &encoded)?;
+        }
         let found = runs.cover(delta);
         if let Err(missing) = &found
             && let Some(encoded) = self.client.deltas_at_hand(table.id, missing)
