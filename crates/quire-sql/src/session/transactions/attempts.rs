@@ -1,6 +1,6 @@
 //! Runs one statement in its transaction: locks rows in advance, and restarts the statement when its locks require it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use quire_client::{IfLocked, View, WantedLock};
 use quire_error::sqlstate;
@@ -20,6 +20,8 @@ use crate::transaction::state::Transaction;
 /// The number of restarts after which a statement that changes many rows locks out the table's other writers until it ends. One or two
 /// restarts suffice, unless new rows keep arriving that are changed at once.
 const LARGE_RESTARTS_MAX: usize = 4;
+
+static RESTARTS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_statement_restarts_total"));
 
 impl Session {
     /// Locks the rows that a statement addresses by key, and gets its snapshot in the same request to the leader. Returns the snapshot if a
@@ -70,7 +72,7 @@ impl Session {
             };
             drop(done);
             (*transaction, restarts) = (before, restarts + 1);
-            metrics::counter!("quire_sql_statement_restarts_total").increment(1);
+            RESTARTS.increment(1);
             self.statement.notices.truncate(notices);
             self.advisory_locks.undo(advisory);
             self.statement.rows_changing_partition.clear();

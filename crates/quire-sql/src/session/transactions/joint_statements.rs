@@ -1,5 +1,6 @@
 //! Decides which statements run in [joint transactions](crate::transaction::joint), and runs them there as host or guest.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -25,6 +26,9 @@ use crate::transaction::state::Transaction;
 /// The total time for which a shared autocommit transaction runs other sessions' statements before it commits without the rest. It is short
 /// because a cancel cannot undo what has already run.
 const GUESTS_TIME_MAX: Duration = Duration::from_millis(100);
+
+static TURNS_WAITED: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_turns_waited_total"));
+static JOINT_STATEMENTS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!("quire_sql_joint_statements_total"));
 
 impl Session {
     /// Whether an autocommit statement that addresses rows by key may share one transaction with other sessions' statements, because it
@@ -87,7 +91,7 @@ impl Session {
     }
 
     async fn as_guest(&mut self, guest: WaitingStatement, job: Job<'_>) -> Result<Option<Response>, SqlError> {
-        metrics::counter!("quire_sql_turns_waited_total").increment(1);
+        TURNS_WAITED.increment(1);
         let waiting = self.listed.shared().waits_for(Wait::Row);
         let Some(mut offer) = guest.offer().await else { return Ok(None) };
         drop(waiting);
@@ -105,7 +109,7 @@ impl Session {
         let _committing = self.cancel.committing();
         let Some(verdict) = offer.give_back().await else { return Ok(None) };
         let done = if_committed(verdict, response).await?;
-        metrics::counter!("quire_sql_joint_statements_total").increment(done.is_some().into());
+        JOINT_STATEMENTS.increment(done.is_some().into());
         Ok(done)
     }
 
