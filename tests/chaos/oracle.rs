@@ -47,10 +47,13 @@ pub(crate) async fn check(cluster: &Cluster, said: &[Transaction]) -> Result<()>
 async fn rows(cluster: &Cluster, node: usize) -> Result<Rows> {
     let client = cluster.connect(node).await?;
     let mut rows = Rows::new();
-    for row in client.query("SELECT op, count(*), count(DISTINCT id), count(DISTINCT note) FROM keyed GROUP BY op", &[]).await? {
-        let (op, all, keys, notes) = (row.get::<_, i64>(0), row.get::<_, i64>(1), row.get::<_, i64>(2), row.get::<_, i64>(3));
-        ensure!(all == keys && all == notes, "op {op}: {all} rows, {keys} keys, {notes} notes");
-        rows.entry(op as u64).or_default().0 = all as u64;
+    // A long run leaves tens of millions of rows. Two DISTINCT counts in one query would keep more of them in memory than a node may.
+    for column in ["id", "note"] {
+        for row in client.query(&format!("SELECT op, count(*), count(DISTINCT {column}) FROM keyed GROUP BY op"), &[]).await? {
+            let (op, all, distinct) = (row.get::<_, i64>(0), row.get::<_, i64>(1), row.get::<_, i64>(2));
+            ensure!(all == distinct, "op {op}: {all} rows, but {distinct} values of {column}");
+            rows.entry(op as u64).or_default().0 = all as u64;
+        }
     }
     for row in client.query("SELECT op, count(*), count(DISTINCT note) FROM plain GROUP BY op", &[]).await? {
         let (op, all, notes) = (row.get::<_, i64>(0), row.get::<_, i64>(1), row.get::<_, i64>(2));
