@@ -46,15 +46,17 @@ pub(crate) async fn check(cluster: &Cluster, said: &[Transaction]) -> Result<()>
 
 async fn rows(cluster: &Cluster, node: usize) -> Result<Rows> {
     let client = cluster.connect(node).await?;
-    let mut rows = Rows::new();
     // A long run leaves tens of millions of rows. Two DISTINCT counts in one query would keep more of them in memory than a node may.
-    for column in ["id", "note"] {
+    let mut counts = [Rows::new(), Rows::new()];
+    for (column, rows) in ["id", "note"].into_iter().zip(&mut counts) {
         for row in client.query(&format!("SELECT op, count(*), count(DISTINCT {column}) FROM keyed GROUP BY op"), &[]).await? {
             let (op, all, distinct) = (row.get::<_, i64>(0), row.get::<_, i64>(1), row.get::<_, i64>(2));
             ensure!(all == distinct, "op {op}: {all} rows, but {distinct} values of {column}");
             rows.entry(op as u64).or_default().0 = all as u64;
         }
     }
+    let [mut rows, again] = counts;
+    ensure!(rows == again, "two queries count different rows in the table with a key");
     for row in client.query("SELECT op, count(*), count(DISTINCT note) FROM plain GROUP BY op", &[]).await? {
         let (op, all, notes) = (row.get::<_, i64>(0), row.get::<_, i64>(1), row.get::<_, i64>(2));
         ensure!(all == notes, "op {op}: {all} rows, but {notes} different ones: written twice");
