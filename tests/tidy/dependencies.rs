@@ -82,6 +82,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         ],
     ),
     ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-table"]),
+    ("quire-changes", 6, &["quire-error", "quire-kit", "quire-values", "quire-binder", "quire-client", "quire-table"]),
     (
         "quire-settings",
         6,
@@ -118,6 +119,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-optimizer",
             "quire-distributed",
             "quire-copy",
+            "quire-changes",
             "quire-table",
             "quire-node",
             "quire-settings",

@@ -11,6 +11,7 @@ use quire_types::{
 
 use crate::State;
 use crate::level::Level;
+use crate::publications::certify_publication_change;
 use crate::window::{Key, claim, read_claim};
 
 impl State {
@@ -35,6 +36,9 @@ impl State {
             return Some(Outcome::Denied(before.denial(need)));
         }
         if let Some(outcome) = self.certify_reads(commit, catalog) {
+            return Some(outcome);
+        }
+        if let Some(outcome) = self.certify_slots(&commit.stream.slots, catalog) {
             return Some(outcome);
         }
         let mut seen = BTreeSet::new();
@@ -74,6 +78,10 @@ impl State {
         match catalog.tables.get(&table) {
             Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => {}
             _ => return Some(Outcome::SchemaConflict { table }),
+        }
+        // The table was published while the transaction ran. One that publishes the table itself is not refused for its earlier writes.
+        if write.hints.is_unfit && [&*self.view().catalog, catalog].iter().all(|catalog| !catalog.published_actions(table).is_empty()) {
+            return Some(Outcome::SchemaConflict { table });
         }
         if let Some(share) = &write.share {
             let is_truncated = commit.writes.iter().any(|other| other.truncate && other.table == share.from);
@@ -168,6 +176,7 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
         CatalogChange::Type(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::Function(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::MoveSequence { .. } | CatalogChange::SetComment { .. } | CatalogChange::Access(_) => return None,
+        CatalogChange::Publication(_) => return None,
         other => before.schema_of(other.relation()?)?,
     };
     Some(before.schemas.get(&schema)?.database)
@@ -221,6 +230,9 @@ fn malformed(write: &TableWrite) -> Option<Outcome> {
     }
     if !write.deletes.is_sorted_by(|a, b| a < b) {
         return refuse(format!("table {table}: deleted rows are not ascending"));
+    }
+    if !write.dead_rows.is_sorted_by(|a, b| a < b) || write.dead_rows.last().is_some_and(|last| *last >= write.row_count) {
+        return refuse(format!("table {table}: rows that were deleted again are not among its new rows"));
     }
     let at = &write.checked_at;
     let has_lsns = |lsns: &[Lsn], keys: &[KeyAssert]| lsns.is_empty() || lsns.len() == keys.len();
@@ -367,6 +379,7 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
             }
         }
         CatalogChange::TextObject(change) => certify_text_object_change(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Publication(change) => certify_publication_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Type(change) => certify_type_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Function(change) => certify_function_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
@@ -385,7 +398,7 @@ fn certify_database_change(catalog: &Catalog, change: &DatabaseChange, level: Le
     }
     let is_fixed = id == FIRST_DATABASE.0 && level < Level::EIGHTH;
     let Some(now) = &change.now else {
-        let is_used = is_fixed || catalog.schemas.of(id).next().is_some();
+        let is_used = is_fixed || catalog.schemas.of(id).next().is_some() || catalog.publications_in(id).next().is_some();
         return is_used.then(|| format!("database \"{}\" is not empty", catalog.database_name(id)));
     };
     if is_fixed && now.name != FIRST_DATABASE.1 {
@@ -480,6 +493,7 @@ fn certify_access_change(catalog: &Catalog, change: &AccessChange) -> Option<Str
                 || uses.defaults().next().is_some()
                 || uses.memberships().next().is_some()
                 || catalog.text_objects.values().any(|object| object.owner == was.id)
+                || catalog.publications.values().any(|publication| publication.owner == was.id)
                 || catalog.tables.values().any(|table| table.row_security.names(was.id));
             was.id != FIRST_ROLE.0 && !is_used
         }),

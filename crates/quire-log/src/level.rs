@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quire_types::{
     AccessChange, AttributeDef, BuiltinLocale, CatalogChange, Collation, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind,
     DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, MAINTAINER, RangeOver,
-    Reg, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions,
+    Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions, WriteHints,
 };
 
 /// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
@@ -48,7 +48,7 @@ impl Level {
     /// columns, NOT NULL constraints with a name or attributes, and constraints that are NOT ENFORCED.
     /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
     /// `builtin`. A column may have a table's row type. A CHECK may be NO INHERIT or read the whole row, a view's column may have a
-    /// default, and a range may be over a domain.
+    /// default, and a range may be over a domain. Adds logical replication, and materialized views that refresh themselves.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -68,7 +68,8 @@ impl Level {
                 let has_regions = commit.writes.iter().any(|write| !write.footprint.is_empty())
                     || commit.reads.iter().any(|read| !read.regions.is_empty());
                 let maintains = commit.needs.iter().any(|need| need.any_of == Rights::MAINTAIN || need.role == MAINTAINER);
-                commit.catalog.iter().map(needed).fold(if has_regions || maintains { Level::TENTH } else { shares }, Level::max)
+                let is_newest = has_regions || maintains || is_for_replication(commit);
+                commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max)
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
         }
@@ -96,6 +97,10 @@ impl Level {
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
+            CatalogChange::Publication(_) => Level::TENTH,
+            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) if table.replica_identity != ReplicaIdentity::Default => {
+                Level::TENTH
+            }
             CatalogChange::TextObject(_) => Level::NINTH,
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
                 let of_rows = if table.row_security == RowSecurity::default() { Level::FIRST } else { Level::THIRD };
@@ -106,7 +111,7 @@ impl Level {
             }
             CatalogChange::CreateView { view, .. } => {
                 let of_options = match view.options {
-                    _ if !view.defaults.is_empty() => Level::TENTH,
+                    _ if !view.defaults.is_empty() || view.options.refresh_every_ms.is_some() => Level::TENTH,
                     ViewOptions { unpopulated: true, .. } => Level::SIXTH,
                     ViewOptions { check: Some(_), .. } => Level::FIFTH,
                     options if options == ViewOptions::default() => Level::FIRST,
@@ -257,6 +262,11 @@ fn has_newer_access(change: &CatalogChange) -> bool {
         CatalogChange::SetComment { target: CommentTarget::Role(role), .. } => *role == MAINTAINER,
         _ => false,
     }
+}
+
+fn is_for_replication(commit: &Commit) -> bool {
+    let of_write = |write: &TableWrite| !write.dead_rows.is_empty() || write.hints != WriteHints::default();
+    !commit.stream.slots.is_empty() || !commit.stream.messages.is_empty() || commit.writes.iter().any(of_write)
 }
 
 fn uses_locks(commit: &Commit) -> bool {

@@ -32,6 +32,10 @@ mod rewrite;
 
 mod share;
 
+mod publications;
+
+mod stream;
+
 mod purged;
 
 mod outcomes;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quire_types::{
-    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, LogEntry, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId, TableRead,
+    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, LogEntry, LogTime, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId, TableRead,
     TableWrite, TxnId, View,
 };
 
@@ -24,6 +24,8 @@ pub struct State {
     /// The oldest LSN that can be cloned: segments removed from their last manifest up to this LSN may be deleted. The owner of the log
     /// persists the horizon.
     pub(crate) horizon: Lsn,
+    /// The time of the entry that is applied next, which slots record. The owner of the log persists the time.
+    pub(crate) at: LogTime,
     pub(crate) view: View,
     lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
@@ -116,6 +118,11 @@ impl State {
         self.horizon = to;
     }
 
+    /// Sets the log's time for the next entries.
+    pub fn set_time(&mut self, at: LogTime) {
+        self.at = at;
+    }
+
     pub fn view(&self) -> &View {
         &self.view
     }
@@ -188,7 +195,7 @@ impl State {
         applied
     }
 
-    fn commit(&mut self, commit: Commit) -> ApplyResult {
+    fn commit(&mut self, mut commit: Commit) -> ApplyResult {
         let lsn = Lsn(self.view.lsn.0 + 1);
         // A write usually adds a batch, moves the row limit and deletes rows.
         let changes_of = |write: &TableWrite| 2 * usize::from(write.row_count > 0) + usize::from(write.deletes_rows());
@@ -196,6 +203,7 @@ impl State {
         // Each write has its table's LSNs and a footprint. The commit has keys, an eviction of keys, an outcome and a position.
         let records = Vec::with_capacity(2 * commit.writes.len() + 4);
         let mut out = ApplyResult { outcome: Outcome::Committed(lsn), changes, records, delta: vec![] };
+        let of_stream = self.stream_changes(lsn, &mut commit);
         for change in &commit.catalog {
             out.changes.push(Change::catalog(change.clone()));
             if let CatalogChange::DropTable { id, .. } = change
@@ -214,6 +222,8 @@ impl State {
             self.write(lsn, write, &mut out);
             self.view.apply(lsn, &out.changes[first_new..]);
         }
+        self.view.apply(lsn, &of_stream);
+        out.changes.extend(of_stream);
         if !claimed.is_empty() {
             if let Some(through) = self.window.claim(lsn, claimed.clone()) {
                 out.records.push(Record::KeysTrimmed { through });
@@ -255,6 +265,7 @@ impl State {
             out.changes.extend(share::changes(table, *share));
         }
         let first = next;
+        let dead_rows = write.dead_rows.into_iter().map(|position| RowId(first.0 + position));
         let inserts = write.row_count > 0 || !write.segments.is_empty();
         if write.truncate {
             out.changes.push(Change::Truncated(table));
@@ -287,7 +298,7 @@ impl State {
             out.changes.push(Change::RowLimit { table, next });
         }
         let mut deleted = write.deleted_set;
-        deleted.extend(write.deletes);
+        deleted.extend(write.deletes.into_iter().chain(dead_rows));
         let positions = write.segment_deletes.into_iter().chain(write.segment_deleted_set.iter().map(|position| position.0));
         deleted.extend(positions.map(|position| RowId(first_of_segments.0 + position)));
         let deletes = !deleted.is_empty();

@@ -32,6 +32,7 @@ fn table(id: TableId, name: &str) -> TableDef {
         clustering: vec![ColumnId(1)],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }
@@ -48,6 +49,7 @@ fn commit(txn: u128, snapshot: u64, catalog: Vec<CatalogChange>, writes: Vec<Tab
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        stream: Default::default(),
     })
 }
 

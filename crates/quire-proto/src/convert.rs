@@ -230,6 +230,7 @@ impl From<&t::ConstraintDef> for p::ConstraintDef {
             set_on_delete: constraint.set_on_delete.clone(),
             has_disabled_triggers: constraint.has_disabled_triggers,
             is_clustered: constraint.is_clustered,
+            is_replica_identity: constraint.is_replica_identity,
         }
     }
 }
@@ -268,6 +269,7 @@ impl TryFrom<p::ConstraintDef> for t::ConstraintDef {
             set_on_delete: constraint.set_on_delete,
             has_disabled_triggers: constraint.has_disabled_triggers,
             is_clustered: constraint.is_clustered,
+            is_replica_identity: constraint.is_replica_identity,
         })
     }
 }
@@ -287,6 +289,7 @@ impl From<&t::TableDef> for p::TableDef {
             earlier_reads: table.earlier.reads,
             row_security: policies::to_wire(&table.row_security),
             inheritance: inheritance::to_wire(&table.inheritance),
+            replica_identity: replication::identity_to_wire(table.replica_identity),
         }
     }
 }
@@ -307,6 +310,7 @@ impl TryFrom<p::TableDef> for t::TableDef {
             earlier: t::EarlierVersions { writes: table.earlier_writes, reads: table.earlier_reads },
             row_security: policies::from_wire(table.row_security)?,
             inheritance: inheritance::from_wire(table.inheritance)?,
+            replica_identity: replication::identity_from_wire(table.replica_identity)?,
             arrow: t::MadeSchemas::default(),
         };
         let known = |columns: &[t::ColumnId]| columns.iter().all(|id| table.column(*id).is_some());
@@ -337,6 +341,7 @@ impl From<&t::ViewDef> for p::ViewDef {
             security_invoker: view.options.security_invoker,
             check: view_check_to_wire(view.options.check),
             unpopulated: view.options.unpopulated,
+            refresh_every_ms: view.options.refresh_every_ms,
         }
     }
 }
@@ -362,6 +367,7 @@ impl TryFrom<p::ViewDef> for t::ViewDef {
                 security_invoker: view.security_invoker,
                 check: view_check_from_wire(view.check)?,
                 unpopulated: view.unpopulated,
+                refresh_every_ms: view.refresh_every_ms,
             },
         })
     }
@@ -434,6 +440,7 @@ impl From<&t::CatalogChange> for p::CatalogChange {
             t::CatalogChange::Function(change) => Change::Function(change.into()),
             t::CatalogChange::Trigger(change) => Change::Trigger(change.into()),
             t::CatalogChange::TextObject(change) => Change::TextObject(change.into()),
+            t::CatalogChange::Publication(change) => Change::Publication(change.into()),
             t::CatalogChange::Extension { database, name, was, now } => Change::Extension(p::ExtensionChange {
                 name: name.clone(),
                 was: was.map(|id| id.0),
@@ -484,6 +491,7 @@ impl TryFrom<p::CatalogChange> for t::CatalogChange {
             Change::Function(change) => t::CatalogChange::Function(change.try_into()?),
             Change::Trigger(change) => t::CatalogChange::Trigger(change.try_into()?),
             Change::TextObject(change) => t::CatalogChange::TextObject(change.try_into()?),
+            Change::Publication(change) => t::CatalogChange::Publication(change.try_into()?),
             Change::Extension(change) => {
                 let (was, now) = (change.was.map(t::SchemaId), change.now.map(t::SchemaId));
                 t::CatalogChange::Extension { database: t::DatabaseId(change.database), name: change.name, was, now }
@@ -674,6 +682,8 @@ impl From<&t::TableWrite> for p::TableWrite {
             segment_deleted_set: encode_rows(&write.segment_deleted_set),
             share: write.share.as_deref().map(Into::into),
             footprint: encode_regions(&write.footprint),
+            dead_rows: write.dead_rows.clone(),
+            hints: replication::hints_to_wire(write.hints),
             keys_checked_at: write.checked_at.keys.iter().map(|lsn| lsn.0).collect(),
             key_reads_checked_at: write.checked_at.key_reads.iter().map(|lsn| lsn.0).collect(),
             all_keys_checked_at: write.checked_at.all_keys.map(|lsn| lsn.0),
@@ -706,6 +716,8 @@ impl TryFrom<p::TableWrite> for t::TableWrite {
             segment_deleted_set: decode_rows(&write.segment_deleted_set, "write.segment_deleted_set")?,
             share: write.share.map(TryInto::try_into).transpose()?.map(Box::new),
             footprint: decode_regions(write.footprint, t::FOOTPRINT_REGIONS_MAX)?,
+            dead_rows: write.dead_rows,
+            hints: replication::hints_from_wire(write.hints)?,
             checked_at: t::WriteCheckedAt {
                 keys: write.keys_checked_at.into_iter().map(t::Lsn).collect(),
                 key_reads: write.key_reads_checked_at.into_iter().map(t::Lsn).collect(),
@@ -775,6 +787,8 @@ impl From<&t::Commit> for p::Commit {
             needs: commit.needs.iter().map(Into::into).collect(),
             notifications: commit.notifications.iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            slots: commit.stream.slots.iter().map(Into::into).collect(),
+            messages: commit.stream.messages.iter().map(Into::into).collect(),
         }
     }
 }
@@ -799,6 +813,7 @@ impl TryFrom<p::Commit> for t::Commit {
             needs: all(commit.needs)?,
             notifications: commit.notifications.into_iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            stream: t::StreamRequest { slots: all(commit.slots)?, messages: commit.messages.into_iter().map(Into::into).collect() },
         })
     }
 }
@@ -938,6 +953,9 @@ impl From<&t::Change> for p::Change {
             t::Change::RowsDeleted { table, rows } => Change::RowsDeleted(RowsDeleted { table: table.0, rows: set_bytes(rows) }),
             t::Change::RowsPurged { table, rows } => Change::RowsPurged(RowsDeleted { table: table.0, rows: encode_rows(rows) }),
             t::Change::RowLimit { table, next } => Change::RowLimit(RowLimit { table: table.0, next: next.0 }),
+            t::Change::Streamed(commit) => Change::Streamed(commit.as_ref().into()),
+            t::Change::SlotSet(slot) => Change::SlotSet(slot.as_ref().into()),
+            t::Change::SlotDropped(name) => Change::SlotDropped(name.clone()),
         };
         p::Change { change: Some(change) }
     }
@@ -977,6 +995,9 @@ impl TryFrom<p::Change> for t::Change {
                 t::Change::RowsPurged { table: t::TableId(purged.table), rows: decode_rows(&purged.rows, "rows_purged.rows")? }
             }
             Change::RowLimit(limit) => t::Change::RowLimit { table: t::TableId(limit.table), next: t::RowId(limit.next) },
+            Change::Streamed(commit) => t::Change::Streamed(Box::new(commit.try_into()?)),
+            Change::SlotSet(slot) => t::Change::SlotSet(Arc::new(slot.into())),
+            Change::SlotDropped(name) => t::Change::SlotDropped(name),
         })
     }
 }
@@ -1020,6 +1041,7 @@ mod inheritance;
 mod lock;
 mod policies;
 mod region;
+mod replication;
 mod row_filter;
 mod sequence;
 mod share;

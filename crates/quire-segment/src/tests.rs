@@ -38,6 +38,7 @@ fn table(types: &[SqlType]) -> TableDef {
         clustering: vec![ColumnId(10)],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }

@@ -12,6 +12,7 @@
 //!   grants, `w` schema (0: all), role and kind → default privileges, `z` type and `C` function → owner, grants or comment.
 //! - Certification: `p` position, `q` number → outcome, `r` LSN → keys, `s` table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN
 //!   → locked rows, `F` LSN and first table → footprints.
+//! - Replication: `U` database and oid → publication, `P` the stream's position, `Q` name → slot.
 //! - History: `R` LSN, table and segment → a retired segment, `L` LSN and table → a drop or a large delete.
 //!
 //! In the family `delta`: table and first row id → encoded rows.
@@ -30,7 +31,7 @@ use quire_proto::v1::{self, state_record as r};
 use quire_proto::{decode_rows, encode_rows};
 use quire_types::{
     AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FunctionChange, LogEntry, Lsn,
-    RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, TableId, TriggerChange, TxnId, TypeChange, View,
+    RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, PublicationChange, StreamPosition, TableId, TriggerChange, TxnId, TypeChange, View,
 };
 
 use crate::store::{Family, OrderedStore, SmallBytes, StoreFailure, Write};
@@ -239,6 +240,9 @@ impl StoreIndex {
                 out.push(clear(b'g', &[table.0.into()]));
             }
             Change::RowLimit { table, next } => out.push(row_limit_write(*table, *next)),
+            Change::Streamed(commit) => out.push(stream_position_write(commit.position)),
+            Change::SlotSet(slot) => out.push(put(key(b'Q', &[]).joined(slot.name.as_bytes()), value(change))),
+            Change::SlotDropped(name) => out.push(Write::Delete(Family::State, key(b'Q', &[]).joined(name.as_bytes()))),
         }
     }
 
@@ -250,6 +254,10 @@ impl StoreIndex {
 
 fn row_limit_write(table: TableId, next: RowId) -> Write {
     put(key(b'd', &[table.0.into()]), r::Record::Change((&Change::RowLimit { table, next }).into()))
+}
+
+fn stream_position_write(position: StreamPosition) -> Write {
+    put(key(b'P', &[]), r::Record::Change((&Change::position(position)).into()))
 }
 
 /// Returns the write that stores the current content of one chunk of a table's delete set.
@@ -348,6 +356,10 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
                 (key(b'T', &[database.0.into(), oid.into()]), quire_types::TextObjectChange { was: None, now: change.now.clone() });
             if written.now.is_some() { put(key, value(CatalogChange::TextObject(written))) } else { Write::Delete(Family::State, key) }
         })),
+        CatalogChange::Publication(change) => out.extend(change.key().map(|(database, oid)| {
+            let (key, written) = (key(b'U', &[database.0.into(), oid.into()]), PublicationChange { was: None, now: change.now.clone() });
+            if written.now.is_some() { put(key, value(CatalogChange::Publication(written))) } else { Write::Delete(Family::State, key) }
+        })),
         CatalogChange::Database(change) => out.extend(change.id().map(|id| {
             let key = key(b'A', &[id.0.into()]);
             match change.now.is_some() || Catalog::initial().databases.contains_key(&id) {
@@ -420,6 +432,7 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
         | CatalogChange::Access(_)
         | CatalogChange::Extension { .. }
         | CatalogChange::TextObject(_)
+        | CatalogChange::Publication(_)
         | CatalogChange::Database(_)
         | CatalogChange::Function(_)
         | CatalogChange::Trigger(_)

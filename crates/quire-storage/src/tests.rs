@@ -150,6 +150,7 @@ fn create(txn: u128) -> Commit {
         clustering: vec![],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     };
     Commit {
@@ -162,6 +163,7 @@ fn create(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        stream: Default::default(),
     }
 }
 
@@ -177,6 +179,7 @@ fn insert(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        stream: Default::default(),
     }
 }
 

@@ -273,6 +273,7 @@ mod tests {
             clustering: vec![ColumnId(1)],
             row_security: Default::default(),
             inheritance: Default::default(),
+            replica_identity: Default::default(),
             arrow: Default::default(),
         })
     }

@@ -39,6 +39,8 @@ pub struct Catalog {
     pub extensions: OrdMap<(DatabaseId, String), SchemaId>,
     /// Text search objects and collations of all databases, by database and oid.
     pub text_objects: OrdMap<(DatabaseId, u32), Arc<crate::TextObject>>,
+    /// The publications of all databases, by database and oid.
+    pub publications: OrdMap<(DatabaseId, u32), Arc<crate::PublicationDef>>,
     /// COMMENT ON texts by target object. Every target exists.
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, memberships, owners and privileges.
@@ -78,6 +80,7 @@ pub struct TableDef {
     pub row_security: RowSecurity,
     /// The table's parents, children and partitioning.
     pub inheritance: Inheritance,
+    pub replica_identity: crate::ReplicaIdentity,
     /// Cached results of [`TableDef::arrow_schema`] and [`TableDef::arrow_schema_nullable`].
     pub arrow: MadeSchemas,
 }
@@ -185,6 +188,8 @@ pub struct ConstraintDef {
     pub has_disabled_triggers: bool,
     /// CLUSTER ON: the table's rows are kept in the order of this index. At most one index of a table has the mark.
     pub is_clustered: bool,
+    /// REPLICA IDENTITY USING INDEX has named this index. At most one index of a table has the mark.
+    pub is_replica_identity: bool,
 }
 
 /// The kind of a constraint or index, with its columns or expression.
@@ -275,6 +280,8 @@ pub struct ViewOptions {
     pub check: Option<ViewCheck>,
     /// Whether the materialized view was last created or refreshed WITH NO DATA.
     pub unpopulated: bool,
+    /// The option `refresh_every` of a materialized view, in milliseconds.
+    pub refresh_every_ms: Option<u64>,
 }
 
 /// The scope of a view's WITH CHECK OPTION.
@@ -374,6 +381,8 @@ pub enum CatalogChange {
     },
     /// Creates, alters or drops a database. Rejected unless the recorded old definition is still current.
     Database(DatabaseChange),
+    /// Creates, alters or drops a publication. Rejected unless the recorded old definition is still current.
+    Publication(crate::PublicationChange),
 }
 
 impl Catalog {
@@ -503,6 +512,7 @@ impl Catalog {
             }
             CatalogChange::Type(change) => self.change_type(change),
             CatalogChange::TextObject(change) => self.change_text_object(change),
+            CatalogChange::Publication(change) => self.change_publication(change),
             CatalogChange::Function(change) => self.change_function(change),
             CatalogChange::Trigger(change) => self.change_trigger(change),
             CatalogChange::Extension { database, name, now: Some(schema), .. } => {
@@ -537,6 +547,7 @@ impl CatalogChange {
             | CatalogChange::Function(_)
             | CatalogChange::Extension { .. }
             | CatalogChange::TextObject(_)
+            | CatalogChange::Publication(_)
             | CatalogChange::Database(_) => None,
             CatalogChange::Trigger(change) => change.trigger().map(|trigger| trigger.table),
             CatalogChange::Access(change) => change.relation(),
@@ -573,6 +584,7 @@ impl CatalogChange {
             | CatalogChange::SetComment { .. }
             | CatalogChange::Extension { .. }
             | CatalogChange::TextObject(_)
+            | CatalogChange::Publication(_)
             | CatalogChange::Access(_) => None,
         }
     }
@@ -671,6 +683,7 @@ impl ConstraintDef {
             set_on_delete: vec![],
             has_disabled_triggers: false,
             is_clustered: false,
+            is_replica_identity: false,
         }
     }
 
@@ -877,6 +890,7 @@ mod tests {
             clustering: vec![],
             row_security: Default::default(),
             inheritance: Default::default(),
+            replica_identity: Default::default(),
             arrow: Default::default(),
         })
     }

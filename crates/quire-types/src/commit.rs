@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    CatalogChange, Lsn, Notification, Region, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, TableId, TxnId,
-    WriteCheckedAt,
+    CatalogChange, Lsn, Notification, Region, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, StreamRequest, TableId, TxnId,
+    WriteCheckedAt, WriteHints,
 };
 
 /// A transaction isolation level, with PostgreSQL's semantics.
@@ -53,6 +53,8 @@ pub struct Commit {
     pub notifications: Vec<Notification>,
     /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.
     pub lacks_locks: bool,
+    /// The commit's changes of replication slots, and its logical messages.
+    pub stream: StreamRequest,
 }
 
 /// The upper limit of [`Commit::bytes`]. A larger load must be written as segments.
@@ -63,18 +65,23 @@ impl Commit {
     /// counted.
     pub fn bytes(&self) -> usize {
         let shared = |w: &TableWrite| w.share.as_ref().map_or(0, |share| share.deleted.words());
-        let deleted = |w: &TableWrite| w.deletes.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
+        let deleted = |w: &TableWrite| w.deletes.len() + w.dead_rows.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
         let written: usize = self.writes.iter().map(|w| w.rows.len() + deleted(w) * 8 + w.keys.len() * 12).sum();
         let rows_read = |r: &TableRead| r.rows.len() + r.locked.len() + r.shared.len();
         let told: usize = self.notifications.iter().map(Notification::bytes).sum();
+        let told = told + self.stream.messages.iter().map(|message| 16 + message.prefix.len() + message.content.len()).sum::<usize>();
         let regions = self.writes.iter().flat_map(|w| &w.footprint).chain(self.reads.iter().flat_map(|r| &r.regions));
         let regions: usize = regions.map(|region| 8 + region.intervals.len() * 20).sum();
         written + told + regions + self.reads.iter().map(|r| rows_read(r) * 8 + r.absent.len() * 12).sum::<usize>()
     }
 
-    /// Removes the regions of the reads and writes, for a log below feature level 10. The log then certifies the reads without them.
-    pub fn remove_regions(&mut self) {
-        self.writes.iter_mut().for_each(|write| write.footprint.clear());
+    /// Removes the regions, hints and logical messages, for a log below feature level 10. That log certifies the reads without regions,
+    /// and has no slot that could read the rest.
+    pub fn remove_hints(&mut self) {
+        for write in &mut self.writes {
+            (write.footprint, write.hints) = Default::default();
+        }
+        self.stream.messages.clear();
         self.reads.iter_mut().for_each(|read| read.regions.clear());
     }
 }
@@ -145,6 +152,10 @@ pub struct TableWrite {
     /// Regions that contain every old and new row, with the changed columns. A write with an empty footprint overlaps every region.
     /// Requires feature level 10.
     pub footprint: Vec<Region>,
+    /// The ascending positions of those of `rows` that the same transaction deleted again. Only a write to a published table carries such
+    /// rows. This field and the next require feature level 10.
+    pub dead_rows: Vec<u64>,
+    pub hints: WriteHints,
 }
 
 /// The segments of a table at one LSN, which a clone of the table starts with. The rows keep their ids.

@@ -123,6 +123,12 @@ pub use lock::{LockMode, LockName};
 mod notification;
 pub use notification::Notification;
 
+mod replication;
+pub use replication::{
+    Actions, Coverage, LogicalMessage, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, ReplicaIdentity, RowCondition,
+    SLOTS_MAX, Slot, SlotChange, SlotLoss, Stream, StreamPosition, StreamRequest, StreamedCommit, WriteHints,
+};
+
 mod row_bitmaps;
 pub use row_bitmaps::row_bitmap;
 

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use crate::{
     Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, Lsn, RowId, RowSet, SegmentId, SegmentMeta, TableId,
-    TriggerChange, TypeChange,
+    PublicationChange, Slot, Stream, StreamPosition, StreamedCommit, TriggerChange, TypeChange,
 };
 
 /// One effect of a log entry, which the state machine persists and sends to compute nodes. Applying the same changes in order to the same
@@ -57,12 +57,23 @@ pub enum Change {
         /// The next row id to assign.
         next: RowId,
     },
+    /// A commit changed rows or had messages while a replication slot existed.
+    Streamed(Box<StreamedCommit>),
+    /// A replication slot was created or changed.
+    SlotSet(Arc<Slot>),
+    /// The replication slot with this name was dropped.
+    SlotDropped(String),
 }
 
 impl Change {
     /// Returns the change that applies a change of the catalog.
     pub fn catalog(change: CatalogChange) -> Change {
         Change::Catalog(Box::new(change))
+    }
+
+    /// Returns the change that only sets the position of the stream.
+    pub fn position(position: StreamPosition) -> Change {
+        Change::Streamed(Box::new(StreamedCommit { position, ..StreamedCommit::default() }))
     }
 
     /// Returns the change of the catalog, if this is one.
@@ -123,6 +134,8 @@ pub struct View<M = Segments> {
     pub catalog: Arc<Catalog>,
     /// The stored rows of each table in the catalog.
     pub tables: OrdMap<TableId, Arc<TableView<M>>>,
+    /// The replication slots, and the position of the stream of changes.
+    pub stream: Stream,
 }
 
 /// One table's rows in a snapshot: its segments and the committed batches not yet in segments, less the deleted rows. Cheap to clone, and
@@ -141,7 +154,15 @@ pub struct TableView<M = Segments> {
 
 impl<M> Default for View<M> {
     fn default() -> Self {
-        View { lsn: Lsn(0), catalog: Arc::new(Catalog::initial()), tables: OrdMap::new() }
+        View { lsn: Lsn(0), catalog: Arc::new(Catalog::initial()), tables: OrdMap::new(), stream: Stream::default() }
+    }
+}
+
+impl<M> View<M> {
+    /// Returns this snapshot with another catalog.
+    #[inline]
+    pub fn with_catalog(&self, catalog: Arc<Catalog>) -> View<M> {
+        View { lsn: self.lsn, catalog, tables: self.tables.clone(), stream: self.stream.clone() }
     }
 }
 
@@ -204,6 +225,9 @@ impl<M: Manifest> View<M> {
             Change::RowsDeleted { table, rows } => self.table_mut(*table).deleted.add(rows),
             Change::RowsPurged { table, rows } => self.table_mut(*table).deleted.remove(rows),
             Change::RowLimit { table, next } => self.table_mut(*table).next_row_id = *next,
+            Change::Streamed(commit) => self.stream.position = commit.position,
+            Change::SlotSet(slot) => drop(self.stream.slots.insert(slot.name.clone(), slot.clone())),
+            Change::SlotDropped(name) => drop(self.stream.slots.remove(name)),
         }
     }
 
@@ -272,6 +296,9 @@ impl<M: Manifest> View<M> {
             .iter()
             .for_each(|(target, text)| catalog(CatalogChange::SetComment { target: target.clone(), text: Some(text.clone()) }));
         self.catalog.access.dump().into_iter().for_each(|change| catalog(CatalogChange::Access(change)));
+        let publications = self.catalog.publications.values().cloned();
+        publications.for_each(|now| catalog(CatalogChange::Publication(PublicationChange { was: None, now: Some(now) })));
+        changes.extend(self.stream.dump());
         for (&table, rows) in &self.tables {
             changes.push(Change::RowLimit { table, next: rows.next_row_id });
             changes.extend(rows.delta.iter().map(|&delta| Change::DeltaAdded { table, delta }));

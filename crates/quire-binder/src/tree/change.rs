@@ -317,6 +317,7 @@ pub fn as_table(view: &ViewDef) -> TableDef {
         clustering: vec![],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }

@@ -69,6 +69,7 @@ impl Database {
             clustering: vec![],
             row_security: Default::default(),
             inheritance: Default::default(),
+            replica_identity: Default::default(),
             arrow: Default::default(),
         };
         self.catalog.tables.insert(def.id, Arc::new(def));

@@ -102,6 +102,6 @@ fn the_footprints_and_the_comparisons_have_limits() {
 fn regions_need_level_ten() {
     let LogEntry::Commit(mut commit) = read(1, 1, by_regions(vec![range(1, 1)])) else { unreachable!() };
     assert_eq!(Level::needed_by(&LogEntry::Commit(commit.clone())), Level::TENTH);
-    commit.remove_regions();
+    commit.remove_hints();
     assert_eq!(Level::needed_by(&LogEntry::Commit(commit)), Level::FIRST);
 }

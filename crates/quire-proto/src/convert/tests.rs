@@ -66,6 +66,7 @@ fn table() -> TableDef {
                 set_on_delete: vec![0],
                 has_disabled_triggers: true,
                 is_clustered: false,
+                is_replica_identity: false,
             },
             ConstraintDef::new("by_price", ConstraintKind::Index { columns: vec![ColumnId(4), ColumnId(1)], unique: false, form: None }),
             ConstraintDef::new("one_price", ConstraintKind::Index { columns: vec![ColumnId(4)], unique: true, form: None }),
@@ -84,6 +85,7 @@ fn table() -> TableDef {
             own_columns: vec![ColumnId(4)],
             own_checks: vec!["positive".into()],
         },
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }

@@ -105,6 +105,7 @@ fn table() -> TableDef {
         clustering: vec![],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }

@@ -41,6 +41,7 @@ impl Transaction {
             needs: self.needs.clone(),
             notifications: self.notifications.iter().cloned().collect(),
             lacks_locks: false,
+            stream: Default::default(),
         };
         for write in &mut commit.writes {
             if !has_locks || write.checked_at.lsns().all(|lsn| lsn == commit.snapshot) {

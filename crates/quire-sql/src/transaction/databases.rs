@@ -27,7 +27,7 @@ impl DatabaseViews {
             Some((all, own)) if Arc::ptr_eq(&all, &view.catalog) => own,
             known => self.make(id, &view.catalog, known.map(|(_, own)| own)),
         };
-        Ok(Arc::new(View { lsn: view.lsn, catalog, tables: view.tables.clone() }))
+        Ok(Arc::new(view.with_catalog(catalog)))
     }
 
     fn make(&self, id: DatabaseId, all: &Arc<Catalog>, before: Option<Arc<Catalog>>) -> Arc<Catalog> {

@@ -44,6 +44,7 @@ out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was:
         | CatalogChange::SetComment { .. }
         // See `catalog_writes`.
         | CatalogChange::Extension { .. } | CatalogChange::TextObject(_)
+        | CatalogChange::Publication(_)
         | CatalogChange::Database(_)
         | CatalogChange::Type(_)
         | CatalogChange::Function(_)

@@ -1,28 +1,33 @@
-//! The records that nearly every commit overwrites: the log's position, and a table's LSNs and row limit.
+//! The records that nearly every commit overwrites: the positions of the log and of the stream, and a table's LSNs and row limit.
 //!
 //! Entries that are applied together are written in one batch, so only the last value of each of these records is encoded.
 
 use std::collections::BTreeMap;
 
 use quire_log::{Record, TableLsns};
-use quire_types::{Change, RowId, TableId};
+use quire_types::{Change, RowId, StreamPosition, TableId};
 
-use super::{record_write, row_limit_write};
+use super::{record_write, row_limit_write, stream_position_write};
 use crate::store::Write;
 
 /// The latest values of the overwritten records, which are held back until the end of a write batch.
 #[derive(Default)]
 pub(crate) struct LatestRecords {
     position: Option<Record>,
+    stream: Option<StreamPosition>,
     lsns: BTreeMap<TableId, TableLsns>,
     row_limits: BTreeMap<TableId, RowId>,
 }
 
 impl LatestRecords {
-    /// Holds back a row limit. Returns any other change, which the caller writes.
+    /// Holds back a row limit or the stream's position. Returns any other change, which the caller writes.
     pub(super) fn pass_change<'a>(&mut self, change: &'a Change) -> Option<&'a Change> {
         if let Change::RowLimit { table, next } = change {
             self.row_limits.insert(*table, *next);
+            return None;
+        }
+        if let Change::Streamed(commit) = change {
+            self.stream = Some(commit.position);
             return None;
         }
         // A drop deletes the record, and a later write must not bring it back.
@@ -55,6 +60,7 @@ impl LatestRecords {
     pub(crate) fn finish(self, out: &mut Vec<Write>) {
         out.extend(self.row_limits.into_iter().map(|(table, next)| row_limit_write(table, next)));
         out.extend(self.position.map(record_write));
+        out.extend(self.stream.map(stream_position_write));
         out.extend(self.lsns.into_iter().map(|(table, lsns)| record_write(Record::Table { table, lsns })));
     }
 }

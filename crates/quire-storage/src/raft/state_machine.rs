@@ -346,6 +346,7 @@ impl StateMachine {
         };
         let entries = entries.into_iter().map(decode).collect::<Result<Vec<_>, UnreadableEntry>>()?;
         self.applied.at = self.applied.at.max(at);
+        self.state.set_time(self.applied.at);
         Ok(entries.into_iter().map(|(bytes, entry)| self.decide_entry(bytes, entry, batch)).collect())
     }
 

@@ -213,7 +213,7 @@ impl StorageService {
         let commits = commits.into_iter().map(Commit::try_from).collect::<Result<Vec<_>, _>>();
         let mut commits = commits.map_err(|e| Status::invalid_argument(e.to_string()))?;
         if self.replica.published().agreed().level() < Level::TENTH {
-            commits.iter_mut().for_each(Commit::remove_regions);
+            commits.iter_mut().for_each(Commit::remove_hints);
         }
         self.watched.note(commits.iter().flat_map(|commit| &commit.reads));
         let bytes: usize = commits.iter().map(Commit::bytes).sum();

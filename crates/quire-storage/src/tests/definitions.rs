@@ -31,6 +31,7 @@ fn table(id: TableId, version: u64, columns: u32, index: &str) -> TableDef {
         clustering: vec![],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }
@@ -151,6 +152,7 @@ fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> 
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            stream: Default::default(),
         };
         let applied = state.apply(LogEntry::Commit(commit));
         assert!(applied.outcome.committed().is_some(), "{:?}", applied.outcome);

@@ -129,6 +129,7 @@ impl World {
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            stream: Default::default(),
         }))
     }
 

@@ -26,6 +26,7 @@ pub(super) fn table() -> TableDef {
         clustering: vec![ColumnId(1)],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     }
 }

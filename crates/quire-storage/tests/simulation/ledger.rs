@@ -336,6 +336,7 @@ pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit 
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        stream: Default::default(),
     }
 }
 

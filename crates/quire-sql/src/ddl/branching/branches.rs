@@ -71,7 +71,7 @@ pub(crate) async fn branch_source(
     if as_of.is_some() {
         return earlier_source(cx, id, role, &then, &now).await.map(Some);
     }
-    Ok(Some(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() }))
+    Ok(Some(then.with_catalog(Arc::new(catalog))))
 }
 
 /// Returns the read view of a database at an earlier point, with the current privileges. Fails with 42501 unless its owner `role` may copy
@@ -88,7 +88,7 @@ pub(super) async fn earlier_source(
     check_earlier_copy(cx, &objects, &catalog, now).await?;
     apply_current_privileges(cx, &mut catalog, &then.catalog, &now.catalog);
     check_copied_policies(cx, role, &catalog)?;
-    Ok(View { lsn: then.lsn, catalog: Arc::new(catalog), tables: then.tables.clone() })
+    Ok(then.with_catalog(Arc::new(catalog)))
 }
 
 /// Fails with 42501 unless the current role may copy these objects of one database from an earlier point.

@@ -123,7 +123,7 @@ pub(super) fn relocated_tables(
 
 /// Returns a read view with the rows of `all` and only the definitions in `objects`.
 pub(crate) fn source_of(all: &View, objects: Catalog) -> View {
-    View { lsn: all.lsn, catalog: Arc::new(objects), tables: all.tables.clone() }
+    all.with_catalog(Arc::new(objects))
 }
 
 /// Returns the catalog changes that create copies of `objects`. Fails with 55000 if an object that they need has been dropped or changed

@@ -33,6 +33,7 @@ pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: 
         clustering: vec![],
         row_security: Default::default(),
         inheritance: Default::default(),
+        replica_identity: Default::default(),
         arrow: Default::default(),
     })
 }

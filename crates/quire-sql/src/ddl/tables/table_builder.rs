@@ -110,6 +110,7 @@ impl<'a> TableBuilder<'a> {
             clustering: vec![],
             row_security: Default::default(),
             inheritance: Default::default(),
+            replica_identity: Default::default(),
             arrow: Default::default(),
         };
         TableBuilder::of(def, resolver, cell)

@@ -233,7 +233,7 @@ struct OwnerCalls {
 impl ReadOnlyRunner for OwnerCalls {
     fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> {
         if let Some(view) = self.client.known_view() {
-            let view = Arc::new(View { lsn: view.lsn, catalog: self.catalog.clone(), tables: view.tables.clone() });
+            let view = Arc::new(view.with_catalog(self.catalog.clone()));
             self.owner.set(Scope { view, ..self.owner.get() });
         }
         std::future::ready(self.owner.calls.run(call)).boxed()

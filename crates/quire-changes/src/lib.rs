@@ -1,0 +1,14 @@
+//! Logical decoding: turns the log's entries into the messages of PostgreSQL's `pgoutput`.
+//!
+//! [`decode`] starts from the view at a slot's LSN and applies each entry to it, so it always has the catalog and the rows of that moment.
+//! The log names deleted rows by their ids, and the decoder looks their values up. This crate knows no sessions, changes no slot, and
+//! compiles no SQL: its [`SqlHost`] does that.
+#![forbid(unsafe_code)]
+// The compiler proves `Send` through all nested futures of a read, down to the reading of a page.
+#![recursion_limit = "256"]
+
+mod setup;
+pub use setup::{DecodeError, Filter, Setup, SqlHost};
+
+mod chunk;
+pub use chunk::{Chunk, Message, Progress};

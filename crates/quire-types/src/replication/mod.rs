@@ -1,0 +1,13 @@
+//! Logical replication: the publications that choose changes, the slots that remember a consumer's progress, and what a commit tells them.
+
+mod actions;
+mod identity;
+mod publications;
+mod slots;
+mod stream;
+
+pub use actions::Actions;
+pub use identity::ReplicaIdentity;
+pub use publications::{Coverage, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, RowCondition};
+pub use slots::{SLOTS_MAX, Slot, SlotChange, SlotLoss};
+pub use stream::{LogicalMessage, Stream, StreamPosition, StreamRequest, StreamedCommit, WriteHints};
