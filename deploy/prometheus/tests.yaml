@@ -183,6 +183,22 @@ tests:
         exp_samples:
           - { labels: '{alertname="QuireOldDataHeld"}', value: 1 }
 
+  - name: a slot falls behind, and another is lost
+    interval: 1m
+    input_series:
+      - { series: 'quire_storage_slot_hold_seconds{instance="ill"}', values: 21000+60x30 }
+      - { series: 'quire_storage_slots{instance="ill", state="behind"}', values: 1+0x30 }
+      - { series: 'quire_storage_slots{instance="ill", state="lost"}', values: 0+0x14 1+0x15 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="QuireSlotBehind"}', value: 1 }
+          - { labels: '{alertname="QuireSlotLost"}', value: 1 }
+
   - name: background work fails
     interval: 1m
     input_series:

@@ -64,6 +64,9 @@ pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockWaitOptions,
 mod notifications;
 pub use notifications::{NotificationSubscription, NotificationsMissed};
 
+mod follow;
+pub use follow::{FollowError, FollowedEntry, LogFollower};
+
 mod peers;
 pub use peers::{LoadSample, Peer, PeerLoad, Peers};
 

@@ -63,6 +63,8 @@ struct State {
     purged: HashMap<TableId, [RowSet; 2]>,
     /// The LSN of the last full snapshot. The client does not know which deleted rows were physically removed before it.
     followed_since: Lsn,
+    /// The log's number among the restored logs of its object store, or 0.
+    timeline: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -143,6 +145,7 @@ struct Answer {
     locks: Option<v1::LockAnswers>,
     outdated_tables: Vec<u32>,
     watched_tables: Vec<u32>,
+    timeline: u32,
 }
 
 impl StorageClient {
@@ -250,6 +253,17 @@ impl StorageClient {
     /// The log's id, if a snapshot has been taken.
     pub fn log_id(&self) -> Option<String> {
         self.inner.snapshots.state.lock().known.as_ref().map(|k| k.log_id.clone())
+    }
+
+    /// Returns the log's timeline as PostgreSQL counts it: 1 for an original log, and a higher number for each log that was restored in
+    /// its object store. Valid after the first snapshot.
+    pub fn timeline(&self) -> u32 {
+        self.inner.snapshots.state.lock().timeline.saturating_add(1)
+    }
+
+    /// Returns a number below 2^63 that identifies the log. Valid after the first snapshot.
+    pub fn system_id(&self) -> u64 {
+        quire_types::page_checksum(self.log_id().unwrap_or_default().as_bytes()) >> 1
     }
 }
 
@@ -373,6 +387,7 @@ fn joined(parts: Vec<v1::SnapshotReply>) -> Result<Answer, Status> {
             locks: None,
             outdated_tables: vec![],
             watched_tables: vec![],
+            timeline: part.timeline,
         });
         if answer.log_id != part.log_id || answer.lsn.0 != part.lsn || answer.full != part.full {
             return Err(Status::data_loss("the parts of a snapshot disagree"));
@@ -477,7 +492,7 @@ fn advance(inner: &Inner, known: Option<KnownView>, answer: Answer, definitions:
     let mut state = inner.snapshots.state.lock();
     state.trouble = None;
     if answer.full {
-        (state.purged, state.followed_since) = (HashMap::new(), answer.lsn);
+        (state.purged, state.followed_since, state.timeline) = (HashMap::new(), answer.lsn, answer.timeline);
     }
     for change in &answer.changes {
         if let Change::RowsPurged { table, rows } = change {

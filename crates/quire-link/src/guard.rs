@@ -48,6 +48,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Storage/Commits", NODES),
     ("Storage/TransactionOutcome", NODES),
     ("Storage/Listen", NODES),
+    ("Storage/Follow", NODES),
     ("Storage/ReadDeltas", NODES),
     ("Storage/DescribeSegments", NODES),
     ("Storage/HoldSnapshots", NODES),

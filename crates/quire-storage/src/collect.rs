@@ -24,9 +24,9 @@ use crate::archive::names::ArchiveKeys;
 use crate::archive::past::HistoricalViews;
 use crate::archive::timelines::{RemovalScope, Timelines};
 use crate::archive::upload::ArchiveStatus;
-use crate::publish;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
+use crate::{publish, slots};
 
 /// The key prefix of segments in the object store.
 const SEGMENTS: &str = "segments";
@@ -46,11 +46,14 @@ pub struct KeepOptions {
     pub history: Duration,
     /// The age at which an object in no manifest counts as an orphan. No transaction may upload rows and then stay open for longer.
     pub orphan_age: Duration,
+    /// The age of a replication slot's oldest needed point at which the slot is invalidated.
+    pub slot_age: Duration,
 }
 
 impl Default for KeepOptions {
     fn default() -> Self {
-        KeepOptions { retention: Duration::from_secs(600), history: Duration::ZERO, orphan_age: Duration::from_secs(24 * 3600) }
+        let day = Duration::from_secs(24 * 3600);
+        KeepOptions { retention: Duration::from_secs(600), history: Duration::ZERO, orphan_age: day, slot_age: 7 * day }
     }
 }
 
@@ -79,7 +82,7 @@ pub(crate) struct Collector {
 
 /// Deletes unreferenced objects from the object store until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
-    let look = (collector.options.objects() / 4).clamp(LOOK_MIN, LOOK_MAX);
+    let look = (collector.options.objects().min(collector.options.slot_age) / 4).clamp(LOOK_MIN, LOOK_MAX);
     let sweep = (collector.options.orphan_age / 4).clamp(LOOK_MIN, SWEEP_MAX);
     let mut swept: Option<Instant> = None;
     loop {
@@ -90,6 +93,7 @@ pub(crate) async fn run_collector(collector: Collector, shutdown: Shutdown) {
         }
         let round = async {
             collector.past.forget_unused();
+            Box::pin(slots::invalidate_overdue(&collector.replica, collector.options.slot_age)).await;
             collector.remove_retired().await;
             // Sweep only when the retention of segments retired before this node started watching has expired. From level 5 on the state
             // has the whole history.
@@ -133,7 +137,8 @@ impl Collector {
         let now = if self.replica.is_leader() { self.replica.store_clock.now_for_removal() } else { Some(clock::wall()) };
         let Some(now) = now else { return };
         let ahead = clock::wall().saturating_sub(now);
-        if let Some(due) = self.retired.due(self.options.objects() + ahead, self.archived()) {
+        let through = self.archived().min(slots::held_from(&self.replica.view()));
+        if let Some(due) = self.retired.due(self.options.objects() + ahead, through) {
             if self.replica.published().agreed().level() < Level::FIFTH {
                 self.retired.give_up(due.lsn);
             } else if self.replica.is_leader()

@@ -84,6 +84,8 @@ mod store_clock;
 
 mod retired;
 
+mod slots;
+
 mod readers;
 
 mod collect;

@@ -14,6 +14,7 @@ use crate::readers;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 use crate::rpc::holds::Holds;
+use crate::slots;
 use crate::space::DiskMonitor;
 
 /// The interval between updates of the storage metrics. Prometheus scrapes about every 15 s.
@@ -139,5 +140,12 @@ fn report(replica: &Replica, retired: &RetiredSegments, space: &DiskMonitor, arc
     set("quire_storage_retired_segments", waiting as f64);
     set("quire_storage_retired_bytes", waiting_bytes as f64);
     set("quire_storage_oldest_hold_seconds", holds.oldest().as_secs_f64());
+    let (behind, lost) = (slots::holding(&view).count(), view.stream.slots.values().filter(|slot| slot.loss.is_some()).count());
+    for (state, count) in [("current", view.stream.slots.len() - behind - lost), ("behind", behind), ("lost", lost)] {
+        metrics::gauge!("quire_storage_slots", "node" => node.clone(), "state" => state).set(count as f64);
+    }
+    let oldest = slots::holding(&view).map(|slot| slots::age(slot, clock::wall())).max();
+    set("quire_storage_slot_hold_seconds", oldest.unwrap_or_default().as_secs_f64());
+    set("quire_storage_slot_held_bytes", retired.bytes_after(slots::held_from(&view)) as f64);
     set("quire_storage_horizon_lsn", replica.published().agreed().terms().horizon.lsn.0 as f64);
 }

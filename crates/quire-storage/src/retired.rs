@@ -76,11 +76,11 @@ impl RetiredSegments {
         }
     }
 
-    /// Returns the latest point up to which all replaced or dropped segments are older than `retention`, not after `archived`, and needed
-    /// by no reader. A restore may need the later ones.
-    pub(crate) fn due(&self, retention: Duration, archived: Lsn) -> Option<Horizon> {
+    /// Returns the latest point up to which all replaced or dropped segments are older than `retention`, not after `through`, and needed
+    /// by no reader. A restore or a replication slot may need the later ones.
+    pub(crate) fn due(&self, retention: Duration, through: Lsn) -> Option<Horizon> {
         let inner = self.inner.lock();
-        let is_due = |r: &&RetiredSegment| age(r.at) >= retention && r.lsn <= archived && !self.readers.need_objects(r.lsn, age(r.at));
+        let is_due = |r: &&RetiredSegment| age(r.at) >= retention && r.lsn <= through && !self.readers.need_objects(r.lsn, age(r.at));
         inner.waiting.iter().take_while(is_due).last().map(|r| Horizon { lsn: r.lsn, at: r.at })
     }
 

@@ -93,7 +93,7 @@ impl WriterLease {
     }
 
     /// Waits until the present lease is returned or has expired.
-    async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         let returned = self.returned.notified();
         let left = self.state.lock().until.saturating_duration_since(clock::now());
         if !left.is_zero() {

@@ -182,6 +182,9 @@ pub(crate) struct StorageLimits {
     /// Longest transaction that loads rows; then its uploads are removed
     #[arg(long, env = "QUIRE_ORPHAN_AGE", value_name = "TIME", default_value = "24h", value_parser = duration)]
     pub(crate) orphan_age: Duration,
+    /// How far a replication slot may fall behind; then it is invalidated
+    #[arg(long, env = "QUIRE_SLOT_AGE", value_name = "TIME", default_value = "7d", value_parser = duration)]
+    pub(crate) slot_age: Duration,
     /// Unsealed rows of a table above which commits slow down
     #[arg(long, env = "QUIRE_DELTA_ROWS_MAX", value_name = "N", default_value_t = 524_288, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) delta_rows_max: u64,

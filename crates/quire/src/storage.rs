@@ -125,7 +125,7 @@ pub(crate) fn compact_options(upkeep: StorageLimits) -> CompactOptions {
 }
 
 pub(crate) fn keep_options(upkeep: StorageLimits) -> KeepOptions {
-    KeepOptions { retention: upkeep.retention, history: upkeep.history, orphan_age: upkeep.orphan_age }
+    KeepOptions { retention: upkeep.retention, history: upkeep.history, orphan_age: upkeep.orphan_age, slot_age: upkeep.slot_age }
 }
 
 pub(crate) fn pressure_options(upkeep: StorageLimits) -> PressureOptions {

@@ -240,6 +240,7 @@ impl v1::storage_server::Storage for Service {
     type CommitsStream = Replies<v1::CommitReply>;
     type PastStream = Replies<v1::PastReply>;
     type ListenStream = Replies<v1::ListenReply>;
+    type FollowStream = Replies<v1::FollowReply>;
     type ReadDeltasStream = Replies<v1::ReadDeltasReply>;
     type DescribeSegmentsStream = Replies<v1::DescribeSegmentsReply>;
 
@@ -298,6 +299,10 @@ impl v1::storage_server::Storage for Service {
     }
 
     async fn past(&self, _: Request<v1::PastRequest>) -> Result<Response<Self::PastStream>, Status> {
+        Err(Status::unimplemented("an earlier version"))
+    }
+
+    async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         Err(Status::unimplemented("an earlier version"))
     }
 

@@ -22,6 +22,7 @@ use crate::raft::Horizon;
 use crate::raft::agreed::LogStatus;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
+use crate::slots;
 use crate::store::OrderedStore;
 
 /// The interval between checks whether a checkpoint is due.
@@ -150,7 +151,9 @@ impl Checkpointer {
     async fn remove_old(&self, names: &ArchiveKeys) -> Result<(), ArchiveError> {
         let listing = names.list(&self.objects).await?;
         let Some(now) = self.replica.store_clock.now_for_removal() else { return Ok(()) };
-        let kept_from = listing.checkpoints.iter().rfind(|checkpoint| now.saturating_sub(checkpoint.finished) >= self.history);
+        let held = slots::held_from(&self.replica.view());
+        let is_old = |checkpoint: &&CheckpointName| now.saturating_sub(checkpoint.finished) >= self.history && checkpoint.lsn <= held;
+        let kept_from = listing.checkpoints.iter().rfind(is_old);
         let Some(kept_from) = kept_from else { return Ok(()) };
         let kept_from = if self.replica.published().agreed().level() < Level::FIFTH {
             kept_from.lsn

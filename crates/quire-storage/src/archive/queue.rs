@@ -45,10 +45,16 @@ pub(crate) fn truncate(store: &dyn OrderedStore, last: Lsn) -> Result<(), StoreF
 
 /// Reads about `bytes_max` of archive queue records after an LSN, with their delta rows.
 pub(crate) fn after(store: &dyn OrderedStore, after: Lsn, bytes_max: usize) -> Result<Vec<v1::Decided>, ArchiveError> {
+    up_to(store, after, Lsn(u64::MAX), bytes_max)
+}
+
+/// Reads about `bytes_max` of archive queue records after one LSN and up to another, with their delta rows.
+pub(crate) fn up_to(store: &dyn OrderedStore, after: Lsn, through: Lsn, bytes_max: usize) -> Result<Vec<v1::Decided>, ArchiveError> {
+    let end = key(Lsn(through.0.saturating_add(1)));
     let mut found: Vec<v1::Decided> = vec![];
     let (mut last, mut bytes) = (after, 0);
     loop {
-        let scanned = store.scan(Family::Archive, &key(Lsn(last.0 + 1)), None, SCANNED_MAX)?;
+        let scanned = store.scan(Family::Archive, &key(Lsn(last.0 + 1)), Some(end.as_slice()), SCANNED_MAX)?;
         let is_end = scanned.len() < SCANNED_MAX;
         for (_, value) in scanned {
             let mut next = read(value)?;

@@ -159,7 +159,7 @@ impl<F: ReplayObserver> Replay<F> {
 
 /// Returns the archive's change objects that continue from `reached` towards the target without a hole, and the first LSN after the hole if
 /// there is one.
-fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) -> (Vec<&ChangesName>, Option<Lsn>) {
+pub(crate) fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) -> (Vec<&ChangesName>, Option<Lsn>) {
     let mut run = vec![];
     for changes in all {
         if matches!(target, RestoreTarget::Lsn(to) if to <= reached) {
@@ -177,7 +177,7 @@ fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: RestoreTarget) ->
 }
 
 /// Reads archive objects in order, prefetching many at once. A failed fetch is reported only when that object is consumed.
-pub(super) struct ReadAhead<'a> {
+pub(crate) struct ReadAhead<'a> {
     objects: &'a Objects,
     log: &'a str,
     /// The keys and lengths of the archive objects that are not fetched yet.
@@ -186,21 +186,35 @@ pub(super) struct ReadAhead<'a> {
 }
 
 impl<'a> ReadAhead<'a> {
-    pub(super) fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
+    pub(crate) fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
         ReadAhead { objects, log, unread, fetched: VecDeque::new() }
     }
 
     /// Returns the records of the next archive object; `None` after the last object.
     pub(super) async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
+        let Some((key, bytes)) = self.next_object().await else { return Ok(None) };
+        let part: v1::ArchivePart = encoding::open(&key, bytes?).await?;
+        self.check_log(&key, &part.log)?;
+        Ok(Some(part.decided))
+    }
+
+    /// Returns the records of the next archive object without decoding them; `None` after the last object.
+    pub(crate) async fn read_encoded(&mut self) -> Result<Option<Vec<Bytes>>, RestoreError> {
+        let Some((key, bytes)) = self.next_object().await else { return Ok(None) };
+        let part: v1::EncodedArchivePart = encoding::open(&key, bytes?).await?;
+        self.check_log(&key, &part.log)?;
+        Ok(Some(part.decided))
+    }
+
+    fn check_log(&self, key: &str, log: &str) -> Result<(), RestoreError> {
+        if log == self.log { Ok(()) } else { Err(RestoreError::Archive(format!("{key} is of the log {log}"))) }
+    }
+
+    async fn next_object(&mut self) -> Option<(String, Result<Bytes, ObjectError>)> {
         if self.fetched.is_empty() {
             self.fetch().await;
         }
-        let Some((key, bytes)) = self.fetched.pop_front() else { return Ok(None) };
-        let part: v1::ArchivePart = encoding::open(&key, bytes?).await?;
-        match part.log == self.log {
-            true => Ok(Some(part.decided)),
-            false => Err(RestoreError::Archive(format!("{key} is of the log {}", part.log))),
-        }
+        self.fetched.pop_front()
     }
 
     async fn fetch(&mut self) {

@@ -24,6 +24,7 @@ use super::{ArchiveError, checkpoint, clock_steps};
 use crate::format;
 use crate::persist::{self, StoreIndex};
 use crate::raft::restored;
+use crate::slots;
 use crate::store::{Family, OrderedStore, RocksStore, StoreFailure, Write};
 
 /// The size of one write batch during a restore.
@@ -466,7 +467,10 @@ impl Writer {
     }
 
     /// Completes the restored state as the start of a new log named `log`, and syncs it.
-    fn finish(mut self, view: View, log: &str, timeline: Timeline, at: LogTime) -> Result<View, RestoreError> {
+    fn finish(mut self, mut view: View, log: &str, timeline: Timeline, at: LogTime) -> Result<View, RestoreError> {
+        let ended = slots::after_restore(&view);
+        view.apply(view.lsn, &ended);
+        self.follow(&view, &ended, vec![], 0)?;
         self.writes.extend(persist::settled(&view));
         self.index.manifests.settle(&mut self.writes);
         self.writes.extend(restored::mark(log, timeline.before(), view.lsn, at).map_err(|error| RestoreError::Store(error.to_string()))?);

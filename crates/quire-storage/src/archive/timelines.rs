@@ -37,6 +37,10 @@ impl Timeline {
         Timeline((term.0 >> 32) as u32)
     }
 
+    pub(crate) fn number(self) -> u32 {
+        self.0
+    }
+
     /// Returns the timeline that wrote the segment with this object key.
     fn of_key(key: &str) -> Option<Timeline> {
         let (_, term) = key.strip_suffix(".parquet")?.rsplit_once('-')?;

@@ -157,6 +157,7 @@ impl Uploader {
             other => other.insert(begin()),
         };
         self.publish(leading);
+        let before = leading.through;
         match self.upload(leading).await {
             Ok(()) => {
                 if leading.complained {
@@ -168,7 +169,9 @@ impl Uploader {
             Err(error) => self.log_failure(leading, &error),
         }
         self.report(leading).await;
-        self.mark(leading).await;
+        // The sender of a slot is some milliseconds behind the log. This round's entries stay queued, or it would have to list the archive.
+        let through = if self.replica.view().stream.slots.is_empty() { leading.through } else { before };
+        self.mark(leading, through).await;
     }
 
     /// Uploads the queued changes as one archive object, or as several full ones. Later commits wait for the next round.
@@ -286,11 +289,11 @@ impl Uploader {
     }
 
     /// Proposes a log entry with the archive's progress, so that all replicas trim their queues.
-    async fn mark(&self, leading: &mut UploaderState) {
-        if leading.through <= self.replica.published().agreed().terms().archived || clock::since(leading.marked_at) < MARK_INTERVAL {
+    async fn mark(&self, leading: &mut UploaderState, through: Lsn) {
+        if through <= self.replica.published().agreed().terms().archived || clock::since(leading.marked_at) < MARK_INTERVAL {
             return;
         }
-        match self.replica.propose_archived(leading.through, false).await {
+        match self.replica.propose_archived(through, false).await {
             Ok(()) => leading.marked_at = clock::now(),
             Err(error) => tracing::debug!(%error, "cannot note how far the archive is"),
         }

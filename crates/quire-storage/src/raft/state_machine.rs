@@ -329,6 +329,10 @@ impl StateMachine {
     /// Advances the oldest readable point, so that the leader may delete what only earlier LSNs need.
     fn advance_horizon(&mut self, horizon: Horizon, batch: &mut ApplyBatch) {
         let horizon = Horizon { lsn: horizon.lsn.min(self.state.view().lsn), ..horizon };
+        // A slot may have fallen behind since the proposal. The leader then proposes an earlier point, whose time it knows.
+        if self.state.view().stream.oldest_needed().is_some_and(|needed| needed < horizon.lsn) {
+            return;
+        }
         self.index.manifests.give_up(horizon.lsn, &mut batch.writes);
         if horizon.lsn > self.applied.horizon.lsn {
             self.applied.horizon = horizon;

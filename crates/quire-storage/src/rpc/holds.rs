@@ -14,8 +14,9 @@ use crate::archive::upload::ArchiveStatus;
 use crate::readers::{PUBLISHER_NAME, Reader};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
+use crate::slots;
 
-/// Reports what keeps past states of the database from being deleted: the history setting, readers, the archive and restored databases.
+/// Reports what keeps past states of the database from being deleted: the history setting, readers, slots, the archive and restored databases.
 pub(crate) struct Holds {
     pub(crate) replica: Arc<Replica>,
     pub(crate) retired: Arc<RetiredSegments>,
@@ -30,6 +31,9 @@ impl Holds {
     pub(crate) async fn all(&self) -> Result<Vec<v1::Hold>, ArchiveError> {
         let mut holds = self.of_readers();
         holds.insert(0, self.of_settings());
+        for slot in slots::holding(&self.replica.view()) {
+            holds.push(self.hold("slot", slot.name.clone(), slot.restart, Duration::from_micros(slot.restart_at.0)));
+        }
         let progress = self.archived.progress();
         if progress.through < self.replica.view().lsn && !progress.lag.is_zero() {
             let since = clock::wall().saturating_sub(progress.lag);
@@ -48,7 +52,7 @@ impl Holds {
     }
 
     /// Returns the age of the oldest hold on past database states: the longest-running snapshot reader, or the archive's lag. The
-    /// configured history window does not count.
+    /// configured history window does not count, and replication slots have a metric of their own.
     pub(crate) fn oldest(&self) -> Duration {
         // The publisher of an idle database stays at the newest LSN, and keeps nothing.
         let is_idle = |reader: &Reader| reader.name == PUBLISHER_NAME && reader.oldest >= self.replica.view().lsn;

@@ -14,6 +14,7 @@ pub(crate) mod announcer;
 mod decisions;
 mod descriptions;
 pub(crate) mod directory;
+mod follow;
 pub(crate) mod holds;
 pub(crate) mod indexes;
 mod job_messages;

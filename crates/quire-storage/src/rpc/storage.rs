@@ -15,11 +15,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
+use super::follow::{self, Feed};
 use super::locks::LockService;
 use super::watched_tables::WatchedTables;
 use super::{descriptions, listen, propose_status, until_stopped};
 use crate::archive::past::{HistoricalViews, TimeTravelError};
 use crate::archive::replay::RestoreTarget;
+use crate::archive::timelines::Timeline;
 use crate::environment::Safeguard;
 use crate::pressure::{self, PressureOptions};
 use crate::replica::{AppliedEntry, ProposeError, Replica, ViewUpdate};
@@ -159,10 +161,11 @@ impl StorageService {
         let (since, lease, locks) = result?;
         let outdated_tables = if checks.is_empty() { vec![] } else { Box::pin(self.check_reads(checks)).await? };
         let mut of_last_part = (locks, outdated_tables, self.watched.list());
+        let timeline = if since.full { Timeline::of(self.replica.term()).number() } else { 0 };
         let leased = move |part: v1::SnapshotReply| {
             let (locks, outdated_tables, watched_tables) =
                 if part.continues { Default::default() } else { std::mem::take(&mut of_last_part) };
-            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, outdated_tables, watched_tables, ..part })
+            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, outdated_tables, watched_tables, timeline, ..part })
         };
         Ok(Box::pin(futures::stream::iter(parts::of(since, interest.as_deref()).map(leased))))
     }
@@ -314,6 +317,7 @@ impl v1::storage_server::Storage for StorageService {
     type CommitsStream = Parts<v1::CommitReply>;
     type PastStream = Parts<v1::PastReply>;
     type ListenStream = Parts<v1::ListenReply>;
+    type FollowStream = Parts<v1::FollowReply>;
     type ReadDeltasStream = Parts<v1::ReadDeltasReply>;
     type DescribeSegmentsStream = Parts<v1::DescribeSegmentsReply>;
 
@@ -398,6 +402,23 @@ impl v1::storage_server::Storage for StorageService {
             "listen",
             listen::tell(self.replica.clone(), self.locks.clone(), Lsn(request.after_lsn), replies, self.stopping.clone()),
         );
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+    }
+
+    async fn follow(&self, request: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        let v1::FollowRequest { log_id, after_lsn } = request.into_inner();
+        self.replica.linearize().await.map_err(propose_status)?;
+        let log = self.replica.published().log_name().ok_or_else(|| Status::unavailable("the log is being set up"))?;
+        if log != log_id {
+            return Err(Status::out_of_range("the entries are of another log"));
+        }
+        if Lsn(after_lsn) > self.replica.view().lsn {
+            return Err(Status::invalid_argument(format!("LSN {after_lsn} is yet to come")));
+        }
+        tracing::debug!(rpc = "follow", after = after_lsn);
+        let (replies, stream) = mpsc::channel(follow::AHEAD_MAX);
+        let feed = Feed { replica: self.replica.clone(), objects: self.guards.objects.clone(), log, replies };
+        task::spawn("follow", feed.run(Lsn(after_lsn), self.stopping.clone()));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 
