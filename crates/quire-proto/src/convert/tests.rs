@@ -473,6 +473,76 @@ fn outcomes_and_changes_round_trip() {
 }
 
 #[test]
+fn slots_and_the_stream_round_trip() {
+    use quire_types::{
+        Actions, LogTime, LogicalMessage, Slot, SlotChange, SlotLoss, StreamPosition, StreamRequest, StreamedCommit, WriteHints,
+    };
+
+    let (name, id, database) = (|| "s".to_string(), u64::MAX, DatabaseId(20_009));
+    let (confirmed, restart, restart_at) = (StreamPosition(1 << 40), Lsn(3), LogTime(4));
+    let loss = SlotLoss { is_removed: true, detail: "why".into() };
+    let hints = WriteHints { actions: Actions::UPDATE, is_rewrite: true, is_unfit: true };
+    let messages = vec![LogicalMessage { database, is_transactional: true, prefix: "p".into(), content: Bytes::from_static(b"c") }];
+    let slot = Slot { name: name(), id, database, is_temporary: true, has_failover: false, confirmed, restart, restart_at, loss: None };
+    let changes = [
+        Change::Streamed(Box::new(StreamedCommit { position: confirmed, hints: vec![(TableId(1), hints)], messages: messages.clone() })),
+        Change::SlotSet(Arc::new(Slot { loss: Some(loss.clone()), ..slot.clone() })),
+        Change::SlotSet(Arc::new(slot)),
+        Change::SlotDropped(name()),
+    ];
+    for change in changes {
+        assert_eq!(Change::try_from(v1::Change::from(&change)), Ok(change));
+    }
+    let slots = vec![
+        SlotChange::Create { name: name(), id, database, is_temporary: false, has_failover: true, copy_of: Some("t".into()) },
+        SlotChange::Confirm { name: name(), id, confirmed, restart, restart_at },
+        SlotChange::Lose { name: name(), id, if_needs: Some(restart), loss: loss.clone() },
+        SlotChange::Lose { name: name(), id, if_needs: None, loss },
+        SlotChange::Drop { name: name(), id },
+    ];
+    let entry = LogEntry::Commit(Commit {
+        txn_id: TxnId(1),
+        snapshot: Lsn(9),
+        isolation: Isolation::ReadCommitted,
+        catalog: vec![],
+        writes: vec![TableWrite { table: TableId(1), row_count: 3, dead_rows: vec![0, 2], hints, ..TableWrite::default() }],
+        reads: vec![],
+        needs: vec![],
+        notifications: vec![],
+        lacks_locks: false,
+        stream: StreamRequest { slots, messages },
+    });
+    assert_eq!(decode_entry(encode_entry(&entry)), Ok(entry));
+}
+
+#[test]
+fn publications_round_trip() {
+    use quire_types::{Actions, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, RowCondition};
+
+    let filter = Some(RowCondition { sql: "a > 1".into(), columns: vec![(ColumnId(1), "a".into())] });
+    let publication = Some(Arc::new(PublicationDef {
+        database: DatabaseId(20_009),
+        oid: 20_010,
+        name: "p".into(),
+        owner: RoleId(20_011),
+        all_tables: false,
+        actions: Actions::DELETE,
+        via_root: true,
+        has_generated_columns: true,
+        tables: vec![
+            PublishedTable { oid: 20_012, table: TableId(1), columns: Some(vec![ColumnId(1)]), filter },
+            PublishedTable { oid: 20_013, table: TableId(2), columns: None, filter: None },
+        ],
+        schemas: vec![PublishedSchema { oid: 20_014, schema: SchemaId(3) }],
+        comment: Some("why".into()),
+    }));
+    for (was, now) in [(None, publication.clone()), (publication, None)] {
+        let change = Change::catalog(CatalogChange::Publication(PublicationChange { was, now }));
+        assert_eq!(Change::try_from(v1::Change::from(&change)), Ok(change));
+    }
+}
+
+#[test]
 fn contradictions_are_refused() {
     assert_eq!(decode_entry(Bytes::from_static(b"\xff\xff\xff")), Err(Malformed("log entry")));
     assert_eq!(decode_entry(Bytes::new()), Err(Malformed("log_entry.entry")));

@@ -7,6 +7,7 @@ use quire_types::{
     Rights, RightsTarget, RoleDef, RoleId, SchemaDef, SchemaId, SqlType, TableDef, TableId, TxnId, TypeChange, TypeDef, TypeId, TypeKind,
     View,
 };
+use quire_types::{Actions, LogicalMessage, PublicationChange, PublicationDef, SlotChange, SlotLoss, StreamRequest};
 
 use crate::persist::{self, LatestRecords, StoreIndex};
 use crate::store::{OrderedStore, RocksStore};
@@ -137,11 +138,16 @@ fn what_is_written_of_schemas_under_other_names_is_what_is_read_again() {
 
 /// Commits each list of changes and checks that a reload finds the same state. Returns the catalog after each commit.
 fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> Vec<Arc<Catalog>> {
+    views_read_again(commits.into_iter().map(|catalog| (catalog, StreamRequest::default()))).into_iter().map(|view| view.catalog).collect()
+}
+
+/// Commits each list of changes with its request to the stream, and checks that a reload finds the same state. Returns the views.
+fn views_read_again(commits: impl IntoIterator<Item = (Vec<CatalogChange>, StreamRequest)>) -> Vec<View> {
     let dir = tempfile::tempdir().unwrap();
     let (store, _closed) = RocksStore::open(dir.path()).unwrap();
     let (mut state, mut index) = (State::new(), StoreIndex::default());
-    let mut catalogs = vec![];
-    for (txn, catalog) in (1..).zip(commits) {
+    let mut views = vec![];
+    for (txn, (catalog, stream)) in (1..).zip(commits) {
         let commit = Commit {
             txn_id: TxnId(txn),
             snapshot: state.view().lsn,
@@ -152,7 +158,7 @@ fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> 
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
-            stream: Default::default(),
+            stream,
         };
         let applied = state.apply(LogEntry::Commit(commit));
         assert!(applied.outcome.committed().is_some(), "{:?}", applied.outcome);
@@ -164,9 +170,41 @@ fn each_is_read_again(commits: impl IntoIterator<Item = Vec<CatalogChange>>) -> 
         let mut dumped = View::default();
         dumped.apply(state.view().lsn, &state.view().dump());
         assert_eq!(&dumped, state.view());
-        catalogs.push(state.view().catalog.clone());
+        views.push(dumped);
     }
-    catalogs
+    views
+}
+
+#[test]
+fn slots_publications_and_the_streams_position_are_read_again() {
+    let database = FIRST_DATABASE.0;
+    let publication = Some(Arc::new(PublicationDef {
+        database,
+        oid: 20_200,
+        name: "p".into(),
+        owner: FIRST_ROLE.0,
+        all_tables: true,
+        actions: Actions::INSERT,
+        via_root: true,
+        has_generated_columns: false,
+        tables: vec![],
+        schemas: vec![],
+        comment: None,
+    }));
+    let publish = |was, now| (vec![CatalogChange::Publication(PublicationChange { was, now })], StreamRequest::default());
+    let slot = |change| (vec![], StreamRequest { slots: vec![change], messages: vec![] });
+    let message = LogicalMessage { database, is_transactional: true, prefix: "p".into(), content: "c".into() };
+    let views = views_read_again([
+        publish(None, publication.clone()),
+        slot(SlotChange::Create { name: "s".into(), id: 1, database, is_temporary: false, has_failover: true, copy_of: None }),
+        (vec![], StreamRequest { slots: vec![], messages: vec![message] }),
+        slot(SlotChange::Lose { name: "s".into(), id: 1, if_needs: None, loss: SlotLoss { is_removed: true, detail: "why".into() } }),
+        slot(SlotChange::Drop { name: "s".into(), id: 1 }),
+        publish(publication, None),
+    ]);
+    assert_eq!(views.iter().map(|view| view.stream.oldest_needed().map(|lsn| lsn.0)).collect::<Vec<_>>()[1..4], [None, Some(2), None]);
+    assert!(views[5].stream.slots.is_empty() && views[5].stream.position > views[0].stream.position);
+    assert_eq!((views[4].catalog.publications.len(), views[5].catalog.publications.len()), (1, 0));
 }
 
 #[test]

@@ -25,6 +25,7 @@ const FIRST: [Name; 3] = [1, 2, 3];
 /// How long the simulated nodes keep replaced or dropped rows and segments readable to older snapshots.
 pub(super) const RETENTION: Duration = Duration::from_secs(30);
 pub(super) const ORPHAN_AGE: Duration = Duration::from_secs(1200);
+pub(super) const SLOT_AGE: Duration = Duration::from_secs(600);
 /// The time limit for the group to elect a leader and for a node to catch up.
 const HEALED_WITHIN: Duration = Duration::from_secs(30);
 /// The time limit for the archive to catch up and for the log to record that.
@@ -133,7 +134,7 @@ impl Group {
             cache_disk_bytes: 0,
             seal: self.seal.clone(),
             compact: CompactOptions::default(),
-            keep: KeepOptions { retention: RETENTION, orphan_age: ORPHAN_AGE, ..KeepOptions::default() },
+            keep: KeepOptions { retention: RETENTION, orphan_age: ORPHAN_AGE, slot_age: SLOT_AGE, ..KeepOptions::default() },
             pressure: PressureOptions::default(),
             forget_locks_percent: self.forget_locks_percent,
         }

@@ -244,6 +244,11 @@ impl History {
         count
     }
 
+    /// Returns the rows that the entry at an LSN inserts, and the ids of those that it deletes.
+    pub(super) fn changes(&self, at: Lsn) -> (Vec<(i64, String)>, Vec<u64>) {
+        self.0.get(&at).map(|transaction| (transaction.inserted.clone(), transaction.deleted.clone())).unwrap_or_default()
+    }
+
     /// Returns the expected rows at an LSN.
     pub(super) fn rows(&self, at: Lsn) -> Rows {
         let (mut rows, mut next) = (Rows::new(), 0);

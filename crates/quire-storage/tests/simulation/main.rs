@@ -14,6 +14,7 @@ mod compute;
 mod cures;
 mod disk;
 mod failovers;
+mod feed;
 mod group;
 mod late_retries;
 mod leases;
@@ -54,6 +55,8 @@ const LOCKS_FROM: u64 = 100_000;
 const CLONES_FROM: u64 = 200_000;
 /// The seed from which every fourth simulation has page servers that run the merges.
 const WORKERS_FROM: u64 = 300_000;
+/// The seed from which every eighth simulation has replication slots, and followers of the log.
+const FEED_FROM: u64 = 400_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -86,6 +89,8 @@ fn run(seed: u64) -> Vec<String> {
         run_story(seed, failovers::tell(failovers::ALL, None))
     } else if seed >= WORKERS_FROM && seed % 4 == 2 {
         run_story(seed, workers::tell())
+    } else if seed >= FEED_FROM && seed % 8 == 3 {
+        run_story(seed, feed::tell())
     } else {
         run_story(seed, story::tell(None, seed >= LOCKS_FROM))
     }
@@ -216,6 +221,13 @@ fn nothing_is_committed_while_a_read_lease_holds() {
 fn a_single_writer_misses_no_commit_and_shares_no_lock() {
     for seed in setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)) {
         run_story(seed, single_writer::tell());
+    }
+}
+
+#[test]
+fn the_feed_of_a_slot_gives_the_table_at_each_lsn() {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..3, |seeds| range(&seeds)) {
+        run_story(seed, feed::tell());
     }
 }
 

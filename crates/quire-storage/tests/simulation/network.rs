@@ -43,7 +43,7 @@ const BULK_BYTES: usize = 64 << 10;
 const STALL_MAX: Duration = Duration::from_secs(50);
 
 /// The calls that stay open, whose messages travel one by one.
-const STREAMS: [&str; 7] = ["Appends", "Snapshots", "Commits", "Attach", "Hold", "Listen", "WatchLeadership"];
+const STREAMS: [&str; 8] = ["Appends", "Snapshots", "Commits", "Attach", "Hold", "Listen", "Follow", "WatchLeadership"];
 
 /// The address of a node or client.
 pub(super) type Name = u8;
