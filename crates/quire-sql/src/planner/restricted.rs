@@ -57,11 +57,15 @@ impl StatementContext {
         cell
     }
 
-    /// Takes over the notices, notifications and costs of a security-restricted operation that has ended, whether it has succeeded or not.
+    /// Takes over the notices, notifications, logical messages and costs of a security-restricted operation that has ended, whether it has
+    /// succeeded or not.
     pub(crate) fn end_restricted(&mut self, operation: &mut StatementContext) {
         self.notices.append(&mut operation.notices);
         self.notices.extend(operation.settings.lock().take_notices());
         self.cell.pending_notifications.lock().append(&mut operation.cell.pending_notifications.lock());
+        if let Some(messages) = operation.cell.pending_messages.lock().take() {
+            self.cell.pending_messages.lock().get_or_insert_default().append(messages);
+        }
         self.work.plan = operation.work.plan.take().or(self.work.plan.take());
     }
 }

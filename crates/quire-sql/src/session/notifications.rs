@@ -1,18 +1,19 @@
-//! LISTEN, UNLISTEN, NOTIFY and `pg_notify`. All take effect when their transaction commits.
+//! LISTEN, UNLISTEN, NOTIFY and `pg_notify`. All take effect when their transaction commits. Logical messages take the same way.
 
 use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_node::notifications::{Inbox, ListenCommand, PreviousChannels};
 use quire_syntax::identifiers::fold;
-use quire_types::{Lsn, Notification};
+use quire_types::{Isolation, Lsn, Notification};
 use sqlparser::ast::{Ident, Statement};
 
 use crate::SqlError;
-use crate::base::errors::client_error;
+use crate::base::errors::{client_error, outcome_error};
 use crate::dml::response::Response;
 use crate::pg_catalog::functions::session_functions::notification;
 use crate::session::connection::Session;
+use crate::transaction::logical_messages::LogicalMessages;
 use crate::transaction::state::Transaction;
 
 /// A transaction's LISTEN and UNLISTEN commands, held from the start of its commit until the outcome is known.
@@ -45,6 +46,27 @@ impl Session {
         let told = notification(&self.statement.cell, fold(channel), payload.unwrap_or_default())?;
         transaction.notifications.push_back(told);
         Ok(Response::Complete("NOTIFY".into()))
+    }
+
+    /// Passes on the logical messages of a statement that has ended. A transactional one joins the transaction if the statement has
+    /// succeeded. Any other is committed now, by itself.
+    pub(super) async fn emit_messages(
+        &self,
+        messages: LogicalMessages,
+        has_succeeded: bool,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
+        let (transactional, others): (Vec<_>, Vec<_>) = messages.iter().cloned().partition(|message| message.is_transactional);
+        for message in others {
+            let mut alone = Transaction::begin(transaction.view().clone(), Isolation::ReadCommitted, false, transaction.began());
+            alone.messages.push(message)?;
+            let commit = alone.to_commit()?;
+            let outcome = self.statement.engine.client.commit(commit).await.map_err(client_error)?;
+            if outcome.committed().is_none() {
+                return Err(outcome_error(&outcome, |_| None));
+            }
+        }
+        transactional.into_iter().filter(|_| has_succeeded).try_for_each(|message| transaction.messages.push(message))
     }
 
     /// Starts applying a transaction's LISTEN and UNLISTEN commands, just before the transaction commits.

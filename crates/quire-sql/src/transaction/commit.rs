@@ -7,6 +7,7 @@ use quire_client::View;
 use quire_types::{CatalogChange, Commit, EarlierVersions, Isolation, TableDef, TableId, TableRead, TableWrite, TxnId, WriteCheckedAt};
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::transaction::deferred_checks::PendingKeys;
 use crate::transaction::pending_write::PendingWrite;
 use crate::transaction::state::Transaction;
@@ -22,8 +23,21 @@ impl Transaction {
     /// count as made on the oldest snapshot that any of them used.
     pub(crate) fn to_commit(&self) -> Result<Commit, SqlError> {
         let has_locks = self.locks().owner().is_some();
-        let writes = self.writes.iter().filter(|(id, write)| !write.is_empty() && !self.is_temp(**id));
-        let mut writes = writes.map(|(id, write)| write.to_write(*id, has_locks)).collect::<Result<Vec<_>, _>>()?;
+        let mut writes = vec![];
+        for (id, write) in self.writes.iter() {
+            let table = self.catalog().tables.get(id);
+            if write.is_empty() {
+                // Rows that were all deleted again are not sent, so the log has to verify that their table is still unpublished.
+                let hints =
+                    table.filter(|table| table.schema != TEMP_SCHEMA).map(|table| write.hints(table)).filter(|hints| hints.is_unfit);
+                writes.extend(hints.map(|hints| TableWrite { table: *id, version: write.version, hints, ..TableWrite::default() }));
+                continue;
+            }
+            let table = table.ok_or_else(|| SqlError::internal("a transaction has rows for a table that is gone"))?;
+            if table.schema != TEMP_SCHEMA {
+                writes.push(write.to_write(table, has_locks)?);
+            }
+        }
         self.certify_locked_tables(&mut writes);
         let state = self.locks().state();
         let mut reads: BTreeMap<TableId, TableRead> = BTreeMap::new();
@@ -41,8 +55,9 @@ impl Transaction {
             needs: self.needs.clone(),
             notifications: self.notifications.iter().cloned().collect(),
             lacks_locks: false,
-            stream: Default::default(),
+            stream: self.stream.clone(),
         };
+        commit.stream.messages.extend(self.messages.iter().cloned());
         for write in &mut commit.writes {
             if !has_locks || write.checked_at.lsns().all(|lsn| lsn == commit.snapshot) {
                 write.checked_at = WriteCheckedAt::default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
-use quire_types::{RowId, TableDef, TableId};
+use quire_types::{Actions, RowId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -23,6 +23,17 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
+    /// Returns the operation as the action that publications name.
+    #[inline]
+    pub(crate) fn action(self) -> Actions {
+        match self {
+            Operation::Insert => Actions::INSERT,
+            Operation::Update => Actions::UPDATE,
+            Operation::Delete => Actions::DELETE,
+            Operation::Truncate => Actions::TRUNCATE,
+        }
+    }
+
     /// Returns the operation's name as TG_OP shows it.
     pub(crate) fn name(self) -> &'static str {
         match self {

@@ -27,6 +27,7 @@ use crate::names::user_function::Calls;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;
+use crate::transaction::logical_messages::LogicalMessages;
 use crate::transaction::named_statements::StatementsAndCursors;
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::Writes;
@@ -108,6 +109,8 @@ pub(crate) struct ScopeCell {
     pub(crate) inbox: Arc<Inbox>,
     /// The notifications that the current statement has raised with `pg_notify`.
     pub(crate) pending_notifications: Mutex<Vec<Notification>>,
+    /// The messages that the current statement has emitted with `pg_logical_emit_message`; `None` if there are none.
+    pub(crate) pending_messages: Mutex<Option<LogicalMessages>>,
     /// The open sessions of the compute node.
     open_sessions: Arc<OpenSessions>,
     /// The node's allocator of sequence values; `None` for the template that sessions are cloned from.
@@ -163,6 +166,7 @@ impl ScopeCell {
             advisory_locks: AdvisoryLocks::default(),
             inbox: Arc::default(),
             pending_notifications: Mutex::default(),
+            pending_messages: Mutex::default(),
             open_sessions: Arc::default(),
             sequences: None,
             own_sequences: Arc::default(),

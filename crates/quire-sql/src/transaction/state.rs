@@ -17,8 +17,9 @@ use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::Reads;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, FunctionChange, Isolation, KeyAssert, LockMode, Lsn,
-    Notification, Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, TableDef, TableId, TableView, TxnId,
+    AccessChange, Actions, Catalog, CatalogChange, CommentTarget, EarlierVersions, FIRST_ROLE, FunctionChange, Isolation, KeyAssert,
+    LockMode, Lsn, Notification, Outcome, RequiredPrivilege, RightsTarget, RoleId, SchemaDef, SequenceDef, Share, StreamRequest, TableDef,
+    TableId, TableView, TxnId,
 };
 use sqlparser::ast::OnCommit;
 
@@ -28,6 +29,7 @@ use crate::base::errors::outcome_error;
 use crate::transaction::access::default_privileges::initial_privileges;
 use crate::transaction::deferred_checks::{DeferredChecks, Key, PendingKeys};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
+use crate::transaction::logical_messages::LogicalMessages;
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
 use crate::transaction::pinned_ids::IdPin;
@@ -62,6 +64,8 @@ pub(crate) struct Transaction {
     began: i64,
     view: Arc<View>,
     catalog: Arc<Catalog>,
+    /// A number that grows whenever the catalog's tables or publications may have changed. No pending write starts with the first value.
+    pub(super) catalog_epoch: u64,
     pub(super) changes: Arc<Vec<CatalogChange>>,
     pub(super) writes: Writes,
     /// The snapshot of the transaction's first statement that wrote. The log checks the commit for conflicts since this snapshot, except
@@ -97,6 +101,12 @@ pub(crate) struct Transaction {
     pub(super) needs: Vec<RequiredPrivilege>,
     /// The notifications that the transaction sends when it commits.
     pub(crate) notifications: Vector<Notification>,
+    /// The changes of replication slots that the commit asks for.
+    pub(crate) stream: StreamRequest,
+    /// The transaction's logical messages. They are kept apart from `stream`, since each statement copies the transaction.
+    pub(crate) messages: LogicalMessages,
+    /// The current statement's warnings about changes that subscribers will not get.
+    pub(crate) stream_warnings: Vec<String>,
     /// The transaction's LISTEN and UNLISTEN commands, which take effect when it commits.
     pub(crate) said: Vec<ListenCommand>,
     /// The locks that represent the snapshots which the transaction has exported. They are released when it ends.
@@ -143,6 +153,7 @@ impl Transaction {
             is_within_statement: false,
             began,
             catalog: view.catalog.clone(),
+            catalog_epoch: 1,
             view,
             changes: Arc::default(),
             writes: Writes::default(),
@@ -162,6 +173,9 @@ impl Transaction {
             role: FIRST_ROLE.0,
             needs: vec![],
             notifications: Vector::new(),
+            stream: StreamRequest::default(),
+            messages: LogicalMessages::default(),
+            stream_warnings: vec![],
             said: vec![],
             exported: vec![],
         }
@@ -196,7 +210,7 @@ impl Transaction {
         for table in wasteful {
             let is_temporary = self.is_temp(table);
             if let Some(write) = self.writes.get_mut(table) {
-                write.drop_dead_rows((is_temporary || write.batch_bytes > UNCOUNTED_WRITE_BYTES_MAX).then_some(held_rows))?;
+                write.drop_dead_rows((is_temporary || write.held_bytes() > UNCOUNTED_WRITE_BYTES_MAX).then_some(held_rows))?;
             }
         }
         Ok(())
@@ -358,6 +372,7 @@ impl Transaction {
     pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
         if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
             self.catalog = self.apply_own_changes(view.catalog.clone())?;
+            self.catalog_epoch += 1;
             // The rows written so far are valid for the new table versions, and further rows are built for those versions.
             self.writes
                 .iter_mut()
@@ -442,7 +457,11 @@ impl Transaction {
     /// Whether the transaction's commit has effects that other sessions will see. Locks do not count.
     pub(super) fn has_effects(&self) -> bool {
         let writes = self.writes.iter().any(|(id, write)| !write.is_empty() && !self.is_temp(*id));
-        !self.changes.is_empty() || writes || !self.notifications.is_empty()
+        !self.changes.is_empty() || writes || !self.notifications.is_empty() || self.has_stream_request()
+    }
+
+    fn has_stream_request(&self) -> bool {
+        !self.stream.slots.is_empty() || !self.stream.messages.is_empty() || !self.messages.is_empty()
     }
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
@@ -478,6 +497,7 @@ impl Transaction {
             self.check_writable(what)?;
         }
         self.write_snapshot.get_or_insert(self.view.lsn);
+        self.catalog_epoch += 1;
         match &mut change {
             CatalogChange::CreateTable(new) => new.earlier = EarlierVersions::default(),
             CatalogChange::ReplaceTable(new) => {
@@ -497,6 +517,7 @@ impl Transaction {
             _ => {}
         }
         if let CatalogChange::DropTable { id, .. } = &change {
+            self.warn_of_lost_changes(*id, "dropped");
             self.writes.retain(|table| table != id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
                 // Created and dropped by the same transaction: nothing goes to the log.
@@ -524,6 +545,7 @@ impl Transaction {
     pub(crate) fn copy(&mut self, what: &str, changes: Vec<CatalogChange>) -> Result<(), SqlError> {
         self.check_writable(what)?;
         self.write_snapshot.get_or_insert(self.view.lsn);
+        self.catalog_epoch += 1;
         changes.iter().for_each(|change| Arc::make_mut(&mut self.catalog).apply(change));
         Arc::make_mut(&mut self.changes).extend(changes);
         Ok(())
@@ -556,7 +578,9 @@ impl Transaction {
 
     /// Returns the pending write of a table, creating it if needed.
     pub(crate) fn write(&mut self, what: &str, table: TableId, version: u64) -> Result<&mut PendingWrite, SqlError> {
-        if !self.is_temp(table) {
+        let def = self.catalog.tables.get(&table);
+        let is_temporary = def.is_some_and(|def| def.schema == TEMP_SCHEMA);
+        if !is_temporary {
             self.check_writable(what)?;
             // A statement on a cached view reads nothing to certify, so the first statement that does read sets the snapshot.
             if !self.at_hand {
@@ -564,7 +588,14 @@ impl Transaction {
             }
         }
         let unseen_from = || self.view.tables.get(&table).map(|rows| rows.next_row_id).unwrap_or_default();
-        Ok(self.writes.get_or_insert_with(table, || PendingWrite::new(version, unseen_from())))
+        let write = self.writes.get_or_insert_with(table, || PendingWrite::new(version, unseen_from()));
+        if write.streaming.epoch != self.catalog_epoch
+            && let Some(def) = def
+        {
+            write.set_published(!is_temporary && !self.catalog.published_actions(table).is_empty(), def);
+            (write.streaming.epoch, write.streaming.checked) = (self.catalog_epoch, Actions::NONE);
+        }
+        Ok(write)
     }
 
     /// Returns the pending write of a table, if there is one.
@@ -574,7 +605,7 @@ impl Transaction {
 
     /// Returns the permanent tables for which the transaction has buffered more than `rows_max` rows or `bytes_max` bytes.
     pub(crate) fn tables_above(&self, (rows_max, bytes_max): (usize, usize)) -> impl Iterator<Item = &Arc<TableDef>> {
-        let above = self.writes.iter().filter(move |(_, write)| write.batch_bytes > bytes_max || write.batch_rows() > rows_max);
+        let above = self.writes.iter().filter(move |(_, write)| write.held_bytes() > bytes_max || write.batch_rows() > rows_max);
         above.filter_map(|(id, _)| self.catalog.tables.get(id)).filter(|table| table.schema != TEMP_SCHEMA)
     }
 
@@ -584,8 +615,11 @@ impl Transaction {
         // Under its lock all rows go, also those that the transaction's snapshot does not have.
         let is_locked = self.locks.holds(quire_types::LockName::Table(table.id), LockMode::Exclusive);
         let table_checked_at = is_locked.then(|| self.locks.newest(self.view.lsn).map_or(self.view.lsn, |newest| newest.lsn));
+        if self.writes.of(table.id).is_some_and(PendingWrite::is_rewrite) {
+            self.warn_of_lost_changes(table.id, "rewritten and truncated");
+        }
         let write = self.write(what, table.id, table.version)?;
-        *write = PendingWrite::emptied(write.version);
+        write.truncate()?;
         write.table_checked_at = table_checked_at;
         Ok(())
     }
@@ -702,8 +736,8 @@ impl Transaction {
     /// Whether any session could continue and commit the transaction: it is small, and has only changed rows of permanent tables.
     pub(crate) fn changes_few_rows_only(&self) -> bool {
         let says_nothing = self.notifications.is_empty() && self.said.is_empty() && !self.locks.are_certified();
-        let has_loaded = self.writes.iter().any(|(_, write)| !write.own.segments.is_empty());
-        self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded
+        let has_loaded = self.writes.iter().any(|(_, write)| write.has_segments());
+        self.is_small() && Arc::ptr_eq(&self.catalog, &self.view.catalog) && says_nothing && !has_loaded && !self.has_stream_request()
     }
 
     /// Removes duplicates from the transaction's notifications, and returns them.

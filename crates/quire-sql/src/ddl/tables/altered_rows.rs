@@ -254,6 +254,7 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     };
     let planned = query::plan(&cx.context, &cx.cell, values).await?;
     let (_, mut rows) = query::start(&cx.context, &planned).await?;
+    let before = transaction.begin_rewrite(def.id);
     transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
     cx.cell.set(transaction.scope());
     let def = Arc::new(def);
@@ -291,7 +292,8 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
             writer.push(rows).await.map_err(|e| as_alteration(e, &def))?;
         }
     }
-    let finished = writer.finish().await.map_err(|e| as_alteration(e, &def))?;
+    let mut finished = writer.finish().await.map_err(|e| as_alteration(e, &def))?;
+    finished.write.mark_rewrite_of(&before);
     *transaction.write("ALTER TABLE", def.id, def.version)? = finished.write;
     cx.cell.set(transaction.scope());
     let converted: Vec<ColumnId> = conversions.iter().filter(|_| !keeps_equal).map(|(id, _)| *id).collect();

@@ -94,6 +94,12 @@ pub(crate) async fn change_parts(
             scope.catalog.with_rows(&table).into_iter().filter(|part| concerned.contains(&part.id)).collect()
         }
     };
+    if parts.is_empty() && transaction.has_unidentified_partition(&table, &operations) {
+        let concerned = Box::pin(affected_tables(cx, change, &QueryProgress::NeedsPlan, transaction)).await?;
+        for part in scope.catalog.with_rows(&table).iter().filter(|part| concerned.contains(&part.id)) {
+            transaction.check_replica_identity(part, &operations)?;
+        }
+    }
     let intent = WriteIntent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);

@@ -64,6 +64,13 @@ pub(crate) async fn flush_to_segments(transaction: &mut Transaction, before: Flu
     for table in tables {
         let write = transaction.existing_write(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
         let mut waiting = VecDeque::from(write.take_batches()?);
+        let mut dead = VecDeque::from(write.take_retired());
+        while !dead.is_empty() {
+            // Subscribers get the deleted rows of a published table in the order in which they were written, so these are not sorted.
+            let unsorted = Arc::new(TableDef { clustering: vec![], ..TableDef::clone(&table) });
+            let rows = take_rows(&mut dead, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
+            write.add_dead_segment(upload(unsorted, rows, client).await?);
+        }
         while !waiting.is_empty() {
             let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
             write.add_segment(upload(table.clone(), rows, client).await?);

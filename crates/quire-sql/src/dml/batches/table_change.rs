@@ -10,7 +10,7 @@ use arrow::compute::{and, not};
 use arrow::record_batch::RecordBatch;
 use quire_kit::cancel;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ConstraintDef, LockMode, TableDef};
+use quire_types::{Actions, ConstraintDef, LockMode, TableDef};
 use roaring::RoaringTreemap;
 
 use crate::SqlError;
@@ -145,13 +145,13 @@ impl TableChange {
             let differs = |position: &usize| new.is_some_and(|new| new.column(*position) != before.column(*position));
             writer = writer.replacing(&(0..table.columns.len()).filter(differs).collect::<Vec<_>>());
             writer.delete([id]);
-            writer.note_deleted(before)?;
+            writer.note_deleted(operation.action(), before)?;
             self.replaced.insert(id);
         }
         let checks_later = |constraint: &ConstraintDef| !row_by_row.checks_each_key || !allows_early_check(constraint);
         let mut writer = writer.leaving(checks_later).with_effects(std::mem::take(&mut self.writer.effects));
         if let Some(new) = new {
-            writer.push(new.clone()).await?;
+            writer.push_as(if old.is_some() { Actions::UPDATE } else { Actions::INSERT }, new.clone()).await?;
         }
         let finished = writer.finish().await?;
         target.source.usage.written(table.id, finished.rows, u64::from(old.is_some()));
@@ -171,6 +171,7 @@ pub(crate) async fn table_change(
     transaction: &mut Transaction,
 ) -> Result<TableChange, SqlError> {
     let (&WriteIntent { what, table, operations, set, finds_rows, .. }, StartedChange { triggers, mode }) = (intent, begun);
+    transaction.check_replica_identity(table, operations)?;
     let mut writer = open_writer(cx, table, what, transaction).await?;
     writer.effects.rows_may_move = mode.moves_within.is_some();
     let may_set_any_column = triggers.as_ref().is_some_and(|triggers| triggers.has_before_row(Operation::Update));
@@ -302,7 +303,7 @@ pub(crate) async fn write_changed(
             Box::pin(change.write_row(&row_by_row, Some((ids[0], &before, operation)), after.as_ref(), transaction)).await?;
         }
         (None, Some(after)) => change.writer.push_updated(&before, after.clone()).await?,
-        (None, None) => change.writer.note_deleted(&before)?,
+        (None, None) => change.writer.note_deleted(Actions::DELETE, &before)?,
     }
     Ok(after.unwrap_or(before))
 }
@@ -325,8 +326,8 @@ async fn write_moving(
         change.note(Operation::Update, Some(&filter_rows(&rows.before, &staying)?), Some(&kept))?;
         change.note(Operation::Delete, Some(&filter_rows(&rows.before, moving)?), None)?;
         check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
-        change.writer.note_deleted(&rows.before)?;
-        change.writer.push(kept).await?;
+        change.writer.note_deleted(Actions::DELETE, &rows.before)?;
+        change.writer.push_as(Actions::UPDATE, kept).await?;
         cx.rows_changing_partition.push((change.table.clone(), filter_rows(after, moving)?));
         return Ok(after.clone());
     };

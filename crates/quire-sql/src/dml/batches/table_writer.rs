@@ -20,7 +20,7 @@ use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;
 use quire_table::read_set::TableReadSet;
-use quire_types::{ConstraintDef, LockMode, Lsn, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
+use quire_types::{Actions, ConstraintDef, LockMode, Lsn, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use quire_values::TimeContext;
 use roaring::RoaringTreemap;
 use tokio::sync::oneshot;
@@ -206,6 +206,12 @@ impl TableWriter {
 
     /// Checks and adds rows in the table's schema. May wait while an earlier segment is being written.
     pub(crate) async fn push(&mut self, rows: RecordBatch) -> Result<(), SqlError> {
+        self.push_as(Actions::INSERT, rows).await
+    }
+
+    /// Adds rows like [`TableWriter::push`], as the result of `action`.
+    pub(crate) async fn push_as(&mut self, action: Actions, rows: RecordBatch) -> Result<(), SqlError> {
+        self.note(action, &rows);
         self.has_new_values.fill(true);
         self.add_to_footprint(None, Some(&rows))?;
         self.add(rows).await
@@ -216,13 +222,21 @@ impl TableWriter {
         for (key, has_new_values) in self.keys.iter().zip(&mut self.has_new_values) {
             *has_new_values |= key.positions.iter().any(|position| !columns_equal(before.column(*position), rows.column(*position)));
         }
+        self.note(Actions::UPDATE, &rows);
         self.add_to_footprint(Some(before), Some(&rows))?;
         self.add(rows).await
     }
 
-    /// Records the old values of rows that were marked as deleted, unless they are passed to [`TableWriter::push_updated`].
-    pub(crate) fn note_deleted(&mut self, before: &RecordBatch) -> Result<(), SqlError> {
+    /// Records the old values of rows that `action` has marked as deleted, unless they are passed to [`TableWriter::push_updated`].
+    pub(crate) fn note_deleted(&mut self, action: Actions, before: &RecordBatch) -> Result<(), SqlError> {
+        self.note(action, before);
         self.add_to_footprint(Some(before), None)
+    }
+
+    fn note(&mut self, action: Actions, rows: &RecordBatch) {
+        if rows.num_rows() > 0 {
+            self.write.note(action);
+        }
     }
 
     fn add_to_footprint(&mut self, old: Option<&RecordBatch>, new: Option<&RecordBatch>) -> Result<(), SqlError> {

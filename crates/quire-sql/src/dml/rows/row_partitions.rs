@@ -70,6 +70,10 @@ impl<'a> RowExecution<'a> {
         let Some(found) = query.try_values(self.cx, self.transaction, inputs).await? else {
             return Ok(RowOutcome::UseBatchWriter(QueryProgress::NeedsPlan));
         };
+        // The batch writer finds out which partitions the statement concerns, although it has no rows.
+        if found.is_empty() && self.transaction.has_unidentified_partition(&plan.table.def, &plan.operations) {
+            return Ok(RowOutcome::UseBatchWriter(QueryProgress::NotRun));
+        }
         let groups = plan.by_partition(partitions, &found)?;
         if !Box::pin(self.lock_groups(&groups)).await? {
             return plan.restart_if_needed(self.writer.scope).map(|()| RowOutcome::UseBatchWriter(QueryProgress::NotRun));
@@ -117,6 +121,7 @@ impl<'a> RowExecution<'a> {
     async fn open_partition(&mut self, partition: &Arc<TableDef>) -> Result<(), SqlError> {
         let scope = self.writer.scope;
         self.cx.cell.permits.table(partition, Purpose::Write, &scope.catalog)?;
+        self.transaction.check_replica_identity(partition, &self.plan.operations)?;
         scope.lock_table(partition.id, LockMode::RowExclusive).await
     }
 

@@ -105,6 +105,7 @@ impl RowChange {
         if def.schema != TEMP_SCHEMA {
             transaction.check_writable(what)?;
             scope.lock_table(def.id, LockMode::RowExclusive).await?;
+            transaction.check_replica_identity(def, &self.operations)?;
         }
         if let (Some(partitions), None, Some(query)) = (&self.partitions, &self.upsert, self.query()) {
             let run = RowExecution::new(self, cx, transaction, inputs.parameters, &scope);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use quire_scan::OWN_SEGMENT_ROWS;
-use quire_types::Region;
+use quire_types::{Actions, Region};
 use smallvec::SmallVec;
 
 use crate::SqlError;
@@ -296,7 +296,12 @@ impl<'a> RowWriter<'a> {
         } else {
             write.footprint.give_up()
         }
+        // Inserts and updates may share the buffer.
+        if new.as_ref().is_some_and(|new| new.num_rows() > ids.len()) {
+            write.note(Actions::INSERT);
+        }
         if !ids.is_empty() {
+            write.note(if new.is_some() { Actions::UPDATE } else { Actions::DELETE });
             write.delete(ids)?;
         }
         let Some(new) = new else { return Ok(()) };

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
+use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field};
+use bytes::Bytes;
 use datafusion::prelude::SessionContext;
 use quire_error::sqlstate;
 use quire_settings::as_of;
-use quire_types::Notification;
+use quire_types::{LogicalMessage, Notification};
 
 use crate::SqlError;
-use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths};
+use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 
@@ -40,6 +42,21 @@ fn notify(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, 
     Ok(nothing((0..rows).map(|_| true)))
 }
 
+/// Implements `pg_logical_emit_message`. The argument `flush` needs no action, since every commit is durable when it is acknowledged.
+fn emit_message(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
+    let (is_transactional, prefixes) = (flags(args, 0)?, text_of(argument(args, 1)?)?);
+    let contents = cast(argument(args, 2)?, &DataType::Binary).map_err(wrong_argument)?;
+    let (position, mut positions) = (cell.with(|scope| scope.view.stream.position).to_string(), vec![None; rows]);
+    for row in (0..rows).filter(|row| args.iter().all(|values| values.is_valid(*row))) {
+        let prefix = prefixes.as_string::<i32>().value(row).to_string();
+        let content = Bytes::copy_from_slice(contents.as_binary::<i32>().value(row));
+        let message = LogicalMessage { database: cell.database(), is_transactional: is_transactional(row), prefix, content };
+        cell.pending_messages.lock().get_or_insert_default().push(message)?;
+        positions[row] = Some(position.as_str());
+    }
+    Ok(Arc::new(StringArray::from(positions)))
+}
+
 fn listening_channels(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     let channels = cell.inbox.channels();
     let mut builder = ListBuilder::new(StringBuilder::new());
@@ -58,6 +75,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("current_schema", DataType::Utf8, |cell, _, n| Ok(repeat(existing_path(cell).first().map(String::as_str), n))),
         ("current_schemas", texts.clone(), current_schemas),
         ("pg_notify", DataType::Utf8View, notify),
+        ("pg_logical_emit_message", DataType::Utf8, emit_message),
         ("pg_listening_channels", texts, listening_channels),
         // The log throttles notifications before too many queue up.
         ("pg_notification_queue_usage", DataType::Float64, |_, _, n| Ok(Arc::new(Float64Array::from(vec![0.0; n])))),

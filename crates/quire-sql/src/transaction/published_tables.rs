@@ -1,0 +1,107 @@
+//! The rules for writers of published tables: the replica identity that UPDATE and DELETE need, and warnings about changes that are lost.
+
+use std::sync::Arc;
+
+use quire_error::sqlstate;
+use quire_types::{Actions, Catalog, ColumnId, Coverage, ReplicaIdentity, TableDef, TableId};
+
+use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
+use crate::transaction::pending_write::PendingWrite;
+use crate::transaction::row_events::Operation;
+use crate::transaction::state::Transaction;
+
+impl Transaction {
+    /// Checks that subscribers could find the rows that `operations` change in a table. Fails with 55000 or 42P10.
+    #[inline]
+    pub(crate) fn check_replica_identity(&mut self, table: &Arc<TableDef>, operations: &[Operation]) -> Result<(), SqlError> {
+        if self.catalog().publications.is_empty() || table.schema == TEMP_SCHEMA || table.is_partitioned() {
+            return Ok(());
+        }
+        for action in operations.iter().map(|operation| operation.action()).filter(|action| *action != Actions::INSERT) {
+            let known = self.writes.of(table.id).map(|write| &write.streaming).filter(|known| known.epoch == self.catalog_epoch);
+            if known.is_some_and(|known| known.checked.contains(action)) {
+                continue;
+            }
+            check_action(self.catalog(), table, action)?;
+            // A write of another epoch forgets the result before it is used.
+            if let Some(write) = self.writes.get_mut(table.id) {
+                write.streaming.checked |= action;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether [`Transaction::check_replica_identity`] fails for any partition of a table.
+    pub(crate) fn has_unidentified_partition(&mut self, table: &Arc<TableDef>, operations: &[Operation]) -> bool {
+        if self.catalog().publications.is_empty() {
+            return false;
+        }
+        let partitions = self.catalog().with_rows(table);
+        partitions.iter().any(|partition| self.check_replica_identity(partition, operations).is_err())
+    }
+
+    /// Prepares for a rewrite that stores a table's rows again, and returns the pending write that it will replace.
+    pub(crate) fn begin_rewrite(&mut self, table: TableId) -> PendingWrite {
+        self.warn_of_lost_changes(table, "rewritten");
+        self.writes.get_mut(table).map(PendingWrite::begin_rewrite).unwrap_or_default()
+    }
+
+    /// Records a warning if the transaction has changed rows of a published table whose pending write is about to be discarded. `fate` says
+    /// what happens to the table.
+    pub(super) fn warn_of_lost_changes(&mut self, table: TableId, fate: &str) {
+        if !self.writes.of(table).is_some_and(PendingWrite::has_events) || self.is_temp(table) {
+            return;
+        }
+        // DROP TABLE may have removed the table from its publications already.
+        let is_published = [self.catalog(), &self.view().catalog].iter().any(|catalog| !catalog.published_actions(table).is_empty());
+        let Some(name) = self.catalog().tables.get(&table).filter(|_| is_published).map(|def| def.name.clone()) else { return };
+        self.stream_warnings.push(format!(
+            "subscribers will not get this transaction's earlier inserts, updates and deletes of table \"{name}\", because it is {fate}"
+        ));
+    }
+}
+
+/// Checks a table's replica identity against the publications that send `action`, which is UPDATE or DELETE.
+fn check_action(catalog: &Catalog, table: &Arc<TableDef>, action: Actions) -> Result<(), SqlError> {
+    let (verb, doing, plural) =
+        if action == Actions::UPDATE { ("update", "updating", "updates") } else { ("delete from", "deleting from", "deletes") };
+    let (mut is_published, mut has_bad_filter, mut has_bad_list) = (false, false, false);
+    for (_, coverage) in catalog.publications_of(table).filter(|(publication, _)| publication.actions.contains(action)) {
+        is_published = true;
+        has_bad_filter |= filters_beyond_identity(table, &coverage);
+        has_bad_list |= omits_identity(table, &coverage);
+    }
+    if has_bad_filter || has_bad_list {
+        let detail = match has_bad_filter {
+            true => "Column used in the publication WHERE expression is not part of the replica identity.",
+            false => "Column list used by the publication does not cover the replica identity.",
+        };
+        let message = format!("cannot {verb} table \"{}\"", table.name);
+        return Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message).with_detail(detail));
+    }
+    if is_published && !table.has_replica_identity() {
+        let message = format!("cannot {verb} table \"{}\" because it does not have a replica identity and publishes {plural}", table.name);
+        return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint(format!("To enable {doing} the table, set REPLICA IDENTITY using ALTER TABLE.")));
+    }
+    Ok(())
+}
+
+/// Returns the id in `to` of a column of `from`. A partition and its ancestors have the same names, and may have other ids.
+fn same_column(from: &TableDef, id: ColumnId, to: &TableDef) -> Option<ColumnId> {
+    Some(to.columns[to.column_index(&from.column(id)?.name)?].id)
+}
+
+/// Whether a row filter reads a column that is not in the table's replica identity.
+fn filters_beyond_identity(table: &TableDef, coverage: &Coverage<'_>) -> bool {
+    let Some(filter) = coverage.listed.and_then(|listed| listed.filter.as_ref()) else { return false };
+    !filter.columns.iter().all(|(id, _)| same_column(&coverage.sent_as, *id, table).is_some_and(|own| table.is_in_identity(own)))
+}
+
+/// Whether a column list lacks a column of the table's replica identity. As in PostgreSQL, no list covers REPLICA IDENTITY FULL.
+fn omits_identity(table: &TableDef, coverage: &Coverage<'_>) -> bool {
+    let Some(listed) = coverage.listed.and_then(|listed| listed.columns.as_ref()) else { return false };
+    let is_listed = |id: &ColumnId| same_column(table, *id, &coverage.sent_as).is_some_and(|sent| listed.contains(&sent));
+    table.replica_identity == ReplicaIdentity::Full || table.identity_key().is_some_and(|(_, key)| !key.iter().all(is_listed))
+}
