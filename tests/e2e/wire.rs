@@ -484,7 +484,7 @@ async fn garbage_is_refused_and_harms_no_one() -> Result<()> {
         for (garbage, expected) in [
             (startup(131_072, &["user", "quire"]), "08P01"),
             (startup(196_608, &[]), "28000"),
-            (startup(196_608, &["user", "quire", "replication", "database"]), "0A000"),
+            (startup(196_608, &["user", "quire", "replication", "true"]), "0A000"),
         ] {
             let mut raw = Raw::dial(&quire).await?;
             raw.write(&garbage).await?;

@@ -19,6 +19,7 @@ from .handover import HANDOVER_TARGETS
 from .load import LOAD_TARGETS
 from .migrate import MIGRATE_TARGETS
 from .page_servers import PAGE_SERVER_TARGETS
+from .replication import replication
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
@@ -28,7 +29,8 @@ from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 WITH_OWN_PROCESSES = (
     STANDALONE_TARGETS | CALL_TARGETS | PAGE_SERVER_TARGETS | HANDOVER_TARGETS | TRANSACTION_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
 )
-NAMES = [*TARGETS, *WITH_OWN_PROCESSES]
+WITH_SESSIONS: dict[str, Callable[[Callable[..., Connection]], Case]] = {**TARGETS, "replication": replication}
+NAMES = [*WITH_SESSIONS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20
 
@@ -72,7 +74,7 @@ def started(name: str, quire: pathlib.Path, log: pathlib.Path) -> Iterator[Calla
         with running(Quire(quire), 1, log.parent, False) as [server]:
             server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore", "CREATE EXTENSION IF NOT EXISTS ltree")
             connect = partial(Connection, server.port, ANSWER_SECONDS_MAX)
-            yield partial(TARGETS[name], connect)
+            yield partial(WITH_SESSIONS[name], connect)
             connect().close()
 
 

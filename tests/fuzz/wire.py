@@ -50,10 +50,10 @@ SYNC = message(b"S")
 
 
 class Connection:
-    def __init__(self, port: int, seconds_max: float, user: str = "quire", database: str = "quire") -> None:
+    def __init__(self, port: int, seconds_max: float, user: str = "quire", database: str = "quire", parameters: tuple[str, ...] = ()) -> None:
         self.socket = socket.create_connection((HOST, port), timeout=seconds_max)
         self.left = b""
-        words = ("user", user, "database", database, "client_encoding", "UTF8")
+        words = ("user", user, "database", database, "client_encoding", "UTF8", *parameters)
         body = struct.pack("!i", 196608) + b"".join(word.encode() + b"\0" for word in words) + b"\0"
         self.send(struct.pack("!i", len(body) + 4) + body)
         self.answer()

@@ -10,6 +10,7 @@ pub const PRIVILEGE_NOT_GRANTED: &str = "01007";
 
 // Class 08: connection exception.
 pub const SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION: &str = "08004";
+pub const CONNECTION_FAILURE: &str = "08006";
 pub const TRANSACTION_RESOLUTION_UNKNOWN: &str = "08007";
 pub const PROTOCOL_VIOLATION: &str = "08P01";
 

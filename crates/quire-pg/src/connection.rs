@@ -11,9 +11,10 @@ use futures::{FutureExt, StreamExt};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, NotificationResponse, ReadyForQuery, TransactionStatus as Status};
 use pgwire::messages::startup::ParameterStatus;
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In};
+use quire_client::SessionLocks;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
-use quire_sql::{ImplicitTransaction, Inbox, ParsedStatement, Request, Response, Session, SqlError, TransactionStatus};
+use quire_sql::{ImplicitTransaction, Inbox, ParsedStatement, Request, Response, Session, SqlError, TransactionStatus, command_word};
 use quire_types::Notification;
 
 use crate::extended::ExtendedQueryState;
@@ -28,7 +29,7 @@ use crate::session_slot::SessionSlot;
 use crate::signal::Signal;
 use crate::startup::{ClientInfo, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
-use crate::{copy, fields};
+use crate::{copy, fields, replication};
 
 /// The most characters of a query string that are logged.
 const LOGGED_CHARACTERS: usize = 500;
@@ -46,9 +47,9 @@ pub(crate) struct Connection {
     /// The cancellation signal of the current request. A cancel request triggers it.
     pub(crate) cancel: Shutdown,
     /// Completes with the error for the client when another session terminates this one or the node abandons it.
-    is_to_end: Signal<SqlError>,
+    pub(crate) is_to_end: Signal<SqlError>,
     /// Completes when the node starts to drain.
-    drains: Signal<()>,
+    pub(crate) drains: Signal<()>,
     /// The queue of NOTIFY messages for the client.
     inbox: Arc<Inbox>,
     client_info: ClientInfo,
@@ -58,6 +59,10 @@ pub(crate) struct Connection {
     pub(crate) pipeline: bool,
     /// Whether messages are skipped up to the next Sync, because an extended-protocol message failed.
     pub(crate) skipping: bool,
+    /// Whether this is a replication connection, which also takes replication commands.
+    is_replication: bool,
+    /// The lock that stands for the snapshot which CREATE_REPLICATION_SLOT has exported, until the next query string.
+    pub(crate) exported: Option<Box<SessionLocks>>,
 }
 
 /// The command tag and row count of an executed statement.
@@ -106,7 +111,7 @@ impl Connection {
         });
         session.cancel_handle().stops_also(cancel.clone());
         wire.encoding = session.client_encoding();
-        let inbox = session.inbox();
+        let (inbox, is_replication) = (session.inbox(), session.is_replication());
         let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
             shared,
@@ -123,6 +128,8 @@ impl Connection {
             silence: None,
             pipeline: false,
             skipping: false,
+            is_replication,
+            exported: None,
         }
     }
 
@@ -167,7 +174,8 @@ impl Connection {
                 continue;
             }
             let extended = incoming.is_extended();
-            let message = match incoming.message {
+            let message = if self.is_replication { incoming.message.and_then(replication::simple_only) } else { incoming.message };
+            let message = match message {
                 Ok(message) => message,
                 Err(error) if extended => {
                     self.reject(&error);
@@ -228,8 +236,8 @@ impl Connection {
         let mut silence = std::pin::pin!(over(self.silence.take()));
         loop {
             let is_idle = self.session.transaction_status() == TransactionStatus::Idle;
-            // A draining node lets transactions finish, and leaves relayed sessions for the proxy to move.
-            let may_end = is_idle && self.is_at_rest && self.relayed.is_none();
+            // A draining node lets transactions finish, and leaves relayed sessions for the proxy to move, if they can move.
+            let may_end = is_idle && self.is_at_rest && (self.relayed.is_none() || self.is_replication);
             tokio::select! {
                 biased;
                 // A message that has already arrived takes priority and is answered.
@@ -331,6 +339,12 @@ impl Connection {
 
     /// Runs the statements of a simple Query message in order, up to the first that fails.
     async fn simple(&mut self, sql: String) -> Result<(), WireError> {
+        if self.is_replication {
+            self.exported = None;
+            if let Some(word) = command_word(&sql) {
+                return Box::pin(self.replicate(word, sql)).await;
+            }
+        }
         let statements = match self.requests(sql).await? {
             Ok(statements) => statements,
             Err(error) => {
@@ -472,7 +486,7 @@ impl Connection {
     }
 
     /// Sends the response to a simple-protocol statement, except for its CommandComplete.
-    async fn respond(&mut self, response: Response) -> Result<Result<Completion, SqlError>, WireError> {
+    pub(crate) async fn respond(&mut self, response: Response) -> Result<Result<Completion, SqlError>, WireError> {
         match response {
             Response::Empty => {
                 self.wire.send(Out::EmptyQueryResponse(EmptyQueryResponse::new()));

@@ -80,7 +80,7 @@ impl Word {
 }
 
 impl Rules {
-    /// Parses HBA rules; an error names its line. Rules for local and replication connections, which Quire lacks, are skipped and logged.
+    /// Parses HBA rules; an error names its line. Rules for local connections and physical replication are skipped and logged.
     pub(crate) fn read(text: &str, tls_features: TlsFeatures) -> Result<Rules, String> {
         let mut rules = vec![];
         for (number, line) in (1..).zip(text.lines()) {
@@ -90,7 +90,7 @@ impl Rules {
             }
             match rule(&fields, tls_features).map_err(|error| format!("line {number}: {error}"))? {
                 Some(rule) => rules.push(rule),
-                None => tracing::info!(line = number, "a rule for local or replication connections does nothing: there are none"),
+                None => tracing::info!(line = number, "a rule for local or physical replication connections does nothing: there are none"),
             }
         }
         if rules.is_empty() {
@@ -175,7 +175,7 @@ fn word(text: &str) -> Result<(Word, &str), String> {
     Ok((Word { text: text.to_string(), is_quoted }, rest))
 }
 
-/// Parses the fields of one HBA rule. Returns `None` for a rule about local or replication connections.
+/// Parses the fields of one HBA rule. Returns `None` for a rule about local connections or physical replication, which Quire lacks.
 fn rule(fields: &[Vec<Word>], tls_features: TlsFeatures) -> Result<Option<Rule>, String> {
     let [kind, rest @ ..] = fields else { return Err("it is empty".into()) };
     let encrypted = match only(kind)? {

@@ -56,6 +56,8 @@ mod extended;
 
 mod copy;
 
+mod replication;
+
 mod wire;
 
 mod stream;

@@ -9,7 +9,7 @@ use pgwire::messages::startup::{Authentication, BackendKeyData, NegotiateProtoco
 use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In, ProtocolVersion};
 use quire_error::sqlstate;
 use quire_kit::clock;
-use quire_sql::{Session, SessionOptions, SqlError};
+use quire_sql::{Session, SessionOptions, SqlError, asks_for_replication};
 use tokio::net::TcpStream;
 
 use crate::connection::Connection;
@@ -187,6 +187,18 @@ fn secret_bytes(secret: &SecretKey) -> Vec<u8> {
     }
 }
 
+/// Checks the startup parameter `replication`: `database` asks for logical replication, and true for physical replication.
+fn check_replication(value: &str) -> Result<(), SqlError> {
+    match value.to_ascii_lowercase().as_str() {
+        _ if value == "database" => Ok(()),
+        "off" | "false" | "no" | "0" => Ok(()),
+        "on" | "true" | "yes" | "1" => Err(SqlError::unsupported("a physical replication connection")
+            .with_hint("Use logical replication: connect with replication=database.")),
+        _ => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid value for parameter \"replication\": \"{value}\""))
+            .with_hint("Valid values are: \"false\", 0, \"true\", 1, \"database\".")),
+    }
+}
+
 async fn start(
     shared: &Arc<ServerState>,
     wire: &mut Wire,
@@ -209,8 +221,8 @@ async fn start(
         // The whole version number: Postgres sends it so, though its documentation says "minor".
         wire.send(Out::NegotiateProtocolVersion(NegotiateProtocolVersion::new(version.into(), unsupported_options)));
     }
-    if startup.parameters.get("replication").is_some_and(|r| !matches!(r.as_str(), "off" | "false" | "no" | "0")) {
-        return Err(WireError::Protocol(SqlError::unsupported("a replication connection")));
+    if let Some(value) = startup.parameters.get("replication") {
+        check_replication(value).map_err(WireError::Protocol)?;
     }
     let Some(user) = startup.parameters.get("user").filter(|u| !u.is_empty()) else {
         return Err(WireError::Protocol(SqlError::new(
@@ -245,6 +257,12 @@ async fn start(
         keepalive: wire.keepalive,
         ..shared.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
+    // A role that does not exist or may not log in gets its own error when the session is opened.
+    let role = options.login.as_ref().and_then(|login| login.role.as_ref());
+    if asks_for_replication(&options.parameters) && role.is_some_and(|role| role.logs_in && !role.superuser && !role.replicates) {
+        let message = "must be superuser or replication role to start walsender";
+        return Err(WireError::Protocol(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)));
+    }
     // Taken only after authentication, so that rejected clients do not use up the limit.
     let place = shared.place(options.is_superuser())?;
     options.group = shared.group_of(&options).map_err(WireError::Protocol)?;

@@ -2,9 +2,11 @@
 
 use std::io;
 use std::mem;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConnection;
@@ -62,6 +64,22 @@ impl Stream {
             }
             Stream::Lost => Err(io::ErrorKind::NotConnected.into()),
         }
+    }
+
+    /// Writes `bytes` from the offset `written` on, and advances that offset. Completes when the socket has taken all of them.
+    pub(crate) fn poll_write_all(&mut self, context: &mut Context<'_>, bytes: &[u8], written: &mut usize) -> Poll<io::Result<()>> {
+        let socket: &mut (dyn AsyncWrite + Unpin) = match self {
+            Stream::Clear(socket) => socket,
+            Stream::Encrypted(stream) => stream,
+            Stream::Lost => return Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+        };
+        while *written < bytes.len() {
+            match ready!(Pin::new(&mut *socket).poll_write(context, &bytes[*written..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                taken => *written += taken,
+            }
+        }
+        Pin::new(socket).poll_flush(context)
     }
 
     pub(crate) async fn shutdown(&mut self) -> io::Result<()> {

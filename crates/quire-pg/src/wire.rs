@@ -1,7 +1,10 @@
 //! Buffered reading and writing of protocol messages on a socket, with size limits.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
+use std::task::{Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireBackendMessage, PgWireFrontendMessage, ProtocolVersion};
@@ -324,6 +327,30 @@ impl Wire {
             self.output.shrink_to(2 * FLUSH_BYTES);
         }
         Ok(())
+    }
+
+    /// Writes the output buffer and reads at the same time. Returns the client's next message, or `None` once a buffer that had messages is
+    /// empty. Cancel-safe: `written` counts the bytes that the socket has taken. Call [`Wire::forget_written`] before any other write.
+    pub(crate) async fn exchange(&mut self, written: &mut usize) -> Result<Option<IncomingMessage>, WireError> {
+        poll_fn(|context| {
+            let read = pin!(self.read()).poll(context);
+            if let Poll::Ready(read) = read {
+                return Poll::Ready(read?.map(Some).ok_or_else(|| WireError::Io(io::ErrorKind::UnexpectedEof.into())));
+            }
+            if self.output.is_empty() {
+                return Poll::Pending;
+            }
+            ready!(self.stream.poll_write_all(context, &self.output, written))?;
+            self.forget_written(std::mem::take(written));
+            Poll::Ready(Ok(None))
+        })
+        .await
+    }
+
+    /// Removes the bytes that [`Wire::exchange`] has written from the output buffer.
+    pub(crate) fn forget_written(&mut self, written: usize) {
+        self.sent += written as u64;
+        self.output = self.output[written..].to_vec();
     }
 
     /// Returns the bytes sent so far plus those in the output buffer.

@@ -15,6 +15,7 @@ pub mod parameters;
 mod postgres_parameters;
 pub mod postgres_version;
 pub mod public_owner;
+pub mod replication;
 pub mod settings;
 pub mod stored_settings;
 mod time_zone;

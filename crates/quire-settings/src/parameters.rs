@@ -226,6 +226,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("transaction_isolation", "read committed", Kind::OneOf(ISOLATION_LEVELS), "Isolation level of the current transaction."),
     p("transaction_read_only", "off", Kind::Bool, "Whether the current transaction is read-only."),
     p("transaction_timeout", "0", TIMEOUT, "Time in one transaction after which the session ends; 0 is no limit."),
+    p("wal_sender_timeout", "60000", TIMEOUT, "Silence of a replication client after which its stream ends; 0 is no limit."),
     inert(
         "work_mem",
         "4096",

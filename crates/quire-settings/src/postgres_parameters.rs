@@ -21,9 +21,9 @@ const VALUES: &[(&str, &str)] = &[
     ("log_line_prefix", ""),
     ("log_timezone", "UTC"),
     ("max_logical_replication_workers", "0"),
-    ("max_replication_slots", "0"),
+    ("max_replication_slots", "100"),
     ("max_sync_workers_per_subscription", "0"),
-    ("max_wal_senders", "0"),
+    ("max_wal_senders", "100"),
     ("shared_preload_libraries", "pg_stat_statements"),
     ("ssl_cert_file", ""),
     ("ssl_ciphers", ""),
@@ -35,7 +35,7 @@ const VALUES: &[(&str, &str)] = &[
     ("timezone_abbreviations", "Default"),
     ("unix_socket_directories", ""),
     ("unix_socket_permissions", "0777"),
-    ("wal_level", "minimal"),
+    ("wal_level", "logical"),
 ];
 
 /// The PostgreSQL parameters that accept only their default value, because any other asks for a behaviour that Quire does not have.

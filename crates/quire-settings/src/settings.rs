@@ -702,7 +702,7 @@ impl Settings {
     }
 
     /// Returns the value of a timeout parameter, or `None` if it is 0.
-    fn duration(&self, name: &str) -> Option<Duration> {
+    pub fn duration(&self, name: &str) -> Option<Duration> {
         let milliseconds: u64 = self.get(name).ok()?.parse().ok()?;
         (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
     }

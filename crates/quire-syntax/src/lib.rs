@@ -16,6 +16,7 @@ pub mod marks;
 pub mod option_values;
 pub mod outline;
 pub mod parse;
+pub mod replication;
 mod rewrite;
 pub mod short_texts;
 pub mod source_text;

@@ -63,8 +63,8 @@ const OTHER_SETTINGS: &str = "
 ## Other parameters of PostgreSQL
 
 Every other parameter of PostgreSQL 15 can be read. Most show PostgreSQL's default and say nothing about Quire: `shared_buffers` and
-`autovacuum_naptime`, for example. Parameters that announce a feature show what Quire has: `wal_level` is `minimal`, `max_wal_senders` and
-`max_replication_slots` are 0, and the paths of PostgreSQL's files are empty.
+`autovacuum_naptime`, for example. Parameters that announce a feature show what Quire has: `wal_level` is `logical`, `max_wal_senders` and
+`max_replication_slots` are 100, and the paths of PostgreSQL's files are empty.
 
 SET fails where it fails in PostgreSQL: with 55P02 for a parameter of the server, with 42501 for a parameter of superusers. A parameter that
 tunes PostgreSQL's planner, memory, vacuum, statistics or log is accepted **without effect**, such as `work_mem`, `enable_seqscan` or

@@ -77,6 +77,8 @@ struct NodeSession {
     /// Whether the client has received part of a response.
     is_answering: bool,
     is_copying_in: bool,
+    /// Whether the session streams a replication slot, so that both sides send at any time.
+    is_streaming: bool,
     /// Whether the rest of the client's current message must be forwarded, because the node received its beginning.
     takes_rest: bool,
     /// Whether the node is ending the session deliberately.
@@ -93,6 +95,8 @@ enum Event {
     NodeGone,
     AtRest,
     NeedsCompute,
+    /// The proxy drains, and a replication stream, which would never come to rest, is between two messages.
+    StreamDrained,
     /// The node has answered the request for what pins the session.
     Handed,
     InvalidLength,
@@ -155,6 +159,7 @@ impl NodeSession {
             drops_rest: false,
             is_answering: false,
             is_copying_in: false,
+            is_streaming: false,
             takes_rest: false,
             is_ended: false,
             allowance: 0,
@@ -216,6 +221,7 @@ impl Relay<'_> {
                 Event::Handed => unreachable!("only a move awaits a handover, and ends it"),
                 Event::AtRest | Event::NeedsCompute if terminate.is_triggered() => return Err(terminated().into()),
                 Event::AtRest if is_draining => return Err(shutting_down().into()),
+                Event::StreamDrained => return Err(shutting_down().into()),
                 Event::AtRest => self.rebalance(stay).await,
                 Event::NeedsCompute => self.wake(stay).await?,
                 Event::NodeGone => self.recover(stay).await?,
@@ -229,12 +235,13 @@ impl Relay<'_> {
         if lost.is_ended || lost.upstream.pipe.rest > 0 {
             return Err(End(None));
         }
+        let is_certain = lost.requests.are_answered() || lost.is_streaming;
         if self.terminate.is_triggered() {
-            return Err(if lost.requests.are_answered() { terminated() } else { unknown_outcome() }.into());
+            return Err(if is_certain { terminated() } else { unknown_outcome() }.into());
         }
         metrics::counter!("quire_proxy_lost_sessions_total").increment(1);
         lost.upstream.seat.iter().for_each(|seat| seat.avoid_node());
-        let ended = |reason: String| match lost.requests.are_answered() {
+        let ended = |reason: String| match is_certain {
             true => SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its compute node is gone").with_detail(reason),
             false => unknown_outcome().with_detail(reason),
         };
@@ -283,6 +290,9 @@ impl Relay<'_> {
             let event = match &stay.handover {
                 Some(handover) => handover.can_move.map(|_| Event::Handed),
                 None if self.should_look && is_at_rest && self.status == Some(IDLE) && !stay.is_ended => Some(Event::AtRest),
+                None if stay.is_streaming && stay.upstream.pipe.rest == 0 && self.shared.stop.drain.is_triggered() => {
+                    Some(Event::StreamDrained)
+                }
                 None => self.pass_requests(stay),
             };
             if let Some(event) = event {
@@ -305,7 +315,9 @@ impl Relay<'_> {
             if let Poll::Ready(Err(_)) = self.client.poll_drain(context) {
                 return Poll::Ready(Event::ClientGone);
             }
-            if stay.upstream.pipe.output.len() < BUFFERED_MAX && self.client.input.len() < BUFFERED_MAX && !has_read {
+            // A stream that never pauses must not keep the client's confirmations from its node.
+            if stay.upstream.pipe.output.len() < BUFFERED_MAX && self.client.input.len() < BUFFERED_MAX && (!has_read || stay.is_streaming)
+            {
                 match self.client.poll_fill(context) {
                     Poll::Ready(Ok(())) => has_read = true,
                     Poll::Ready(Err(_)) => return Poll::Ready(Event::ClientGone),
@@ -415,11 +427,12 @@ impl Relay<'_> {
                     self.client.output.extend_from_slice(message);
                     stay.requests.answer(stay.answered);
                     (self.status, self.hello.lost_block, self.has_repeated) = (Some(status), None, false);
-                    (stay.is_answering, stay.is_copying_in) = (false, false);
+                    (stay.is_answering, stay.is_copying_in, stay.is_streaming) = (false, false, false);
                 }
                 _ => {
                     self.client.output.extend_from_slice(message);
                     stay.is_copying_in |= kind == b'G';
+                    stay.is_streaming |= kind == b'W';
                     stay.is_answering = true;
                 }
             }

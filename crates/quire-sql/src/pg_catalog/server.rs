@@ -172,7 +172,7 @@ pub(super) fn activity(cell: &ScopeCell, sessions: Vec<SessionSnapshot>) -> Vec<
             ("wait_event", ScalarValue::Utf8(wait)),
             ("state", text(session.state)),
             ("query", text(session.text)),
-            ("backend_type", text("client backend")),
+            ("backend_type", text(if session.is_replication { "walsender" } else { "client backend" })),
         ])
     };
     sessions.into_iter().map(row).collect()

@@ -153,6 +153,7 @@ impl Session {
     /// that only the connection knows.
     pub fn pin(&self, of_connection: Option<&'static str>) -> Option<&'static str> {
         let pins = [
+            (self.is_replication(), "replication connection"),
             (self.temp.schema.is_some(), "temporary objects"),
             (self.advisory_locks.outlast_transaction(), "advisory locks"),
             (self.statement.cell.inbox.listens(), "LISTEN"),

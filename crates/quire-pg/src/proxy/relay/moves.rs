@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use quire_error::sqlstate;
-use quire_sql::{SqlError, terminated};
+use quire_sql::{SqlError, asks_for_replication, terminated};
 
 use super::{End, Event, IDLE, NodeSession, Relay};
 use crate::proxy::balancer::MoveDecision;
@@ -25,19 +25,24 @@ pub(super) struct Handover {
 }
 
 impl Relay<'_> {
-    /// Opens the session on a compute node of its group, or in the proxy's own engine if the group has no node.
+    /// Opens the session on a compute node of its group, or in the proxy's own engine if the group has no node. A replication connection
+    /// could never leave the proxy again, so it waits for a node.
     pub(super) async fn open_anywhere(&mut self) -> Result<NodeSession, End> {
         let upstream = match self.proxy.open(self.shared, &self.hello, &self.state).await? {
             Some(upstream) => upstream,
+            None if asks_for_replication(&self.hello.parameters) => self.proxy.wake(self.shared, &self.hello, &self.state).await??,
             None => Upstream::here(self.shared, &self.hello, &self.state).await?,
         };
         Ok(NodeSession::new(upstream, &self.state))
     }
 
     /// Moves the session if its node is draining or has too many sessions. If it cannot be opened elsewhere, it stays and retries later. A
-    /// pinned session moves only off a draining node.
+    /// pinned session moves only off a draining node, and a replication connection never.
     pub(super) async fn rebalance(&mut self, mut stay: NodeSession) -> NodeSession {
         self.should_look = false;
+        if asks_for_replication(&self.hello.parameters) {
+            return stay;
+        }
         let is_pinned = stay.pin().is_some();
         let Some(seat) = stay.upstream.seat.as_mut().filter(|seat| !is_pinned || seat.is_draining()) else { return stay };
         let to = match seat.advice() {

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quire_client::{AdvisoryLock, ClientError, PastPoint, View};
+use quire_client::{AdvisoryLock, ClientError, PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
 use quire_settings::as_of::{SNAPSHOT_LOCKS, imported, invalid_snapshot, setting};
 use quire_types::{Isolation, Lsn};
@@ -101,12 +101,18 @@ impl Session {
 
     /// Lets other sessions import the statement's snapshot until the transaction ends.
     pub(crate) async fn export_snapshot(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let mut locks = self.statement.engine.client.session_locks(self.locker.session).await.map_err(client_error)?;
-        // The lock is only ever requested in shared mode, so it is granted at once.
-        let taken = locks.take(snapshot_lock(transaction.view().lsn), self.statement.in_force().deadlock_timeout).await;
-        taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
+        let locks = self.lock_snapshot(transaction.view().lsn).await?;
         transaction.exported.push(Arc::new(Mutex::new(locks)));
         Ok(())
+    }
+
+    /// Lets other sessions import the snapshot at `lsn` until the returned lock is dropped.
+    pub(crate) async fn lock_snapshot(&self, lsn: Lsn) -> Result<SessionLocks, SqlError> {
+        let mut locks = self.statement.engine.client.session_locks(self.locker.session).await.map_err(client_error)?;
+        // The lock is only ever requested in shared mode, so it is granted at once.
+        let taken = locks.take(snapshot_lock(lsn), self.statement.in_force().deadlock_timeout).await;
+        taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
+        Ok(locks)
     }
 
     /// Makes the open transaction block read at the point that `quire.as_of` now names.

@@ -1,0 +1,152 @@
+//! The replication protocol, byte by byte. `make replication` runs real subscribers.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use quire_tests::{Quire, lines, until_lines};
+use tokio::net::TcpStream;
+
+use crate::peers::named;
+use crate::proxy::behind_a_proxy;
+use crate::raw::{Raw, fatal, field, message, parse, query, startup, sync, values};
+
+/// The timeout after which a stream counts as hung.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PUBLISHED: &str = "CREATE TABLE t (a int PRIMARY KEY, b text); CREATE PUBLICATION p FOR ALL TABLES";
+const CREATE: &str = "CREATE_REPLICATION_SLOT s LOGICAL pgoutput";
+const START: &str = "START_REPLICATION SLOT s LOGICAL 0/0 (proto_version '1', publication_names 'p')";
+
+async fn dial(address: &str, user: &str) -> Result<Raw> {
+    let mut raw = Raw { stream: TcpStream::connect(address).await? };
+    raw.write(&startup(196_608, &["user", user, "database", "quire", "replication", "database"])).await?;
+    Ok(raw)
+}
+
+async fn open(address: &str, user: &str) -> Result<Raw> {
+    let mut raw = dial(address, user).await?;
+    raw.until(b'Z').await?;
+    Ok(raw)
+}
+
+/// Runs a command and returns its only row.
+async fn row(raw: &mut Raw, command: &str) -> Result<Vec<String>> {
+    raw.write(&query(command)).await?;
+    let messages = raw.until(b'Z').await?;
+    let error = messages.iter().find(|message| message.0 == b'E').map(|error| field(&error.1, b'M'));
+    values(&messages.iter().find(|message| message.0 == b'D').with_context(|| format!("{command}: {error:?}"))?.1)
+}
+
+async fn start(raw: &mut Raw) -> Result<()> {
+    raw.write(&query(START)).await?;
+    let (kind, body) = raw.message().await?;
+    ensure!(kind == b'W', "{}", field(&body, b'M'));
+    Ok(())
+}
+
+/// Reads the next transaction. Returns the types of its messages other than Relation, and the position of its end.
+async fn transaction(raw: &mut Raw) -> Result<(String, u64)> {
+    let mut kinds = String::new();
+    loop {
+        match tokio::time::timeout(PATIENCE, raw.message()).await?? {
+            (b'd', body) if body[0] == b'k' || body[25] == b'R' => {}
+            (b'd', body) if body[25] == b'C' => return Ok((kinds + "C", u64::from_be_bytes(body[35..43].try_into()?))),
+            (b'd', body) => kinds.push(char::from(body[25])),
+            (kind, body) => bail!("message {kind}: {}", field(&body, b'M')),
+        }
+    }
+}
+
+/// Builds a standby status update that confirms a position.
+fn status(position: u64) -> Vec<u8> {
+    message(b'd', &[b"r", &position.to_be_bytes().repeat(3), &[0; 9]])
+}
+
+/// Reads up to the error that ends a stream, and returns its SQLSTATE.
+async fn failure(raw: &mut Raw) -> Result<String> {
+    let messages = tokio::time::timeout(PATIENCE, raw.until(b'E')).await??;
+    Ok(field(&messages.last().context("no error")?.1, b'C'))
+}
+
+#[tokio::test]
+async fn a_stream_resumes_on_another_node_after_what_was_confirmed() -> Result<()> {
+    let mut cluster = named(2).start().await?;
+    let (client, addresses) = (cluster.connect(0).await?, cluster.addresses());
+    client.batch_execute(PUBLISHED).await?;
+    let (mut first, mut second) = (open(&addresses[0], "quire").await?, open(&addresses[1], "quire").await?);
+    let system = row(&mut first, "IDENTIFY_SYSTEM").await?;
+    ensure!(system[1..] == ["1", "0/1000000", "quire"] && system == row(&mut second, "IDENTIFY_SYSTEM;").await?, "{system:?}");
+    let slot = row(&mut first, CREATE).await?;
+    ensure!(slot[0] == "s" && slot[3] == "pgoutput", "{slot:?}");
+    client.batch_execute("INSERT INTO t VALUES (1, 'a')").await?;
+    let import = format!("BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '{}'; SELECT count(*) FROM t; END", slot[2]);
+    ensure!(row(&mut second, &import).await? == ["0"]);
+
+    start(&mut first).await?;
+    let (inserted, end) = transaction(&mut first).await?;
+    ensure!(inserted == "BIC", "{inserted}");
+    client.batch_execute("UPDATE t SET b = 'b'").await?;
+    ensure!(transaction(&mut first).await?.0 == "BUC");
+    ensure!(second.ask(&query(START)).await?.1 == ["55006"]);
+    ensure!(lines(&client, "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walsender' AND state = 'active'").await? == ["1"]);
+    let (kinds, errors) = first.ask(&[status(end), message(b'c', &[])].concat()).await?;
+    ensure!(kinds.trim_start_matches('d') == "cCCZ", "{kinds} {errors:?}");
+
+    client.batch_execute("BEGIN; INSERT INTO t VALUES (2, 'event'); DELETE FROM t WHERE a = 2; COMMIT").await?;
+    start(&mut second).await?;
+    ensure!(transaction(&mut second).await?.0 == "BUC", "what was sent and not confirmed comes again");
+    ensure!(transaction(&mut second).await?.0 == "BIDC");
+    second.write(&message(b'd', &[b"r"])).await?;
+    ensure!(failure(&mut second).await? == "08P01");
+    ensure!(first.ask(&query("DROP_REPLICATION_SLOT s WAIT")).await?.0 == "CZ");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_role_streams_only_while_it_has_replication() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(&format!("{PUBLISHED}; CREATE ROLE clerk LOGIN; GRANT SELECT ON t TO clerk")).await?;
+    ensure!(fatal(&dial(quire.address(), "clerk").await?.rest().await?) == "42501");
+    client.batch_execute("ALTER ROLE clerk REPLICATION").await?;
+    let mut raw = open(quire.address(), "clerk").await?;
+    ensure!(raw.ask(&[parse("", "SELECT 1"), sync()].concat()).await?.1 == ["08P01"]);
+
+    // PostgreSQL's table synchronization copies a table like this.
+    let create = format!("{CREATE} (SNAPSHOT 'use')");
+    ensure!(raw.ask(&query(&create)).await?.1 == ["25P01"]);
+    raw.ask(&query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")).await?;
+    ensure!(row(&mut raw, &create).await?[2] == "NULL");
+    client.batch_execute("INSERT INTO t VALUES (1, 'a')").await?;
+    ensure!(raw.ask(&query("COPY t TO STDOUT; COMMIT")).await?.0 == "HcCCZ");
+
+    start(&mut raw).await?;
+    ensure!(transaction(&mut raw).await?.0 == "BIC");
+    client.batch_execute("ALTER ROLE clerk NOREPLICATION").await?;
+    ensure!(failure(&mut raw).await? == "42501");
+
+    let mut silent = open(quire.address(), "quire").await?;
+    silent.ask(&query("SET wal_sender_timeout = 200")).await?;
+    start(&mut silent).await?;
+    ensure!(failure(&mut silent).await? == "08006");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_stream_passes_the_proxy_and_ends_with_its_node() -> Result<()> {
+    let (mut cluster, client) = behind_a_proxy().await?;
+    client.batch_execute("CREATE PUBLICATION p FOR ALL TABLES").await?;
+    client.batch_execute("SELECT pg_create_logical_replication_slot('s', 'pgoutput')").await?;
+    let mut raw = open(&cluster.proxy_address(0), "quire").await?;
+    let session = row(&mut raw, "SELECT node, pinned_by FROM quire_sessions WHERE pid = pg_backend_pid()").await?;
+    ensure!(session[1] == "replication connection", "{session:?}");
+    start(&mut raw).await?;
+    client.batch_execute("INSERT INTO t SELECT generate_series(1, 10000)").await?;
+    let (kinds, end) = transaction(&mut raw).await?;
+    ensure!(kinds.len() == 10_002, "{}", kinds.len());
+    raw.write(&status(end)).await?;
+    let confirmed = format!("{:X}/{:X}", end >> 32, end as u32);
+    until_lines(&client, "SELECT confirmed_flush_lsn FROM pg_replication_slots", &[&confirmed]).await?;
+    cluster.compute(usize::from(session[0] == "c2")).stop().await?;
+    ensure!(failure(&mut raw).await? == "57P01");
+    cluster.stop().await
+}
