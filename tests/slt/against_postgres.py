@@ -58,6 +58,7 @@ class Server:
         initdb = [f"{self.bin}/initdb", "-D", data, "-U", "quire", "-A", "trust", "--locale=C.UTF-8", "--encoding=UTF8", "--no-sync"]
         subprocess.run(self.run_as + initdb, check=True, stdout=subprocess.DEVNULL, cwd="/")
         options = ["-p", str(self.port), "-k", self.dir, "-c", "listen_addresses=127.0.0.1", "-c", "timezone=UTC", "-c", "fsync=off"]
+        options += ["-c", "wal_level=logical"]
         self.log = open(os.path.join(self.dir, "log"), "w")
         self.process = subprocess.Popen(self.run_as + [f"{self.bin}/postgres", "-D", data] + options, stderr=self.log, cwd="/")
         self.url = f"postgres://quire@127.0.0.1:{self.port}/quire"

@@ -5,6 +5,7 @@
 //!
 //! An entry of `builtins/bodies.txt` is a header, a colon and the body, which continues on indented lines. The header is a name, which
 //! stands for all overloads, or `name(type,type)`. A body that begins with BEGIN or DECLARE is PL/pgSQL, and its OUT arguments have names.
+//! The body REPLICATION marks a function of logical replication, which the session computes itself.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -15,6 +16,8 @@ use crate::Type;
 use crate::builtins::{self, Signature};
 use crate::tree::Function;
 
+/// The language name in the definitions of the functions of logical replication.
+pub const REPLICATION: &str = "replication";
 /// The id of the first definition. PostgreSQL releases no object with an oid from 9000 to 9999, and users' ids are higher.
 const FIRST_ID: u32 = 9000;
 const PG_CATALOG: SchemaId = SchemaId(11);
@@ -80,13 +83,17 @@ fn definition(id: FunctionId, signature: &Signature, body: &str) -> FunctionDef 
     };
     let given = signature.arguments.iter().map(|ty| argument(None, ArgumentMode::In, *ty));
     let results = signature.columns.iter().map(|&(name, ty)| argument(Some(name), ArgumentMode::Out, ty));
-    let is_procedural = matches!(body.split_whitespace().next(), Some("BEGIN" | "DECLARE"));
+    // The bodies only read, so they need not borrow the caller's transaction.
+    let (language, volatility) = match body.split_whitespace().next() {
+        Some("BEGIN" | "DECLARE") => ("plpgsql", FunctionVolatility::Stable),
+        Some("REPLICATION") => (REPLICATION, FunctionVolatility::Volatile),
+        _ => ("sql", FunctionVolatility::Stable),
+    };
     FunctionDef {
         arguments: given.chain(results).collect(),
         returns_set: signature.returns_set,
-        language: String::from(if is_procedural { "plpgsql" } else { "sql" }),
-        // The bodies only read, so they need not borrow the caller's transaction.
-        volatility: FunctionVolatility::Stable,
+        language: language.into(),
+        volatility,
         is_strict: signature.is_strict,
         ..FunctionDef::new(id, PG_CATALOG, signature.name, signature.result.in_declaration(&catalog), FunctionBody::Text(body.into()))
     }

@@ -27,7 +27,7 @@ pub mod tree;
 mod types;
 
 pub use binder::{Binder, Clause, Columns, Dependency, Findings, LockedRelation, Options, Privilege};
-pub use builtin_bodies::builtin_body;
+pub use builtin_bodies::{REPLICATION, builtin_body};
 pub use calls::TABLEFUNC;
 pub use dml::{BoundIndex, updatable};
 pub use environment::{Environment, ExternalRelation, ForeignSignature, VariableConflict, Variables};

@@ -398,7 +398,7 @@ fn printable(value: &str) -> String {
 }
 
 /// Parses a comma-separated list of identifiers, folding unquoted ones to lower case. Returns `None` for invalid syntax.
-pub(crate) fn names_in(list: &str) -> Option<Vec<String>> {
+pub fn names_in(list: &str) -> Option<Vec<String>> {
     let mut names = vec![];
     let mut rest = list.trim();
     if rest.is_empty() {

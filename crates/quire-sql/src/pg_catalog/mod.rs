@@ -40,7 +40,7 @@ use self::functions::{
     advisory_functions, catalog_functions, connection, exploded, object_names, sequence_functions, session_control, session_functions,
     type_functions,
 };
-use self::monitoring::{branches, cluster_views, holds, iceberg, locks, statements, usage};
+use self::monitoring::{branches, cluster_views, holds, iceberg, locks, slots, statements, usage};
 use self::objects::{
     classes, comments, constraints, dependencies, domains, extensions, indexes, not_nulls, partitions, policies, ranges, routines, rules,
     sequences, text_objects, triggers, types,
@@ -106,6 +106,9 @@ impl SystemRelations for SystemSchema {
                 "quire_databases" => Some(branches::databases(&self.client, &self.cell).await),
                 "quire_iceberg" => Some(iceberg::rows(&self.client, &self.cell).await),
                 "pg_locks" => Some(locks::rows(&self.client, &self.cell).await),
+                "pg_replication_slots" | "pg_stat_replication" | "pg_stat_replication_slots" | "quire_slots" => {
+                    Some(Box::pin(slots::rows(name, &self.client, &self.cell)).await)
+                }
                 _ => Box::pin(cluster_views::rows(name, &self.client, &self.cell)).await,
             };
             if let Some(rows) = from_others {

@@ -168,9 +168,13 @@ impl ColumnState {
 }
 
 impl Session {
-    /// Collects what pins the session, which must be in no transaction. Returns `None` if that is too large to move.
+    /// Collects what pins the session, which must be in no transaction. Returns `None` if that is too large to move, or includes a
+    /// temporary replication slot.
     pub fn hand_over(&mut self) -> BoxFuture<'_, Result<Option<Handover>, SqlError>> {
         async move {
+            if !self.advisory_locks.temporary_slots().is_empty() {
+                return Ok(None);
+            }
             // Cursors come first: their queries run to the end here, and may draw from temporary sequences.
             let Some(cursors) = self.cursor_states().await else { return Ok(None) };
             let mut entries = vec![];

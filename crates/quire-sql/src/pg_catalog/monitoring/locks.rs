@@ -25,6 +25,7 @@ use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::server::moment;
 use crate::postgres::oids::database_oid;
 use crate::transaction::scope::ScopeCell;
+use crate::transaction::slots::SLOT_LOCKS;
 
 pub(crate) fn register(context: &SessionContext, client: &StorageClient) {
     for (question, arguments) in
@@ -66,7 +67,7 @@ impl LockRowBuilder<'_> {
         let ListedLock { name, mode, pid, .. } = *listed;
         let wait = Some(listed).filter(|listed| !listed.is_granted);
         match name {
-            LockName::Advisory { database, .. } if database == SNAPSHOT_LOCKS => vec![],
+            LockName::Advisory { database, .. } if database == SNAPSHOT_LOCKS || database == SLOT_LOCKS => vec![],
             LockName::Advisory { database, key, is_pair } => {
                 let mut row = self.row("advisory", pid, mode, wait);
                 row.extend(Row::from([

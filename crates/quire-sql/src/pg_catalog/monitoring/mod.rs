@@ -6,5 +6,6 @@ pub(super) mod hidden_rows;
 pub(super) mod holds;
 pub(super) mod iceberg;
 pub(super) mod locks;
+pub(super) mod slots;
 pub(super) mod statements;
 pub(super) mod usage;

@@ -201,6 +201,7 @@ impl Session {
             (Ok(()), "sql") => self.run_sql(function, arguments, gives).await,
             (Ok(()), "plpgsql") => self.run_plpgsql(function, arguments, gives).await,
             (Ok(()), quire_binder::TABLEFUNC) => self.run_tablefunc(arguments, gives).boxed().await,
+            (Ok(()), quire_binder::REPLICATION) => self.run_slot_function(&function.name, arguments, gives).boxed().await,
             (Ok(()), other) => Err(SqlError::unsupported(format!("a function in language \"{other}\""))),
         };
         self.resume(function, before);
