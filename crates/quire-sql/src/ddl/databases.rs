@@ -23,9 +23,10 @@ use crate::ddl::access::role_access::{check_may_give_to, record_access_change, r
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
-use crate::ddl::text_objects;
+use crate::ddl::{publications, text_objects};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::slots::active_slots;
 use crate::transaction::state::Transaction;
 
 pub(super) fn missing(name: &str) -> SqlError {
@@ -217,9 +218,26 @@ pub(crate) async fn drop_database(
         return Ok(done);
     };
     cx.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
+    check_no_active_slots(cx, &database).await?;
     drop_contents(cx, WHAT, &database, drop.force, transaction).await?;
     transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(database), now: None }))?;
     Ok(done)
+}
+
+/// Fails with 55006 if a replication slot of a database is being read. The log drops the other slots with the database.
+async fn check_no_active_slots(cx: &mut StatementContext, database: &DatabaseDef) -> Result<(), SqlError> {
+    let view = cx.engine.client.snapshot().await.map_err(client_error)?;
+    let slots: Vec<u64> = view.stream.slots.values().filter(|slot| slot.database == database.id).map(|slot| slot.id).collect();
+    if slots.is_empty() {
+        return Ok(());
+    }
+    let detail = match active_slots(&cx.engine.client).await?.iter().filter(|(id, _)| slots.contains(id)).count() {
+        0 => return Ok(()),
+        1 => "There is 1 active slot.".to_string(),
+        count => format!("There are {count} active slots."),
+    };
+    let message = format!("database \"{}\" is used by an active logical replication slot", database.name);
+    Err(SqlError::new(sqlstate::OBJECT_IN_USE, message).with_detail(detail))
 }
 
 /// Drops all objects in a database, for the statement `what`. With `force`, ends the database's sessions on this node.
@@ -357,5 +375,7 @@ fn drop_all_changes(catalog: &Catalog) -> Vec<CatalogChange> {
     });
     let schemas = catalog.schemas.keys().map(|id| CatalogChange::DropSchema(*id));
     let of_text = catalog.own_text_objects().map(|object| text_objects::change(Some(object.clone()), None));
-    views.chain(tables).chain(sequences).chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
+    let published = catalog.publications_in(catalog.database).map(|was| publications::dependents::change(Some(was.clone()), None));
+    let relations = published.chain(views).chain(tables).chain(sequences);
+    relations.chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
 }

@@ -13,6 +13,7 @@ pub(crate) mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod materialized_views;
 pub(crate) mod pg_statements;
+mod publications;
 mod relation_checks;
 pub(crate) mod relations;
 pub(crate) mod rewritten_definitions;

@@ -16,6 +16,7 @@ use crate::ddl::indexes::index_statements::{alter_index, drop_indexes};
 use crate::ddl::locks::lock_waits::lock_for_pg;
 use crate::ddl::maintenance::{run_reindex, run_vacuum};
 use crate::ddl::materialized_views::refresh_view;
+use crate::ddl::publications::statements::change_publication;
 use crate::ddl::relations::rename_schema;
 use crate::ddl::sequences::{alter_sequence, create_sequence};
 use crate::ddl::tables::alter_table_extras::{alter_table_further, create_table_excluding};
@@ -74,6 +75,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::Cluster(cluster) => Box::pin(run_cluster(cx, cluster, transaction)).await,
         PgStatement::Vacuum(vacuum) => Box::pin(run_vacuum(cx, vacuum, transaction)).await,
         PgStatement::TextObject(statement) => Box::pin(change_text_object(cx, statement, transaction)).await,
+        PgStatement::Publication(statement) => change_publication(cx, statement, transaction),
         PgStatement::Extension(extension) => change_extension(cx, extension, transaction),
         // Every acknowledged commit is durable, so there is nothing to flush.
         PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),

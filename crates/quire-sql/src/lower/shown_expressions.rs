@@ -5,7 +5,9 @@
 use datafusion::common::ScalarValue;
 use quire_binder::stored::Site;
 use quire_binder::{Clause, Type};
-use quire_types::{ColumnDef, ConstraintKind, FunctionId, Generated, IndexKey, KeyPart, PolicyExpr, TableDef, TableId, TypeId, ViewDef};
+use quire_types::{
+    ColumnDef, ConstraintKind, FunctionId, Generated, IndexKey, KeyPart, PolicyExpr, RowCondition, TableDef, TableId, TypeId, ViewDef,
+};
 
 use crate::lower::environment::SessionEnvironment;
 use crate::transaction::scope::ScopeCell;
@@ -23,12 +25,25 @@ pub(crate) enum Node {
     DomainDefault,
     DomainCheck,
     ArgumentDefaults,
+    /// The row filter of a table in a publication, which is its owner.
+    RowFilter,
 }
 
 impl Node {
-    const ALL: [Node; 9] = {
+    const ALL: [Node; 10] = {
         use Node::*;
-        [ColumnDefault, Condition, IndexKeys, PartitionKeys, PolicyUsing, PolicyCheck, DomainDefault, DomainCheck, ArgumentDefaults]
+        [
+            ColumnDefault,
+            Condition,
+            IndexKeys,
+            PartitionKeys,
+            PolicyUsing,
+            PolicyCheck,
+            DomainDefault,
+            DomainCheck,
+            ArgumentDefaults,
+            RowFilter,
+        ]
     };
 
     /// Builds the `pg_node_tree` value that refers to the expression at position `place` in the table, domain or function `owner`.
@@ -64,6 +79,10 @@ pub(crate) fn expression(cell: &ScopeCell, node: &str, pretty: bool) -> Option<S
         Node::PolicyCheck => policy(cell, table?, table?.row_security.policies.get(place)?.check.as_ref()?, pretty),
         Node::DomainDefault => shown(cell, Site::Default("", base?), domain?.default.as_ref()?, pretty),
         Node::DomainCheck => shown(cell, Site::Domain(base?), &domain?.checks.get(place)?.1, pretty),
+        Node::RowFilter => {
+            let listed = catalog.publications.get(&(catalog.database, owner))?.tables.get(place)?;
+            row_filter(cell, catalog.tables.get(&listed.table)?, listed.filter.as_ref()?, pretty)
+        }
         Node::ArgumentDefaults => {
             let arguments = catalog.functions.get(FunctionId(owner))?.given();
             let defaults =
@@ -81,6 +100,25 @@ pub(crate) fn shown(cell: &ScopeCell, site: Site<'_>, sql: &str, pretty: bool) -
 /// Formats the stored condition of a CHECK constraint or a partial index.
 pub(crate) fn condition(cell: &ScopeCell, table: &TableDef, sql: &str, pretty: bool) -> String {
     shown(cell, Site::Table(table, Clause::Check), sql, pretty)
+}
+
+/// Formats a publication's row filter with the current names of its columns.
+pub(crate) fn row_filter(cell: &ScopeCell, table: &TableDef, filter: &RowCondition, pretty: bool) -> String {
+    let (env, mut then) = (SessionEnvironment::new(cell), table.clone());
+    for column in &mut then.columns {
+        match filter.columns.iter().find(|(id, _)| *id == column.id) {
+            Some((_, name)) => column.name.clone_from(name),
+            None if filter.columns.iter().any(|(_, name)| *name == column.name) => column.name.clear(),
+            None => {}
+        }
+    }
+    let shown = Site::Table(&then, Clause::Check).read(&env, &filter.sql).and_then(|mut bound| {
+        for (bound, column) in bound.relations[0].columns.iter_mut().zip(&table.columns) {
+            bound.name.clone_from(&column.name);
+        }
+        bound.shown(&env, pretty)
+    });
+    shown.unwrap_or_else(|_| filter.sql.clone())
 }
 
 pub(crate) fn policy(cell: &ScopeCell, table: &TableDef, condition: &PolicyExpr, pretty: bool) -> String {

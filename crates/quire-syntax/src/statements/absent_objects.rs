@@ -28,7 +28,6 @@ const KINDS: &[Kind] = &[
     kind(&["LANGUAGE"], "language", Some(("pg_language", "lanname"))),
     kind(&["OPERATOR", "CLASS"], "operator class", Some(("pg_opclass", "opcname"))),
     kind(&["OPERATOR", "FAMILY"], "operator family", Some(("pg_opfamily", "opfname"))),
-    kind(&["PUBLICATION"], "publication", None),
     kind(&["RULE"], "rule", None),
     kind(&["SERVER"], "server", None),
     kind(&["STATISTICS"], "statistics object", None),

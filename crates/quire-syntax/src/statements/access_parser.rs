@@ -469,10 +469,9 @@ impl TokenReader<'_> {
 
     /// Parses ALTER … OWNER TO. Returns `None` for other kinds of objects, and for an ALTER TABLE with further actions.
     fn owner(&mut self) -> Result<Option<AccessStatement>, SqlError> {
-        const OTHERS: [(&[&str], &str); 6] = [
+        const OTHERS: [(&[&str], &str); 5] = [
             (&["FOREIGN", "TABLE"], "foreign table"),
             (&["LARGE", "OBJECT"], "large object"),
-            (&["PUBLICATION"], "publication"),
             (&["SUBSCRIPTION"], "subscription"),
             (&["OPERATOR"], "operator"),
             (&["EVENT", "TRIGGER"], "event trigger"),

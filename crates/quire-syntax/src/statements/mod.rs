@@ -8,6 +8,7 @@ pub mod copy;
 pub mod exclusions;
 pub mod extensions;
 pub mod maintenance;
+pub mod publications;
 pub(crate) mod reader;
 pub mod routine_parser;
 pub mod routines;
@@ -35,6 +36,7 @@ use crate::statements::copy::CopyStatement;
 use crate::statements::exclusions::CreateTableWithExclusions;
 use crate::statements::extensions::ExtensionStatement;
 use crate::statements::maintenance::{Cluster, Reindex, VACUUM, Vacuum};
+use crate::statements::publications::PublicationStatement;
 use crate::statements::reader::{TokenReader, text};
 use crate::statements::routines::{RoutineName, RoutineStatement};
 use crate::statements::sequence_options::SequenceStatement;
@@ -152,6 +154,7 @@ pub enum PgStatement {
     Vacuum(Vacuum),
     Extension(ExtensionStatement),
     TextObject(Box<TextStatement>),
+    Publication(Box<PublicationStatement>),
 }
 
 impl PgStatement {
@@ -359,6 +362,9 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     }
     if let Some(statement) = text_objects::parse(tokens)? {
         return Ok(Some(PgStatement::TextObject(Box::new(statement))));
+    }
+    if let Some(statement) = publications::parse(tokens)? {
+        return Ok(Some(PgStatement::Publication(Box::new(statement))));
     }
     if let Some(access) = access_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Access(access)));
@@ -751,7 +757,7 @@ fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
 }
 
 /// The first keywords of the object kinds that PostgreSQL's COMMENT ON accepts and Quire's does not.
-const UNSUPPORTED_COMMENT_KINDS: [&str; 18] = [
+const UNSUPPORTED_COMMENT_KINDS: [&str; 17] = [
     "ACCESS",
     "CAST",
     "CONVERSION",
@@ -761,7 +767,6 @@ const UNSUPPORTED_COMMENT_KINDS: [&str; 18] = [
     "LARGE",
     "OPERATOR",
     "PROCEDURAL",
-    "PUBLICATION",
     "RULE",
     "SERVER",
     "STATISTICS",

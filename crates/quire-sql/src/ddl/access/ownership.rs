@@ -19,6 +19,7 @@ use crate::ddl::dropping::drops::{drop_schemas, drop_views};
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
+use crate::ddl::publications;
 use crate::ddl::sequences::drop_sequences;
 use crate::ddl::text_objects::{self, drop_text_objects};
 use crate::ddl::types::user_types::drop_types;
@@ -138,6 +139,7 @@ pub(super) fn reassign_owned(
             set_owner("REASSIGN OWNED", target, to, transaction)?;
         }
         text_objects::reassign(from, to, transaction)?;
+        publications::dependents::pass_on("REASSIGN OWNED", from, Some(to), transaction)?;
     }
     Ok(())
 }
@@ -166,6 +168,7 @@ pub(super) async fn drop_owned(
                 "cannot drop objects owned by role quire because they are required by the database system",
             ));
         }
+        publications::dependents::pass_on("DROP OWNED", role, None, transaction)?;
         drop_relations_of(cx, role, cascade, transaction).await?;
         revoke_all_of_role(role, transaction)?;
         remove_role_from_policies(transaction, "DROP OWNED", role)?;

@@ -383,5 +383,7 @@ fn dependents(catalog: &Catalog, role: RoleId) -> Vec<String> {
     let policies = policies.map(|(table, policy)| format!("target of policy {} on table {}", policy.name, table.name));
     let text_objects = catalog.text_objects.values().filter(|object| object.owner == role);
     let owned = owned.chain(text_objects.map(|object| format!("owner of {} {}", object.kind().name(), object.name)));
+    let publications = catalog.publications.values().filter(|publication| publication.owner == role);
+    let owned = owned.chain(publications.map(|publication| format!("owner of publication {}", publication.name)));
     owned.chain(granted).chain(defaults).chain(policies).collect()
 }

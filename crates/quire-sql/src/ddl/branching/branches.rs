@@ -12,8 +12,8 @@ use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
-    Grant, PUBLIC, PolicyDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef,
-    TextObject, ViewDef, ViewOptions, ViewRead,
+    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId,
+    SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
@@ -21,7 +21,7 @@ use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::databases::PUBLIC_COMMENT;
-use crate::ddl::text_objects;
+use crate::ddl::{publications, text_objects};
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::access::earlier_rights::{check_copied, history_denied, owns, querying_policy_denied, reads_history, redefined};
@@ -59,9 +59,9 @@ pub(crate) async fn branch_source(
     let catalog = then.catalog.of_database(id);
     let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
     let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
-    let has_extensions = catalog.extensions.keys().any(|(database, _)| *database == id);
+    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id) || catalog.publications_in(id).next().is_some();
     if catalog.objects().count() + catalog.own_text_objects().count() <= 1
-        && !(may_copy && (has_extensions || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
+        && !(may_copy && (has_others || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
     {
         return Ok(None);
     }
@@ -164,6 +164,13 @@ pub(crate) async fn branch(
         changes.push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
     }
     changes.extend(ids.definitions(&objects));
+    for old in objects.publications_in(objects.database) {
+        let mut copy = PublicationDef { database, ..ids.publication(old, &objects) };
+        if !objects.access.roles.contains_key(&copy.owner) {
+            copy.owner = FIRST_ROLE.0;
+        }
+        changes.push(publications::dependents::change(None, Some(copy)));
+    }
     changes.extend(ids.rights(&objects));
     for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
         let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };

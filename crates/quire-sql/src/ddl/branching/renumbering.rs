@@ -6,8 +6,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, ConstraintKind, FIRST_ROLE, FunctionBody, FunctionChange, FunctionDef,
-    FunctionKind, FunctionType, Generated, IndexKey, KeyPart, PolicyDef, RightsTarget, SequenceDef, SqlType, TableDef, TriggerChange,
-    TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef, ViewRead,
+    FunctionKind, FunctionType, Generated, IndexKey, KeyPart, PolicyDef, PublicationDef, RightsTarget, SequenceDef, SqlType, TableDef,
+    TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef, ViewRead,
 };
 
 use crate::base::oids::{FIRST_USER_OID, new_oid};
@@ -165,6 +165,18 @@ impl Renumbering {
     pub(crate) fn policy(&self, policy: &mut PolicyDef) {
         self.id(&mut policy.id);
         policy.using.iter_mut().chain(&mut policy.check).for_each(|expr| self.query(&mut expr.sql, &mut expr.reads));
+    }
+
+    /// Returns a copy of a publication that lists the copies of its tables and schemas.
+    pub(super) fn publication(&self, publication: &PublicationDef, objects: &Catalog) -> PublicationDef {
+        let mut publication = publication.clone();
+        publication.forget_dropped(objects);
+        for listed in &mut publication.tables {
+            self.id(&mut listed.table.0);
+            listed.filter.iter_mut().for_each(|filter| self.text(&mut filter.sql));
+        }
+        publication.schemas.iter_mut().for_each(|listed| self.id(&mut listed.schema.0));
+        publication
     }
 
     fn table(&self, table: &TableDef) -> TableDef {

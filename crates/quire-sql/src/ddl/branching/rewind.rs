@@ -10,7 +10,7 @@ use quire_settings::parameters::superusers_parameter;
 use quire_syntax::identifiers::fold;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
-    Rights, RightsTarget, RoleId,
+    Rights, RightsTarget, RoleId, SlotChange, SlotLoss,
 };
 use sqlparser::ast::Ident;
 
@@ -56,6 +56,16 @@ pub(crate) async fn rewind_database(
     let database = match present {
         Some(database) => {
             drop_contents(cx, WHAT, &database, false, transaction).await?;
+            // The consumers have changes that the rewind takes back, and no stream can tell them so.
+            let loss = SlotLoss { is_removed: false, detail: format!("Database \"{name}\" was rewound to an earlier point.") };
+            for slot in now.stream.slots.values().filter(|slot| slot.database == database.id) {
+                transaction.stream.slots.push(SlotChange::Lose {
+                    name: slot.name.clone(),
+                    id: slot.id,
+                    if_needs: None,
+                    loss: loss.clone(),
+                });
+            }
             database.id
         }
         None => create_again(cx, earlier, &then.catalog, role, transaction)?,

@@ -14,6 +14,7 @@ use crate::ddl::dropping::dependents::{
     dependent_objects_error, drop_dependent_views, functions_using, notice_cascade, policies_using, views_using,
 };
 use crate::ddl::functions::drop_functions;
+use crate::ddl::publications::dependents::{unlist, using_column};
 use crate::ddl::sequences::drop_owned_sequences;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::triggers;
@@ -54,6 +55,8 @@ pub(crate) async fn drop_column(
     lines.extend(triggers.iter().map(|trigger| format!("trigger {} on table {table} depends on {what}", trigger.name)));
     let functions = functions_using(cx, alteration.old.id, column.id, transaction)?;
     lines.extend(functions.values().map(|function| format!("{function} depends on {what}")));
+    let publications = using_column(transaction.catalog(), &path, alteration.old.id, column.id);
+    lines.extend(publications.iter().map(|(_, listed)| format!("{listed} depends on {what}")));
     if !cascade && !lines.is_empty() {
         return Err(dependent_objects_error(&what, &lines));
     }
@@ -61,6 +64,10 @@ pub(crate) async fn drop_column(
     let going = functions.keys().copied().collect();
     Box::pin(drop_functions(cx, &going, true, transaction)).await?;
     dropped.extend(functions.into_values());
+    for (publication, listed) in publications {
+        unlist(publication, alteration.old.id, transaction)?;
+        dropped.push(listed);
+    }
     for trigger in triggers {
         dropped.push(format!("trigger {} on table {table}", trigger.name));
         transaction.change("ALTER TABLE", CatalogChange::Trigger(TriggerChange { was: Some(trigger), now: None }))?;

@@ -108,6 +108,12 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
         PgStatement::Trigger(TriggerStatement::Rename { name, table, .. } | TriggerStatement::Drop { name, table, .. }) => {
             found.change_trigger(name, table);
         }
+        PgStatement::Publication(statement) => {
+            for member in statement.tables() {
+                let is_alone = member.is_only || found.table(&member.name).is_some_and(|table| table.is_partitioned());
+                found.owned(&member.name, ShareUpdateExclusive, if is_alone { Descendants::Nothing } else { Descendants::All });
+            }
+        }
         PgStatement::Refresh(refresh) => {
             let mode = if refresh.is_concurrent { Exclusive } else { AccessExclusive };
             found.named(&refresh.view, Rights::OWNERSHIP | Rights::MAINTAIN, mode, Descendants::Nothing);
@@ -131,6 +137,7 @@ fn of_operation(operation: &AlterTableOperation) -> (LockMode, Descendants) {
         | Action::EnableReplicaTrigger { .. } => (ShareRowExclusive, Descendants::Partitions),
         Action::RenameTable { .. }
         | Action::OwnerTo { .. }
+        | Action::ReplicaIdentity { .. }
         | Action::EnableRowLevelSecurity
         | Action::DisableRowLevelSecurity
         | Action::ForceRowLevelSecurity

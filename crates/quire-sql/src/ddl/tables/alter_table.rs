@@ -13,10 +13,9 @@ use quire_syntax::marks;
 use quire_syntax::statements::ViewAction;
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::SequenceOptions;
-use quire_types::{ConstraintKind, Generated, KeyPart, Rights, RightsTarget, SqlType, TableDef, TriggerDef, TriggerEnabled, ViewDef};
+use quire_types::{ConstraintKind, Generated, Rights, RightsTarget, SqlType, TriggerDef, TriggerEnabled, ViewDef};
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, Expr, GeneratedAs, Ident, RenameTableNameKind, ReplicaIdentity,
-    TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior, Expr, GeneratedAs, Ident, RenameTableNameKind, TableConstraint,
 };
 
 use crate::SqlError;
@@ -27,6 +26,7 @@ use crate::ddl::dropping::dependent_foreign_keys::{drop_foreign_keys, foreign_ke
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade, policies_using, views_using};
 use crate::ddl::dropping::drop_column::drop_column;
 use crate::ddl::indexes::index_statements::rename_index;
+use crate::ddl::publications::dependents::using_column;
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::sequences::{alter_identity, move_sequence_to, rename_sequence};
 use crate::ddl::tables::alter_table_extras::{alter_further, change_inheritance, use_index};
@@ -37,6 +37,7 @@ use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::expressions::as_written;
 use crate::ddl::tables::foreign_key_options::switch_foreign_keys;
 use crate::ddl::tables::not_null_constraints::{as_column_action, fit_not_null_names_to_level, store_names};
+use crate::ddl::tables::replica_identity::set_replica_identity;
 use crate::ddl::triggers::{self, enable_triggers};
 use crate::ddl::views::{alter_plain_view, move_view};
 use crate::dml::response::Response;
@@ -230,11 +231,7 @@ async fn alter_step(
         AlterTableOperation::DropConstraint { if_exists, name, drop_behavior } => {
             drop_constraint(cx, alteration, &name, if_exists, is_cascade(drop_behavior), transaction)?;
         }
-        // Only logical replication reads the identity, and Quire has none.
-        AlterTableOperation::ReplicaIdentity { identity: ReplicaIdentity::Index(index) } => {
-            check_replica_identity(alteration.def(), &fold(&index))?;
-        }
-        AlterTableOperation::ReplicaIdentity { identity: _ } => {}
+        AlterTableOperation::ReplicaIdentity { identity } => set_replica_identity(cx, &mut alteration.builder.def, &identity).await?,
         AlterTableOperation::DisableTrigger { name } => {
             switch_foreign_keys(cx, &mut alteration.builder.def, &name, true, transaction)?;
             enable_triggers(alteration.old.id, &name, TriggerEnabled::Disabled, transaction)?;
@@ -281,6 +278,11 @@ fn alter_column(
                 let policy = policies::described(transaction.catalog(), &path, policy);
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used in a policy definition")
                     .with_detail(format!("{policy} depends on column \"{}\"", found.name)));
+            }
+            if let Some((_, listed)) = using_column(transaction.catalog(), &cx.search_path(), alteration.old.id, found.id).first() {
+                let message = "cannot alter type of a column used by a publication WHERE clause";
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail(format!("{listed} depends on column \"{}\"", found.name)));
             }
             alteration.set_type(column, &data_type, using)?;
             // PostgreSQL refuses for any trigger that names the column.
@@ -431,29 +433,4 @@ fn changes_only_name_or_owner(operation: &AlterTableOperation) -> bool {
 
 fn is_cascade(behavior: Option<DropBehavior>) -> bool {
     behavior == Some(DropBehavior::Cascade)
-}
-
-/// Checks the index of REPLICA IDENTITY USING INDEX as PostgreSQL does.
-fn check_replica_identity(table: &TableDef, index: &str) -> Result<(), SqlError> {
-    let found = table.constraints.iter().find(|def| def.name == index && def.kind.index_columns().is_some());
-    let Some(kind) = found.map(|def| &def.kind) else {
-        return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("index \"{index}\" for table \"{}\" does not exist", table.name)));
-    };
-    if !kind.is_unique() {
-        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{index}\" as replica identity")));
-    }
-    if let Some(form) = kind.unique_form() {
-        let has_expression = form.keys.iter().any(|key| matches!(key.part, KeyPart::Expression { .. }));
-        if has_expression || form.predicate.is_some() {
-            let what = if has_expression { "expression" } else { "partial" };
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot use {what} index \"{index}\" as replica identity")));
-        }
-    }
-    match kind.index_columns().unwrap_or_default().iter().filter_map(|id| table.column(*id)).find(|column| column.nullable) {
-        Some(column) => {
-            let message = format!("index \"{index}\" cannot be used as replica identity because column \"{}\" is nullable", column.name);
-            Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message))
-        }
-        None => Ok(()),
-    }
 }

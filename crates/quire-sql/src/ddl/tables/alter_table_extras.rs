@@ -9,7 +9,7 @@ use quire_syntax::statements::exclusions::CreateTableWithExclusions;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
-use quire_types::{ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintKind, Deferrable, Generated, IndexForm, TableDef};
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
@@ -217,6 +217,8 @@ pub(crate) fn use_index(
     let constraint = &mut alteration.builder.def.constraints[position];
     constraint.name = name;
     constraint.deferrable = deferrable(declared.characteristics.as_ref())?;
+    // A deferrable index does not identify a row.
+    constraint.is_replica_identity &= constraint.deferrable == Deferrable::Not;
     constraint.kind = if is_primary { ConstraintKind::PrimaryKey(columns) } else { ConstraintKind::Unique(columns) };
     nullable.into_iter().filter(|_| is_primary).try_for_each(|id| alteration.forbid_null(id))
 }

@@ -15,6 +15,7 @@ use quire_types::{
 use sqlparser::ast::{self, DataType, Expr, Ident};
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_SCHEMA;
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::{as_written, columns_in_texts, rebind_constraint, stored_texts_mut, with_column_renamed};
 use crate::ddl::tables::table_builder::{TableBuilder, constraint_exists};
@@ -287,11 +288,28 @@ impl<'a> Alteration<'a> {
             let message = format!("column \"{}\" of relation \"{}\" is an identity column", column.name, self.table());
             return Err(SqlError::syntax(message));
         }
+        self.release_from_identity(&column)?;
         let column = self.builder.column_mut(column.id)?;
         column.nullable = true;
         column.had_nulls = false;
         column.not_null = NotNullOptions::default();
         self.not_null.retain(|id| *id != column.id);
+        Ok(())
+    }
+
+    /// Takes the mark of the replica identity from an index whose column is about to allow NULL. PostgreSQL refuses instead, which Quire
+    /// does only for a published table, because released versions accepted the statement.
+    fn release_from_identity(&mut self, column: &ColumnDef) -> Result<(), SqlError> {
+        let has_it = |index: &&mut ConstraintDef| {
+            index.is_replica_identity && index.kind.index_columns().is_some_and(|columns| columns.contains(&column.id))
+        };
+        let Some(index) = self.builder.def.constraints.iter_mut().find(has_it) else { return Ok(()) };
+        if self.old.schema != TEMP_SCHEMA && self.builder.resolver.catalog.publications_of(&self.old).next().is_some() {
+            let message = format!("column \"{}\" is in index used as replica identity", column.name);
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
+        }
+        index.is_replica_identity = false;
+        self.builder.notices.push(format!("index \"{}\" is no longer the replica identity of table \"{}\"", index.name, self.old.name));
         Ok(())
     }
 

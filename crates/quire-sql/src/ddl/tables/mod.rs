@@ -20,6 +20,7 @@ pub(super) mod not_null_constraints;
 pub(crate) mod partition_bounds;
 pub(crate) mod partitions;
 pub(crate) mod plain_table;
+mod replica_identity;
 pub(super) mod row_type_columns;
 pub(crate) mod table_builder;
 pub(crate) mod truncate;

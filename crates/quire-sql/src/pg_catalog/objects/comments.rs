@@ -14,7 +14,7 @@ use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA, RightsTarget, TypeKind
 use crate::SqlError;
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::{argument, text_of, wrong_argument};
-use crate::pg_catalog::objects::{extensions, text_objects};
+use crate::pg_catalog::objects::{extensions, publications, text_objects};
 use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -82,7 +82,10 @@ fn placed(catalog: &Catalog) -> impl Iterator<Item = (CommentAddress, &str)> {
     let of_text = catalog
         .own_text_objects()
         .filter_map(|object| Some(((text_objects::class_of(object.kind()), object.oid.into(), 0), object.comment.as_deref()?)));
-    catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text)
+    let of_publications = catalog
+        .publications_in(catalog.database)
+        .filter_map(|publication| Some(((publications::PG_PUBLICATION, publication.oid.into(), 0), publication.comment.as_deref()?)));
+    catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text).chain(of_publications)
 }
 
 /// Returns the comments on some objects and on their parts, such as columns and indexes.

@@ -88,6 +88,7 @@ pub(crate) fn indexes(catalog: &Catalog) -> Vec<Row> {
                 ("indisprimary", truth(matches!(kind, ConstraintKind::PrimaryKey(_)))),
                 ("indimmediate", truth(table.constraints[ordinal as usize].deferrable == Deferrable::Not)),
                 ("indisclustered", truth(table.constraints[ordinal as usize].is_clustered)),
+                ("indisreplident", truth(table.constraints[ordinal as usize].is_replica_identity)),
                 ("indisvalid", truth(true)),
                 ("indisready", truth(true)),
                 ("indislive", truth(true)),

@@ -11,6 +11,7 @@ pub(crate) mod not_nulls;
 pub(crate) mod partitions;
 pub(super) mod policies;
 pub(super) mod procs;
+pub(super) mod publications;
 pub(super) mod ranges;
 pub(super) mod routines;
 pub(super) mod rules;
