@@ -12,3 +12,26 @@ pub use setup::{DecodeError, Filter, Setup, SqlHost};
 
 mod chunk;
 pub use chunk::{Chunk, Message, Progress};
+
+mod decoder;
+pub use decoder::decode;
+
+mod commits;
+
+mod window;
+
+mod large_writes;
+
+mod pairing;
+
+mod routes;
+
+mod stored_rows;
+
+mod delta_rows;
+
+mod segment_rows;
+
+mod row_messages;
+
+mod messages;

@@ -6,7 +6,7 @@ use arrow::array::ArrayRef;
 use arrow::buffer::BooleanBuffer;
 use arrow::record_batch::RecordBatch;
 use quire_client::View;
-use quire_error::SqlError;
+use quire_error::{SqlError, sqlstate};
 use quire_table::execution::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
 use quire_types::{Catalog, DatabaseId, Lsn, RowCondition, SlotLoss, SqlType, StreamPosition, TableDef};
@@ -64,4 +64,15 @@ impl From<SqlError> for DecodeError {
     fn from(error: SqlError) -> DecodeError {
         DecodeError::Failed(error)
     }
+}
+
+impl DecodeError {
+    /// Returns the error for a commit whose changes no sequence of messages can express.
+    pub(crate) fn unstreamable(lsn: Lsn, detail: String) -> DecodeError {
+        DecodeError::Lost { lsn, loss: SlotLoss { is_removed: false, detail } }
+    }
+}
+
+pub(crate) fn unreadable(what: impl std::fmt::Display) -> SqlError {
+    SqlError::new(sqlstate::IO_ERROR, format!("could not read the changes to replicate: {what}"))
 }

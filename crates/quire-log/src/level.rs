@@ -98,7 +98,9 @@ impl Level {
         match change {
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::Publication(_) => Level::TENTH,
-            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) if table.replica_identity != ReplicaIdentity::Default => {
+            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table)
+                if table.replica_identity != ReplicaIdentity::Default =>
+            {
                 Level::TENTH
             }
             CatalogChange::TextObject(_) => Level::NINTH,

@@ -13,8 +13,12 @@ pub(crate) fn certify_publication_change(catalog: &Catalog, change: &Publication
     let is_whole = |listed: &PublishedTable| {
         change.was.as_ref().is_some_and(|was| was.listed(listed.table).is_some()) || catalog.tables.contains_key(&listed.table)
     };
-    if !catalog.databases.contains_key(&now.database) || !catalog.access.roles.contains_key(&now.owner) || !now.tables.iter().all(is_whole) {
+    if !catalog.databases.contains_key(&now.database) || !catalog.access.roles.contains_key(&now.owner) || !now.tables.iter().all(is_whole)
+    {
         return Some(format!("the database, the owner or a table of publication \"{name}\" is gone"));
     }
-    catalog.publication_named(now.database, name).filter(|other| other.oid != now.oid).map(|_| format!("publication \"{name}\" already exists"))
+    catalog
+        .publication_named(now.database, name)
+        .filter(|other| other.oid != now.oid)
+        .map(|_| format!("publication \"{name}\" already exists"))
 }

@@ -45,7 +45,8 @@ impl State {
             return vec![];
         }
         let (mut after, mut changes) = (before.clone(), vec![]);
-        let steps = commit.writes.iter().map(|write| self.messages_max(write)).fold(commit.stream.messages.len() as u64, u64::saturating_add);
+        let steps =
+            commit.writes.iter().map(|write| self.messages_max(write)).fold(commit.stream.messages.len() as u64, u64::saturating_add);
         if steps > 0 && !before.slots.is_empty() {
             // Two more steps are for the messages Begin and Commit.
             after.position.0 = before.position.0.saturating_add(steps.saturating_add(2).saturating_mul(StreamPosition::STEP));
@@ -69,17 +70,19 @@ impl State {
         changes
     }
 
-    /// Returns the most messages that a write can give: one for each inserted and each deleted row, and one for a truncation.
+    /// Returns the most messages that a write can give: one for each inserted and each deleted row. A truncation may be sent as deletes.
     fn messages_max(&self, write: &TableWrite) -> u64 {
         let shared = write.share.iter().flat_map(|share| {
-            let source = self.view.tables.get(&share.from).filter(|_| share.segments.iter().any(|one| matches!(one, SharedSegment::Named(_))));
+            let source =
+                self.view.tables.get(&share.from).filter(|_| share.segments.iter().any(|one| matches!(one, SharedSegment::Named(_))));
             let described = share.segments.iter().filter_map(|one| if let SharedSegment::Described(one) = one { Some(one) } else { None });
             source.into_iter().flat_map(|source| source.segments.iter()).chain(described).map(|segment| segment.rows)
         });
         let listed = [&write.dead_rows, &write.segment_deletes].map(|rows| rows.len() as u64);
         let others = [write.row_count, write.deletes.len() as u64, write.deleted_set.len(), write.segment_deleted_set.len()];
         let loaded = write.segments.iter().map(|segment| segment.rows);
-        shared.chain(loaded).chain(listed).chain(others).fold(u64::from(write.truncate), u64::saturating_add)
+        let truncated = write.truncate.then(|| 1 + self.view.tables.get(&write.table).map_or(0, |rows| rows.row_count()));
+        shared.chain(loaded).chain(listed).chain(others).chain(truncated).fold(0, u64::saturating_add)
     }
 
     fn change_slot(&self, lsn: Lsn, change: &SlotChange, stream: &mut Stream, changes: &mut Vec<Change>) {
@@ -92,13 +95,15 @@ impl State {
                 let (name, id, database, is_temporary, has_failover) = (name.clone(), *id, *database, *is_temporary, *has_failover);
                 Some(Slot { name, id, database, is_temporary, has_failover, confirmed, restart, restart_at, loss: None })
             }
-            SlotChange::Confirm { name, id, confirmed, restart, restart_at } => find(name, id).filter(|slot| slot.loss.is_none()).map(|slot| {
-                let confirmed = slot.confirmed.max(stream.position.min(*confirmed));
-                match slot.restart < *restart && *restart <= self.view.lsn {
-                    true => Slot { confirmed, restart: *restart, restart_at: *restart_at, ..slot },
-                    false => Slot { confirmed, ..slot },
-                }
-            }),
+            SlotChange::Confirm { name, id, confirmed, restart, restart_at } => {
+                find(name, id).filter(|slot| slot.loss.is_none()).map(|slot| {
+                    let confirmed = slot.confirmed.max(stream.position.min(*confirmed));
+                    match slot.restart < *restart && *restart <= self.view.lsn {
+                        true => Slot { confirmed, restart: *restart, restart_at: *restart_at, ..slot },
+                        false => Slot { confirmed, ..slot },
+                    }
+                })
+            }
             SlotChange::Lose { name, id, if_needs, loss } => find(name, id)
                 .filter(|slot| slot.loss.is_none() && if_needs.is_none_or(|needed| stream.is_behind(slot) && slot.restart < needed))
                 .map(|slot| Slot { loss: Some(loss.clone()), ..slot }),

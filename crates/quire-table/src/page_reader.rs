@@ -153,7 +153,8 @@ impl PageColumns {
         self.footers.lock().retain(|segment, _| live.contains(segment));
     }
 
-    pub(crate) async fn page(
+    /// Returns a page in its packed form, or `None` if the segment lacks the column.
+    pub async fn page(
         &self,
         segment: &Arc<SegmentMeta>,
         row_group: usize,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    CatalogChange, Lsn, Notification, Region, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, StreamRequest, TableId, TxnId,
-    WriteCheckedAt, WriteHints,
+    CatalogChange, Lsn, Notification, Region, RequiredPrivilege, RowId, RowSet, RowsCheckedAt, SegmentId, SegmentMeta, StreamRequest,
+    TableId, TxnId, WriteCheckedAt, WriteHints,
 };
 
 /// A transaction isolation level, with PostgreSQL's semantics.
@@ -65,7 +65,9 @@ impl Commit {
     /// counted.
     pub fn bytes(&self) -> usize {
         let shared = |w: &TableWrite| w.share.as_ref().map_or(0, |share| share.deleted.words());
-        let deleted = |w: &TableWrite| w.deletes.len() + w.dead_rows.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize;
+        let deleted = |w: &TableWrite| {
+            w.deletes.len() + w.dead_rows.len() + (shared(w) + w.deleted_set.words() + w.segment_deleted_set.words()) as usize
+        };
         let written: usize = self.writes.iter().map(|w| w.rows.len() + deleted(w) * 8 + w.keys.len() * 12).sum();
         let rows_read = |r: &TableRead| r.rows.len() + r.locked.len() + r.shared.len();
         let told: usize = self.notifications.iter().map(Notification::bytes).sum();

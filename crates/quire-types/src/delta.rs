@@ -69,6 +69,12 @@ impl Delta {
         self.batches.focus().narrow(from..self.position(end).max(from)).into_iter()
     }
 
+    /// Iterates over the delta batches from the one that has this row, or else from the next.
+    pub fn iter_from(&self, row: RowId) -> impl Iterator<Item = &DeltaMeta> + '_ {
+        let before = self.position(row).checked_sub(1).and_then(|at| self.get(at));
+        self.within(before.filter(|batch| batch.first.0 + batch.rows > row.0).map_or(row, |batch| batch.first), RowId(u64::MAX))
+    }
+
     /// Appends the batch of a new commit to the delta.
     pub(crate) fn push(&mut self, batch: DeltaMeta) {
         self.rows += batch.rows;

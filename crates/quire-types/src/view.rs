@@ -6,8 +6,8 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use crate::{
-    Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, Lsn, RowId, RowSet, SegmentId, SegmentMeta, TableId,
-    PublicationChange, Slot, Stream, StreamPosition, StreamedCommit, TriggerChange, TypeChange,
+    Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, Lsn, PublicationChange, RowId, RowSet, SegmentId,
+    SegmentMeta, Slot, Stream, StreamPosition, StreamedCommit, TableId, TriggerChange, TypeChange,
 };
 
 /// One effect of a log entry, which the state machine persists and sends to compute nodes. Applying the same changes in order to the same

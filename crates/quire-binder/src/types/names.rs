@@ -22,6 +22,15 @@ impl Type {
         self.spelled(catalog, Some(path), true)
     }
 
+    /// Returns the type's schema, unless that is `pg_catalog`, and its name as in `pg_type`.
+    pub fn catalog_name(self, catalog: &Catalog) -> (Option<SchemaId>, String) {
+        let element = self.element(catalog);
+        match element.unwrap_or(self).schema_and_name(catalog) {
+            Some((schema, name)) => (Some(schema), format!("{}{name}", if element.is_some() { "_" } else { "" })),
+            None => (None, type_info(self.oid).map_or_else(|| self.name(catalog), |info| info.name.to_string())),
+        }
+    }
+
     /// Returns the schema and the name of the relation whose row type this is.
     pub(super) fn relation(self, catalog: &Catalog) -> Option<(SchemaId, &str)> {
         let id = TypeId(self.oid).relation()?;

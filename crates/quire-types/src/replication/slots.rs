@@ -41,10 +41,31 @@ pub struct SlotLoss {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlotChange {
     /// Creates a slot at the commit's own LSN, or at the position of the slot `copy_of`. Rejected if the name is taken.
-    Create { name: String, id: u64, database: DatabaseId, is_temporary: bool, has_failover: bool, copy_of: Option<String> },
+    Create {
+        name: String,
+        id: u64,
+        database: DatabaseId,
+        is_temporary: bool,
+        has_failover: bool,
+        copy_of: Option<String>,
+    },
     /// Moves a slot forward. `restart` is an LSN whose position is at or before `confirmed`, and `restart_at` its time.
-    Confirm { name: String, id: u64, confirmed: StreamPosition, restart: Lsn, restart_at: LogTime },
+    Confirm {
+        name: String,
+        id: u64,
+        confirmed: StreamPosition,
+        restart: Lsn,
+        restart_at: LogTime,
+    },
     /// Invalidates a slot. With `if_needs`, only a slot that still has to read the entry at that LSN is invalidated.
-    Lose { name: String, id: u64, if_needs: Option<Lsn>, loss: SlotLoss },
-    Drop { name: String, id: u64 },
+    Lose {
+        name: String,
+        id: u64,
+        if_needs: Option<Lsn>,
+        loss: SlotLoss,
+    },
+    Drop {
+        name: String,
+        id: u64,
+    },
 }

@@ -160,8 +160,8 @@ impl LockService {
         let has_its_keys =
             !locks.locks_keys || is_connected && register_owner(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
         if locks.are_needed && !has_its_locks || !has_its_keys {
-            let (catalog, writes, reads, needs, notifications) = Default::default();
-            *commit = Commit { catalog, writes, reads, needs, notifications, lacks_locks: true, ..*commit };
+            let (catalog, writes, reads, needs, notifications, stream) = Default::default();
+            *commit = Commit { catalog, writes, reads, needs, notifications, stream, lacks_locks: true, ..*commit };
         }
         Ok(table.knows(owner).then(|| {
             table.begin_commit(owner);

@@ -1,0 +1,199 @@
+//! Follows the log, keeps the view of each moment, and sends the commits in their order.
+
+use std::collections::BTreeMap;
+
+use quire_client::{FollowError, FollowedEntry, View};
+use quire_kit::clock;
+use quire_types::{CatalogChange, Change, LogTime, Lsn, RowId, SlotLoss};
+use tokio::sync::mpsc;
+
+use crate::chunk::{Chunk, Progress};
+use crate::commits::{Commit, Write, may_be_large, writes_of};
+use crate::large_writes::{LargeWrite, Truncation, truncation};
+use crate::messages::{Messages, commit_position};
+use crate::routes::Routes;
+use crate::setup::{DecodeError, Setup, unreadable};
+use crate::stored_rows::StoredRows;
+use crate::window::{Window, WindowWriter};
+
+/// The rows from which on the waiting commits are sent. More would make a batch no cheaper for each row.
+const WINDOW_ROWS: u64 = 16_384;
+/// The size from which a chunk is sent after a commit. Inside a transaction, a chunk grows to twice that.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// Decodes the log after `setup.view` and sends the chunks to `out`, until the end that `setup` names or until the receiver is dropped.
+/// Between transactions, a chunk with progress is sent at least once a second. The future computes on the thread that polls it.
+pub async fn decode(setup: Setup, out: mpsc::Sender<Chunk>) -> Result<(), DecodeError> {
+    let view = View::clone(&setup.view);
+    let mut log = setup.source.client.follow(view.lsn);
+    let reached = Progress { position: view.stream.position, lsn: view.lsn, at: LogTime(clock::wall().as_micros() as u64) };
+    let mut decoder = Decoder {
+        routes: Routes::new(&setup, &view.catalog),
+        stored: StoredRows::new(setup.source.clone()),
+        messages: Messages::new(out, setup.encoding.clone(), reached),
+        is_over: setup.end.is_some_and(|end| end <= reached.position),
+        setup: &setup,
+        view,
+        reached,
+        waiting: vec![],
+        waiting_rows: 0,
+    };
+    loop {
+        decoder.messages.send(Some(decoder.reached)).await;
+        if decoder.has_ended() {
+            return Ok(());
+        }
+        let entries = log.next().await.map_err(|error| match error {
+            FollowError::Gone(why) => {
+                let loss = SlotLoss { is_removed: true, detail: format!("The log after LSN {} is gone: {why}.", decoder.view.lsn) };
+                DecodeError::Lost { lsn: Lsn(decoder.view.lsn.0 + 1), loss }
+            }
+            FollowError::Failed(error) => unreadable(error).into(),
+        })?;
+        for entry in entries {
+            if decoder.waiting_rows >= WINDOW_ROWS || entry.changes.iter().any(moves_rows) {
+                Box::pin(decoder.send_waiting()).await?;
+            }
+            if decoder.has_ended() {
+                break;
+            }
+            decoder.take(entry)?;
+        }
+        Box::pin(decoder.send_waiting()).await?;
+    }
+}
+
+/// Whether a change may take rows or definitions out of the view, which the waiting commits still need.
+fn moves_rows(change: &Change) -> bool {
+    is_definition(change) || matches!(change, Change::Truncated(_) | Change::DeltaSealed { .. } | Change::SegmentRemoved { .. })
+}
+
+fn is_definition(change: &Change) -> bool {
+    change.as_catalog().is_some_and(|change| !matches!(change, CatalogChange::MoveSequence { .. }))
+}
+
+struct Decoder<'a> {
+    setup: &'a Setup,
+    /// The view after the last entry that was taken.
+    view: View,
+    routes: Routes,
+    stored: StoredRows,
+    messages: Messages,
+    /// The last entry that was taken, or the last commit that was sent if the limit of messages has ended decoding.
+    reached: Progress,
+    /// The commits that were taken but not sent.
+    waiting: Vec<Commit>,
+    waiting_rows: u64,
+    is_over: bool,
+}
+
+impl<'a> Decoder<'a> {
+    fn has_ended(&self) -> bool {
+        self.is_over || self.messages.is_closed()
+    }
+
+    /// Applies an entry to the view, and lets it wait if it has something to send.
+    fn take(&mut self, FollowedEntry { lsn, at, changes, rows }: FollowedEntry) -> Result<(), DecodeError> {
+        let (setup, begin) = (self.setup, self.view.stream.position);
+        let streamed = changes.iter().rev().find_map(|change| if let Change::Streamed(commit) = change { Some(commit) } else { None });
+        let end = Progress { position: streamed.map_or(begin, |commit| commit.position), lsn, at };
+        if setup.end.is_some_and(|limit| streamed.is_some() && limit <= commit_position(end.position)) {
+            self.is_over = true;
+            return Ok(());
+        }
+        let before = changes.iter().any(may_be_large).then(|| self.view.clone());
+        self.view.apply(lsn, &changes);
+        (self.reached, self.is_over) = (end, setup.end.is_some_and(|limit| limit <= end.position));
+        if changes.iter().any(is_definition) {
+            self.routes = Routes::new(setup, &self.view.catalog);
+        }
+        for change in &changes {
+            match change {
+                Change::DeltaSealed { table, end, .. } => self.stored.deltas.forget(*table, *end),
+                Change::Truncated(table) => self.stored.deltas.forget(*table, RowId(u64::MAX)),
+                other => other.dropped_table().into_iter().for_each(|table| self.stored.deltas.forget(table, RowId(u64::MAX))),
+            }
+        }
+        let Some(streamed) = streamed.filter(|_| setup.start <= commit_position(end.position)) else { return Ok(()) };
+        let writes = writes_of(&changes, &streamed.hints, |table| self.routes.of(setup, table))?;
+        let batches =
+            changes.iter().filter_map(|change| if let Change::DeltaAdded { table, delta } = change { Some((table, delta)) } else { None });
+        for ((table, delta), rows) in batches.zip(rows) {
+            if self.routes.of(setup, *table)?.is_some() {
+                self.stored.deltas.keep(*table, delta.first, &rows);
+            }
+        }
+        let messages: Vec<_> =
+            streamed.messages.iter().filter(|message| setup.has_messages && message.database == setup.database).cloned().collect();
+        if !writes.is_empty() || !messages.is_empty() {
+            self.waiting_rows += 1 + writes.iter().map(|write| write.deleted.len() + write.logged.end - write.logged.start).sum::<u64>();
+            let views = before.filter(|_| !writes.iter().all(Write::is_small)).map(|before| Box::new([before, self.view.clone()]));
+            self.waiting.push(Commit { begin, end, writes, messages, views });
+        }
+        Ok(())
+    }
+
+    async fn send_waiting(&mut self) -> Result<(), DecodeError> {
+        let commits = std::mem::take(&mut self.waiting);
+        let window = Window::read(self.setup, &mut self.stored, &self.view, &commits).await?;
+        let mut writer = window.writer(self.setup);
+        for commit in &commits {
+            self.send(commit, &mut writer).await?;
+            if self.setup.messages_max.is_some_and(|most| self.messages.count >= most) {
+                (self.reached, self.is_over) = (commit.end, true);
+                break;
+            }
+            // A chunk that ends with a commit lets the slot restart there.
+            if commit.views.is_some() || self.messages.out.end() >= CHUNK_BYTES {
+                self.messages.send(Some(commit.end)).await;
+            }
+        }
+        self.waiting_rows = 0;
+        self.stored.deltas.trim();
+        Ok(())
+    }
+
+    async fn send(&mut self, commit: &Commit, writer: &mut WindowWriter<'_>) -> Result<(), DecodeError> {
+        self.messages.begin(commit.begin, commit.end);
+        let large = match commit.views.as_deref() {
+            Some(views) => Box::pin(self.begin_large(commit, views)).await?,
+            None => vec![],
+        };
+        let mut large = large.into_iter();
+        for write in &commit.writes {
+            match large.next().flatten() {
+                None => writer.write(&mut self.messages, commit.end.lsn, write).await?,
+                Some(large) => Box::pin(large.send(&mut self.stored, &mut self.messages, commit.end.lsn)).await?,
+            }
+        }
+        commit.messages.iter().try_for_each(|message| self.messages.logical_message(message))?;
+        Ok(self.messages.commit()?)
+    }
+
+    /// Sends a commit's truncations with the rows that precede them. Returns, for each write that is not small, what is left to send.
+    async fn begin_large<'c>(&mut self, commit: &'c Commit, views: &'c [View; 2]) -> Result<Vec<Option<LargeWrite<'c>>>, DecodeError>
+    where
+        'a: 'c,
+    {
+        let (mut all, mut truncated) = (vec![], BTreeMap::new());
+        for write in &commit.writes {
+            if write.is_small() {
+                all.push(None);
+                continue;
+            }
+            let truncation = truncation(write, &commit.writes, &views[0], commit.end.lsn)?;
+            if truncation == Truncation::Message {
+                truncated.insert(write.route.sent_as.id, write.route.as_ref());
+            }
+            let mut large = LargeWrite::new(self.setup, &self.stored, write, views, truncation).await?;
+            if let Some(earlier) = large.take_truncated() {
+                Box::pin(earlier.send(&mut self.stored, &mut self.messages, commit.end.lsn)).await?;
+            }
+            all.push(Some(large));
+        }
+        if !truncated.is_empty() {
+            self.messages.truncate(&truncated.into_values().collect::<Vec<_>>())?;
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,209 @@
+//! Writes the messages of `pgoutput`, gives each its position, and sends them in chunks.
+//!
+//! A transaction's Begin is written with its first change, so a transaction with nothing to send leaves no trace.
+
+use std::sync::Arc;
+
+use foldhash::HashMap;
+use quire_binder::Type;
+use quire_error::SqlError;
+use quire_kit::clock;
+use quire_types::{Catalog, ColumnDef, LogicalMessage, StreamPosition, TableDef, TableId};
+use quire_values::Output;
+use quire_values::encodings::Encoding;
+use tokio::sync::mpsc;
+
+use crate::chunk::{Chunk, Progress};
+use crate::routes::Route;
+use crate::setup::Setup;
+
+/// The microseconds from 1970 to 2000, from which PostgreSQL counts.
+const EPOCH_MICROS: u64 = 946_684_800_000_000;
+/// The lowest oid of a type that a subscriber's own catalog may number differently.
+const DESCRIBED_OID_MIN: u32 = 10_000;
+/// PostgreSQL reserves the transaction ids below this one.
+const XID_MIN: u32 = 3;
+
+/// Returns the position of a commit's record, which lies between that of its last change and its end.
+pub(crate) fn commit_position(end: StreamPosition) -> StreamPosition {
+    StreamPosition(end.0 - StreamPosition::STEP / 2)
+}
+
+/// The output of a decoder.
+pub(crate) struct Messages {
+    pub(crate) out: Output,
+    pub(crate) encoding: Option<Encoding>,
+    receiver: mpsc::Sender<Chunk>,
+    /// The number of messages written so far.
+    pub(crate) count: u64,
+    /// The time in the frames of the current chunk.
+    now: u64,
+    /// The end of the current transaction.
+    end: Progress,
+    /// The position of the current transaction's last change, or of its beginning.
+    last: StreamPosition,
+    has_begun: bool,
+    /// The last description that was sent for each table.
+    described: HashMap<TableId, Arc<Vec<Vec<u8>>>>,
+}
+
+impl Messages {
+    pub(crate) fn new(receiver: mpsc::Sender<Chunk>, encoding: Option<Encoding>, start: Progress) -> Messages {
+        let (out, described) = Default::default();
+        Messages { out, encoding, receiver, count: 0, now: now(), end: start, last: start.position, has_begun: false, described }
+    }
+
+    /// Whether nobody reads the chunks any more.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.receiver.is_closed()
+    }
+
+    /// Sends what has been written, and waits while the receiver is behind.
+    pub(crate) async fn send(&mut self, progress: Option<Progress>) {
+        let next = if self.out.is_full() { Output::for_values(self.out.end()) } else { Output::default() };
+        // The caller asks `is_closed`.
+        let _closed = self.receiver.send(Chunk { bytes: std::mem::replace(&mut self.out, next).into_bytes(), progress }).await;
+        self.now = now();
+    }
+
+    /// Begins the transaction that spans these positions.
+    pub(crate) fn begin(&mut self, begin: StreamPosition, end: Progress) {
+        (self.last, self.end, self.has_begun) = (begin, end, false);
+    }
+
+    /// Ends the current transaction.
+    pub(crate) fn commit(&mut self) -> Result<(), SqlError> {
+        if !self.has_begun {
+            return Ok(());
+        }
+        let frame = self.open(self.end.position, b'C');
+        self.out.put([0]);
+        [commit_position(self.end.position).0, self.end.position.0, self.time()].iter().for_each(|word| self.out.put(word.to_be_bytes()));
+        self.close(frame)
+    }
+
+    /// Begins a message about a row of a table. The caller writes the tuples, and passes the result to [`Messages::close`].
+    pub(crate) fn open_change(&mut self, route: &Route, kind: u8) -> Result<usize, SqlError> {
+        self.describe(route)?;
+        let frame = self.open_next(kind)?;
+        self.out.put(route.sent_as.id.0.to_be_bytes());
+        Ok(frame)
+    }
+
+    #[inline]
+    pub(crate) fn close(&mut self, frame: usize) -> Result<(), SqlError> {
+        Ok(self.out.end_message(frame)?)
+    }
+
+    /// Writes one Truncate for all the tables, which a subscriber needs if they reference each other.
+    pub(crate) fn truncate(&mut self, routes: &[&Route]) -> Result<(), SqlError> {
+        routes.iter().try_for_each(|route| self.describe(route))?;
+        let frame = self.open_next(b'T')?;
+        self.out.put((routes.len() as u32).to_be_bytes());
+        self.out.put([0]);
+        routes.iter().for_each(|route| self.out.put(route.sent_as.id.0.to_be_bytes()));
+        self.close(frame)
+    }
+
+    pub(crate) fn logical_message(&mut self, message: &LogicalMessage) -> Result<(), SqlError> {
+        let frame = if message.is_transactional { self.open_next(b'M')? } else { self.open(self.end.position, b'M') };
+        let position = if message.is_transactional { self.last } else { self.end.position };
+        self.out.put([u8::from(message.is_transactional)]);
+        self.out.put(position.0.to_be_bytes());
+        self.out.append(|out| put_name(&message.prefix, self.encoding.as_ref(), out))?;
+        self.out.put((message.content.len() as u32).to_be_bytes());
+        self.out.put_slice(&message.content);
+        self.close(frame)
+    }
+
+    /// Writes the description of a route's table, unless the consumer has it.
+    fn describe(&mut self, route: &Route) -> Result<(), SqlError> {
+        self.write_begin()?;
+        match self.described.get_mut(&route.sent_as.id) {
+            Some(known) if Arc::ptr_eq(known, &route.description) => return Ok(()),
+            Some(known) if *known == route.description => *known = route.description.clone(),
+            _ => {
+                self.described.insert(route.sent_as.id, route.description.clone());
+                for message in route.description.iter() {
+                    let frame = self.open(StreamPosition(0), message[0]);
+                    self.out.put_slice(&message[1..]);
+                    self.close(frame)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn write_begin(&mut self) -> Result<(), SqlError> {
+        if std::mem::replace(&mut self.has_begun, true) {
+            return Ok(());
+        }
+        let frame = self.open(StreamPosition(self.last.0 + StreamPosition::STEP / 2), b'B');
+        [commit_position(self.end.position).0, self.time()].iter().for_each(|word| self.out.put(word.to_be_bytes()));
+        self.out.put((self.end.lsn.0 as u32).max(XID_MIN).to_be_bytes());
+        self.close(frame)
+    }
+
+    /// Begins the current transaction's next change.
+    fn open_next(&mut self, kind: u8) -> Result<usize, SqlError> {
+        self.write_begin()?;
+        self.last.0 += StreamPosition::STEP;
+        Ok(self.open(self.last, kind))
+    }
+
+    /// Begins a CopyData message with an XLogData message with a message of this kind.
+    fn open(&mut self, position: StreamPosition, kind: u8) -> usize {
+        self.count += 1;
+        let frame = self.out.begin_message(b'd');
+        self.out.put([b'w']);
+        [position.0, position.0, self.now].iter().for_each(|word| self.out.put(word.to_be_bytes()));
+        self.out.put([kind]);
+        frame
+    }
+
+    fn time(&self) -> u64 {
+        self.end.at.0.saturating_sub(EPOCH_MICROS)
+    }
+}
+
+fn now() -> u64 {
+    (clock::wall().as_micros() as u64).saturating_sub(EPOCH_MICROS)
+}
+
+/// Returns the messages Type and Relation, without frames, that describe a table with these columns.
+pub(crate) fn relation_messages(
+    setup: &Setup,
+    catalog: &Catalog,
+    table: &TableDef,
+    columns: &[&ColumnDef],
+) -> Result<Vec<Vec<u8>>, SqlError> {
+    let named = |kind: u8, oid: u32, (schema, name): (Option<quire_types::SchemaId>, &str)| {
+        let mut message = [&[kind], &oid.to_be_bytes()[..]].concat();
+        let schema = schema.and_then(|schema| catalog.schemas.get(&schema)).map_or("", |schema| &schema.name);
+        [schema, name].iter().try_for_each(|name| put_name(name, setup.encoding.as_ref(), &mut message)).map(|()| message)
+    };
+    let (mut messages, mut relation) = (vec![], named(b'R', table.id.0, (Some(table.schema), &table.name))?);
+    relation.push(table.replica_identity.letter());
+    relation.extend((columns.len() as u16).to_be_bytes());
+    for column in columns {
+        let ty = Type::of_column(column, catalog);
+        if ty.oid >= DESCRIBED_OID_MIN {
+            let (schema, name) = ty.base(catalog).catalog_name(catalog);
+            messages.push(named(b'Y', ty.oid, (schema, &name))?);
+        }
+        relation.push(u8::from(table.is_in_identity(column.id)));
+        put_name(&column.name, setup.encoding.as_ref(), &mut relation)?;
+        relation.extend(ty.oid.to_be_bytes().into_iter().chain(ty.modifier.to_be_bytes()));
+    }
+    messages.push(relation);
+    Ok(messages)
+}
+
+fn put_name(name: &str, encoding: Option<&Encoding>, out: &mut Vec<u8>) -> Result<(), SqlError> {
+    match encoding {
+        Some(encoding) => encoding.encode(name, out)?,
+        None => out.extend_from_slice(name.as_bytes()),
+    }
+    out.push(0);
+    Ok(())
+}
