@@ -13,6 +13,7 @@ use quire_settings::options::Encryption;
 use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
 
+use crate::freshness::Freshness;
 use crate::open_sessions::{OpenSession, OpenSessions};
 use crate::profiles::Profile;
 use crate::statement_totals::Total;
@@ -32,6 +33,8 @@ pub enum ClusterRequest {
     /// Resets the statement statistics of a database, role and normalized statement, for `pg_stat_statements_reset`.
     ResetTotals(Option<DatabaseId>, Option<RoleId>, Option<i64>),
     Profiles,
+    /// Lists the materialized views that the node keeps fresh.
+    Freshness,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -40,6 +43,7 @@ pub struct ClusterReply {
     pub sessions: Vec<SessionSnapshot>,
     pub totals: Vec<Total>,
     pub profiles: Vec<Profile>,
+    pub freshness: Vec<Freshness>,
 }
 
 /// A snapshot of a session's activity. Times are microseconds since 1970.
@@ -122,6 +126,7 @@ impl OpenSessions {
             ClusterRequest::Totals => answer.totals = self.statements.all(),
             ClusterRequest::ResetTotals(database, role, shape) => self.statements.reset(*database, *role, *shape),
             ClusterRequest::Profiles => answer.profiles = self.profiles.all(),
+            ClusterRequest::Freshness => answer.freshness = self.freshness.lock().values().cloned().collect(),
         }
         answer
     }
@@ -144,6 +149,7 @@ impl OpenSessions {
                     all.sessions.extend(answer.sessions);
                     all.totals.extend(answer.totals);
                     all.profiles.extend(answer.profiles);
+                    all.freshness.extend(answer.freshness);
                 }
                 // It has stopped since its last report.
                 Err(_) if peer.is_draining => {}

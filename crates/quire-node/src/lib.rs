@@ -7,6 +7,7 @@
 pub mod admission;
 pub mod cancel;
 pub mod cluster;
+pub mod freshness;
 pub mod notifications;
 pub mod open_sessions;
 pub mod profiles;

@@ -24,6 +24,9 @@ enum Values {
     Switch,
 }
 
+/// Quire's own option of materialized views, which [`check`] does not accept.
+pub const REFRESH_EVERY: &str = "refresh_every";
+
 const FILLFACTOR: Values = Values::Integer(10, 100);
 
 /// Checks storage parameters. Fails with 22023 for a parameter that is unknown, is given twice or has an invalid value. A name includes its
@@ -43,10 +46,15 @@ pub fn check(owner: Owner, given: &[(String, String)]) -> Result<(), SqlError> {
         }
         // The list is short: every name before this one is known, and differs from the others.
         if given[..at].iter().any(|(earlier, _)| earlier == qualified) {
-            return Err(invalid(format!("parameter \"{name}\" specified more than once")));
+            return Err(given_twice(name));
         }
     }
     Ok(())
+}
+
+/// Returns the error 22023 for a storage parameter that a statement names twice.
+pub fn given_twice(name: &str) -> SqlError {
+    invalid(format!("parameter \"{name}\" specified more than once"))
 }
 
 fn of_table(name: &str) -> Option<Values> {

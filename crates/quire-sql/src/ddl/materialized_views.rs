@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quire_binder::tree::Statement;
+use quire_binder::tree::{Id, Statement};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks;
@@ -18,8 +18,10 @@ use crate::base::oids;
 use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
 use crate::ddl::maintenance::require_to_maintain;
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
+use crate::ddl::views::created_refresh_interval;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
+use crate::dml::view_changes::writing::ViewQuery;
 use crate::dml::write_context::WriteContext;
 use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
@@ -47,7 +49,8 @@ pub(crate) async fn create_materialized_view(
         return Err(SqlError::new(sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists")));
     }
     let kept = marks::whole_query((*create.query).clone());
-    let options = ViewOptions { unpopulated: kept != create.query, ..ViewOptions::default() };
+    let refresh_every_ms = created_refresh_interval(cx, &create.options)?;
+    let options = ViewOptions { unpopulated: kept != create.query, refresh_every_ms, ..ViewOptions::default() };
     let NewView { sql, reads, .. } = new_view(cx, &kept, &create.columns, "materialized views").await?;
     if schema == TEMP_SCHEMA || reads.iter().any(|read| is_temporary(read, transaction.catalog())) {
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "materialized views must not use temporary tables or views"));
@@ -114,23 +117,36 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
 }
 
 /// Restores the statement's snapshot and role after a materialized view's query, whose functions may have run as another role.
-fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
+pub(crate) fn resume_after_query(cx: &StatementContext, transaction: &mut Transaction) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     transaction.set_role_and_needs(cx.cell.identity()?.current, []);
     Ok(())
 }
 
-/// Replaces the rows of a materialized view by its query's result. `cx` must act as the view's owner.
-async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+/// Binds the query of a materialized view, checks its privileges and locks its tables. `cx` must act as the view's owner.
+pub(crate) async fn bind_as_owner(cx: &mut WriteContext, table: &TableDef, transaction: &mut Transaction) -> Result<ViewQuery, SqlError> {
     cx.allow(&[], transaction).await?;
     cx.cell.permits.add_owned(table.id);
     let view = query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
-    let bound = cx.bind_with(&cx.parameters, &mut |binder| Ok(Statement::Query(Box::new(binder.view_query(&view)?))))?;
+    let (mut last_id, mut is_collated) = (Id(0), false);
+    let bound = cx.bind_with(&cx.parameters, &mut |binder| {
+        let plain = Statement::Query(Box::new(binder.view_query(&view)?));
+        let mut collated = plain.clone();
+        binder.apply_collations_to(&mut collated)?;
+        (last_id, is_collated) = (binder.new_id(), collated != plain);
+        Ok(collated)
+    })?;
     cx.admit_nested(&bound.findings, transaction).await?;
+    Ok(ViewQuery { query: bound.into_query()?, last_id, is_collated })
+}
+
+/// Replaces the rows of a materialized view by its query's result. `cx` must act as the view's owner.
+async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let bound = bind_as_owner(cx, table, transaction).await?;
     let permit = cx.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
     transaction.truncate(REFRESH, permit)?;
     if has_data {
-        let query = query::plan(&cx.context, &cx.cell, bound.into_query()?).await?;
+        let query = query::plan(&cx.context, &cx.cell, bound.query).await?;
         let order = (0..table.columns.len()).collect();
         insert_query(cx, table, order, query, REFRESH, transaction).await?;
     }

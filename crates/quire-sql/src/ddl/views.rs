@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
+use arrow::array::AsArray;
+use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_binder::updatable::base_relation;
 use quire_binder::{Type, deparse, stored};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
-use quire_types::{CatalogChange, Rights, RightsTarget, TriggerChange, ViewCheck, ViewDef, ViewOptions};
+use quire_syntax::storage_parameters::{REFRESH_EVERY, given_twice};
+use quire_types::{CatalogChange, Rights, RightsTarget, SqlType, TableId, TriggerChange, ViewCheck, ViewDef, ViewOptions};
+use quire_values::parse_text;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption,
@@ -22,10 +26,66 @@ use crate::ddl::tables::alter_table::alter_table_with;
 use crate::ddl::tables::expressions::default_text;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
+use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
+
+const DAY_MS: i64 = 86_400_000;
+/// The shortest `refresh_every`. Each refresh takes a snapshot and may commit, and the log is to remain the clients'.
+const REFRESH_MS_MIN: i64 = 100;
+/// The longest `refresh_every`. A view is refreshed whenever another node takes it over, so more would mean nothing.
+const REFRESH_MS_MAX: i64 = 366 * DAY_MS;
+
+/// Parses the value of the option `refresh_every` to milliseconds. A month counts as 30 days.
+fn refresh_interval(cx: &StatementContext, text: &str) -> Result<u64, SqlError> {
+    let invalid = |message: String| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message);
+    let parsed = parse_text(SqlType::Interval, text, &cx.statement_time_context()).ok();
+    let span = parsed.and_then(|values| Some(values.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0)));
+    let span = span.ok_or_else(|| invalid(format!("invalid value for interval option \"{REFRESH_EVERY}\": {text}")))?;
+    let ms = (i64::from(span.months) * 30 + i64::from(span.days)) * DAY_MS + span.nanoseconds / 1_000_000;
+    if !(REFRESH_MS_MIN..=REFRESH_MS_MAX).contains(&ms) {
+        return Err(invalid(format!("value {text} out of bounds for option \"{REFRESH_EVERY}\""))
+            .with_detail(format!("Valid values are between \"{REFRESH_MS_MIN} ms\" and \"{} days\".", REFRESH_MS_MAX / DAY_MS)));
+    }
+    Ok(ms.unsigned_abs())
+}
+
+/// Returns `refresh_every` of CREATE MATERIALIZED VIEW … WITH (…) in milliseconds. The parser has removed the other options.
+pub(super) fn created_refresh_interval(cx: &StatementContext, options: &CreateTableOptions) -> Result<Option<u64>, SqlError> {
+    let CreateTableOptions::With(options) = options else { return Ok(None) };
+    match options.as_slice() {
+        [SqlOption::KeyValue { key, value }] if fold(key) == REFRESH_EVERY => refresh_interval(cx, &option_text(value)).map(Some),
+        _ => Err(SqlError::internal("a materialized view has an option that the parser has not checked")),
+    }
+}
+
+/// Applies SET or RESET of `refresh_every` to a materialized view. Returns the action without that option.
+fn alter_refresh_interval(
+    cx: &StatementContext,
+    table: TableId,
+    action: &ViewAction,
+    transaction: &mut Transaction,
+) -> Result<ViewAction, SqlError> {
+    let (refresh_every_ms, rest) = match action {
+        ViewAction::Set(given) => {
+            let (own, rest): (Vec<_>, Vec<_>) = given.iter().cloned().partition(|(name, _)| fold(name) == REFRESH_EVERY);
+            match own.as_slice() {
+                [] => return Ok(action.clone()),
+                [(_, value)] => (Some(refresh_interval(cx, value.as_deref().unwrap_or("true"))?), ViewAction::Set(rest)),
+                _ => return Err(given_twice(REFRESH_EVERY)),
+            }
+        }
+        ViewAction::Reset(names) if names.iter().any(|name| fold(name) == REFRESH_EVERY) => (None, action.clone()),
+        _ => return Ok(action.clone()),
+    };
+    if let Some(query) = query_of(transaction.catalog(), table).filter(|query| query.options.refresh_every_ms != refresh_every_ms) {
+        let view = ViewDef { options: ViewOptions { refresh_every_ms, ..query.options }, ..query.as_ref().clone() };
+        transaction.change("ALTER MATERIALIZED VIEW", CatalogChange::CreateView { view, replace: true })?;
+    }
+    Ok(rest)
+}
 
 /// Parses the options of CREATE VIEW … WITH (…).
 pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, SqlError> {
@@ -115,7 +175,8 @@ pub(crate) async fn alter_view(cx: &mut StatementContext, alter: &AlterView, tra
         Some(Relation::View(view)) if !alter.is_materialized => alter_plain_view(cx, what, &view, &alter.action, transaction)?,
         Some(Relation::MaterializedView(table)) if alter.is_materialized => {
             cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
-            let (alter, further) = as_table(alter);
+            let action = alter_refresh_interval(cx, table.id, &alter.action, transaction)?;
+            let (alter, further) = as_table(alter, &action);
             alter_table_with(cx, alter, &further, transaction).await?;
         }
         Some(_) => return Err(not_a(if alter.is_materialized { "a materialized view" } else { "a view" }, &alter.view)),
@@ -215,9 +276,9 @@ pub(super) fn note_columns(view: &ViewDef, transaction: &mut Transaction) -> Res
 }
 
 /// Translates ALTER MATERIALIZED VIEW into an ALTER TABLE of the table that stores its rows, plus the actions that sqlparser does not know.
-fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
+fn as_table(alter: &AlterView, action: &ViewAction) -> (AlterTable, Vec<ExtendedAlterAction>) {
     let (mut operations, mut further) = (vec![], vec![]);
-    match &alter.action {
+    match action {
         ViewAction::RenameTo(name) => {
             let to = RenameTableNameKind::To(ObjectName::from(vec![name.clone()]));
             operations.push(AlterTableOperation::RenameTable { table_name: to });
@@ -231,7 +292,7 @@ fn as_table(alter: &AlterView) -> (AlterTable, Vec<ExtendedAlterAction>) {
             let op = value.map_or(AlterColumnOperation::DropDefault, |value| AlterColumnOperation::SetDefault { value });
             AlterTableOperation::AlterColumn { column_name, op }
         })),
-        // No storage parameter is stored, so there is nothing to reset.
+        // None of PostgreSQL's storage parameters is stored, so there is nothing to reset.
         ViewAction::Reset(_) => {}
     }
     let known = AlterTable {

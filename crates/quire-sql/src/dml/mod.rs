@@ -22,4 +22,5 @@ pub(crate) mod rules;
 pub(crate) mod statement_end;
 pub(crate) mod table_cache;
 pub(crate) mod triggers;
+pub(crate) mod view_changes;
 pub(crate) mod write_context;

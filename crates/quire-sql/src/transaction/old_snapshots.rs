@@ -35,10 +35,12 @@ pub(crate) async fn keep_readable(client: StorageClient, sessions: Weak<OpenSess
     }
 }
 
-/// Returns the time since which the oldest transaction has been reading, and the earliest LSN that a session reads by `quire.as_of`.
+/// Returns the time since which the oldest transaction has been reading, and the earliest LSN that a session reads by `quire.as_of` or
+/// from which a materialized view will be refreshed.
 fn oldest_readers(sessions: &Arc<OpenSessions>) -> (Option<i64>, Option<Lsn>) {
     let doing: Vec<SessionActivity> = sessions.all().iter().map(|session| session.doing()).collect();
-    (doing.iter().filter_map(SessionActivity::reads_since).min(), doing.iter().filter_map(|doing| doing.as_of).min())
+    let of_views = sessions.freshness.lock().values().filter_map(|view| view.held).min().map(Lsn);
+    (doing.iter().filter_map(SessionActivity::reads_since).min(), doing.iter().filter_map(|doing| doing.as_of).chain(of_views).min())
 }
 
 /// The history of the newest LSN that the node knew, by time in microseconds since 1970. Oldest first, never empty.

@@ -366,6 +366,6 @@ pub(super) fn create_view(create: &CreateView) -> Result<(), SqlError> {
             return Err(syntax_error(name));
         }
     }
-    // quire-sql reads the options of a plain view.
-    if !*materialized && matches!(options, CreateTableOptions::With(_)) { Ok(()) } else { no_options(options) }
+    // quire-sql reads the options of a view.
+    if matches!(options, CreateTableOptions::With(_)) { Ok(()) } else { no_options(options) }
 }

@@ -9,7 +9,7 @@ use crate::marks::INCLUDED;
 use crate::rewrite::{collations, table_constraints};
 use crate::statements::reader::TokenReader;
 use crate::storage_parameters;
-use crate::storage_parameters::Owner;
+use crate::storage_parameters::{Owner, REFRESH_EVERY};
 use crate::words::{at, closing_parenthesis, is, is_word, split_at_commas};
 
 pub(crate) const STORAGE_TYPES: &[&str] = &["plain", "external", "extended", "main"];
@@ -32,7 +32,8 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
         return Ok(tokens);
     }
     while KINDS.iter().any(|kind| reader.word(kind)) {}
-    if !reader.word("TABLE") && !reader.words(&["MATERIALIZED", "VIEW"]) {
+    let is_view = reader.words(&["MATERIALIZED", "VIEW"]);
+    if !is_view && !reader.word("TABLE") {
         return Ok(tokens);
     }
     reader.words(&["IF", "NOT", "EXISTS"]);
@@ -46,7 +47,7 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     if let Some([open, elements @ .., close]) = parentheses(&mut reader) {
         kept.extend(std::iter::once(open.clone()).chain(of_elements(elements)?).chain([close.clone()]));
     }
-    of_table(&mut reader, &mut kept)?;
+    of_table(&mut reader, &mut kept, is_view)?;
     Ok(kept)
 }
 
@@ -128,9 +129,27 @@ pub(crate) fn choice(reader: &mut TokenReader<'_>, choices: &[&str], what: &str)
     }
 }
 
+/// Checks the parenthesized options of a materialized view. Returns a WITH clause with `refresh_every` alone, if that is among them.
+fn refresh_option(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let given = parameters(&mut TokenReader { tokens, at: 0 })?;
+    let (own, others): (Vec<_>, Vec<_>) = given.into_iter().partition(|(name, _)| name == REFRESH_EVERY);
+    storage_parameters::check(Owner::Table, &others)?;
+    let value = match own.as_slice() {
+        [] => return Ok(vec![]),
+        [(_, value)] => Token::SingleQuotedString(value.clone()),
+        _ => return Err(storage_parameters::given_twice(REFRESH_EVERY)),
+    };
+    let clause = [Token::make_keyword("WITH"), Token::LParen, Token::make_word(REFRESH_EVERY, None), Token::Eq, value, Token::RParen];
+    Ok(clause.into_iter().map(TokenWithSpan::wrap).collect())
+}
+
 /// Copies the clauses after a table's column list to `kept`, checking and dropping the storage clauses.
-fn of_table(reader: &mut TokenReader<'_>, kept: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+fn of_table(reader: &mut TokenReader<'_>, kept: &mut Vec<TokenWithSpan>, is_view: bool) -> Result<(), SqlError> {
     while reader.next().is_some() && !reader.is("AS") {
+        if is_view && let Some(tokens) = with_list(reader, "WITH") {
+            kept.extend(refresh_option(tokens)?);
+            continue;
+        }
         // FOR VALUES WITH (MODULUS 2, REMAINDER 0)
         let has_parameters = !is_word(kept.last(), "VALUES") && with_parameters(reader, Owner::Table)?;
         if has_parameters || reader.words(&["WITHOUT", "OIDS"]) {

@@ -63,13 +63,13 @@ fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> R
 /// Returns the `pg_class` rows of user-defined relations.
 pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
-    let materialized: Vec<(TableId, bool)> =
-        catalog.views.values().filter_map(|view| Some((owner(view)?, view.options.unpopulated))).collect();
+    let materialized: Vec<_> = catalog.views.values().filter_map(|view| Some((owner(view)?, view.options))).collect();
     let mut rows = vec![];
     for table in seen.listed.tables.values() {
         let mut row = owned(table_class(seen, table), table.id, seen);
-        if let Some((_, unpopulated)) = materialized.iter().find(|(id, _)| *id == table.id) {
-            row.insert("relispopulated", truth(!unpopulated));
+        if let Some((_, options)) = materialized.iter().find(|(id, _)| *id == table.id) {
+            row.insert("relispopulated", truth(!options.unpopulated));
+            options.refresh_every_ms.into_iter().for_each(|ms| row.insert("reloptions", texts([refresh_option(ms)])));
             row.insert("relkind", text("m"));
             row.insert("relhasrules", truth(true));
         }
@@ -98,6 +98,13 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let columns = sequence_relation::COLUMNS.len();
     rows.extend(seen.listed.sequences.values().map(|s| owned(class(s.id.0.into(), &s.name, s.schema, "S", columns), s.id, seen)));
     rows
+}
+
+/// Returns the option `refresh_every` as `pg_class.reloptions` shows it, in the largest unit that divides it.
+fn refresh_option(ms: u64) -> String {
+    let units = [(3_600_000, "h"), (60_000, "min"), (1000, "s")];
+    let (size, unit) = units.into_iter().find(|(size, _)| ms.is_multiple_of(*size)).unwrap_or((1, "ms"));
+    format!("refresh_every={} {unit}", ms / size)
 }
 
 /// Adds a relation's owner and ACL to its `pg_class` row.

@@ -1,0 +1,114 @@
+//! Reads the rows by which two snapshots of a table differ.
+//!
+//! Row ids are never reused. So the inserted rows are those from the old snapshot's next row id on, and the deleted rows are among those
+//! that the new snapshot marks as deleted or that storage has purged meanwhile. The tables' row counts prove that none was missed.
+
+use arrow::record_batch::RecordBatch;
+use datafusion::catalog::TableProvider;
+use datafusion::logical_expr::{Expr, ident, lit};
+use datafusion::physical_plan::execute_stream;
+use futures::StreamExt;
+use quire_binder::tree::{self, Table};
+use quire_client::{StorageClient, View};
+use quire_kit::threads;
+use quire_scan::OwnRows;
+use quire_table::execution::errors::{datafusion_error, scan_error};
+use quire_table::execution::task_context::task_context;
+use quire_table::indexes::unique_key::arrow_error;
+use quire_table::permits::Purpose;
+use quire_table::provider::QuireTable;
+use quire_types::{Lsn, ROW_ID_FIELD, RowId, RowSet, SqlType, TableId};
+
+use crate::SqlError;
+use crate::dml::own_queries::with_integers;
+use crate::planner::query::drive_on_workers;
+use crate::planner::statement_context::StatementContext;
+
+/// The most inserted and deleted rows of one table from which a view is refreshed. They are held in memory, and joining more of them is
+/// seldom faster than running the whole query.
+const CHANGED_ROWS_MAX: u64 = 100_000;
+
+/// A table's next row id and its number of rows. Two snapshots of a table with equal marks have the same rows.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct RowsMark {
+    next_row_id: RowId,
+    rows: u64,
+}
+
+impl RowsMark {
+    pub(crate) fn of(view: &View, table: TableId) -> RowsMark {
+        view.tables.get(&table).map(|rows| RowsMark { next_row_id: rows.next_row_id, rows: rows.row_count() }).unwrap_or_default()
+    }
+
+    /// Returns the table's mark after a commit that deletes and inserts so many rows.
+    pub(super) fn after(self, deleted: u64, inserted: u64) -> RowsMark {
+        RowsMark { next_row_id: RowId(self.next_row_id.0 + inserted), rows: (self.rows + inserted).saturating_sub(deleted) }
+    }
+}
+
+/// Returns the deleted rows of a table that the node has seen purged, if it has followed the log since `lsn`.
+pub(crate) fn purged_rows(client: &StorageClient, table: TableId, lsn: Lsn) -> RowSet {
+    let [mut newer, older] = client.purged_since(table, lsn).unwrap_or_default();
+    newer.add(&older);
+    newer
+}
+
+/// Opens a table at a snapshot, with the statement's permit.
+pub(super) async fn table_at(cx: &StatementContext, table: &Table, view: &View) -> Result<QuireTable, SqlError> {
+    let purpose = if table.purpose == tree::Purpose::Select { Purpose::Select } else { Purpose::Find };
+    let permit = cx.cell.permits.table(&table.def.0, purpose, &cx.cell.catalog())?;
+    let rows = cx.cell.source().rows(view, permit).await.map_err(scan_error)?;
+    Ok(QuireTable::new(table.def.0.clone(), rows, view.lsn, OwnRows::default(), cx.cell.source().clone()))
+}
+
+/// Reads the given columns of the rows that were deleted or inserted between two snapshots, with the sign -1 or 1 as the last column. All
+/// of `purged` must be deleted in the new snapshot. The inner error is the reason why the changes are of no use.
+pub(super) async fn signed_rows(
+    cx: &StatementContext,
+    [old, new]: [QuireTable; 2],
+    purged: Option<&RowSet>,
+    columns: &[usize],
+) -> Result<Result<Vec<RecordBatch>, &'static str>, SqlError> {
+    let (first_new, old_rows, new_rows) = (old.view.next_row_id, old.view.row_count(), new.view.row_count());
+    let mut gone = new.view.deleted.clone();
+    purged.into_iter().for_each(|purged| gone.add(purged));
+    gone.remove(&old.view.deleted);
+    let added = new.view.next_row_id.0.saturating_sub(first_new.0);
+    let gone: Vec<i64> = gone.iter().take_while(|id| *id < first_new).take(CHANGED_ROWS_MAX as usize + 1).map(|id| id.0 as i64).collect();
+    if gone.len() as u64 + added > CHANGED_ROWS_MAX {
+        return Ok(Err("too many rows have changed"));
+    }
+    let (id, mut rows) = (|| ident(ROW_ID_FIELD), vec![]);
+    let (mut deleted, mut inserted) = (0, 0);
+    if let (Some(first), Some(last)) = (gone.first(), gone.last()) {
+        let listed = id().in_list(gone.iter().copied().map(lit).collect(), false);
+        deleted = scan(cx, old, columns, &[id().gt_eq(lit(*first)), id().lt_eq(lit(*last)), listed], -1, &mut rows).await?;
+    }
+    if added > 0 {
+        inserted = scan(cx, new, columns, &[id().gt_eq(lit(first_new.0 as i64))], 1, &mut rows).await?;
+    }
+    Ok(if old_rows + inserted == new_rows + deleted { Ok(rows) } else { Err("the node has not seen all deleted rows") })
+}
+
+/// Appends the rows of a table that satisfy conditions on the row id to `rows`, each with `sign`, and returns their number.
+async fn scan(
+    cx: &StatementContext,
+    table: QuireTable,
+    columns: &[usize],
+    conditions: &[Expr],
+    sign: i64,
+    rows: &mut Vec<RecordBatch>,
+) -> Result<u64, SqlError> {
+    let projection: Vec<usize> = columns.iter().copied().chain([table.def.columns.len()]).collect();
+    let without_id: Vec<usize> = (0..columns.len()).collect();
+    let (table, state) = (table.with_row_ids(ROW_ID_FIELD), cx.context.state());
+    let plan = table.scan(&state, Some(&projection), conditions, None).await.map_err(datafusion_error)?;
+    let mut stream = drive_on_workers(threads::enter_workers(|| execute_stream(plan, task_context(&state))).map_err(datafusion_error)?);
+    let mut count = 0;
+    while let Some(batch) = stream.next().await {
+        let batch = batch.map_err(datafusion_error)?.project(&without_id).map_err(arrow_error)?;
+        count += batch.num_rows() as u64;
+        cx.engine.held_rows.push(rows, with_integers(&batch, SqlType::Int8, vec![sign; batch.num_rows()])?)?;
+    }
+    Ok(count)
+}

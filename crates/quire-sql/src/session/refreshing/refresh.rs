@@ -1,0 +1,158 @@
+//! One automatic refresh of a materialized view.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quire_client::View;
+use quire_node::open_sessions;
+use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDef, TableId};
+
+use crate::SqlError;
+use crate::base::errors::client_error;
+use crate::ddl::materialized_views::{bind_as_owner, resume_after_query};
+use crate::dml::view_changes::changed_rows::{RowsMark, purged_rows};
+use crate::dml::view_changes::shape::deciding_tables;
+use crate::dml::view_changes::writing::{Basis, ViewQuery, Way, bring_up_to_date};
+use crate::dml::write_context::WriteContext;
+use crate::names::materialized_views::query_of;
+use crate::planner::engine::Engine;
+use crate::session::background::background_session;
+use crate::session::connection::Session;
+use crate::transaction::state::Transaction;
+
+/// The `application_name` of the sessions that refresh views.
+const APPLICATION: &str = "quire refresh_every";
+
+/// What a node remembers of its last refresh of a view.
+pub(super) struct Refreshed {
+    /// The snapshot at which the view equals its query.
+    pub(super) view: Arc<View>,
+    bound: ViewQuery,
+    /// The tables whose rows decide the query's result. `None` if the result may change without them.
+    tables: Option<BTreeSet<TableId>>,
+    /// For each of these tables, the purged rows that the node knew at the refresh. They are not among the later changes.
+    purged: BTreeMap<TableId, RowSet>,
+    /// The mark of the view's own table after the refresh.
+    mark: RowsMark,
+}
+
+impl Refreshed {
+    /// Whether the query's tables have the same rows in another snapshot.
+    fn has_same_input(&self, view: &View) -> bool {
+        self.tables.as_ref().is_some_and(|tables| tables.iter().all(|id| RowsMark::of(&self.view, *id) == RowsMark::of(view, *id)))
+    }
+
+    /// Returns the reason why a query that is bound at `view` cannot build on this refresh, if there is one.
+    fn obstacle(&self, view: &View, table: TableId, bound: &ViewQuery, tables: Option<&BTreeSet<TableId>>) -> Option<&'static str> {
+        let (old, new) = (&self.view.catalog, &view.catalog);
+        // A function may call others, which the bound query does not show.
+        let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
+        if tables.is_none() {
+            Some("the query is not immutable")
+        } else if self.mark != RowsMark::of(view, table) {
+            Some("another refresh has written the view")
+        } else if !has_same_code || self.bound != *bound || self.tables.as_ref() != tables {
+            Some("a definition has changed, or a table was truncated")
+        } else {
+            None
+        }
+    }
+}
+
+/// Makes a view equal to its query at a new snapshot. `last` is the last refresh, or the reason why there is none to build on. Returns no
+/// way if nothing has changed, and nothing at all if the view no longer refreshes itself.
+pub(super) async fn refresh(
+    engine: &Arc<Engine>,
+    (database, id): (DatabaseId, TableId),
+    last: Result<Refreshed, &'static str>,
+) -> Result<Option<(Refreshed, Option<Way>)>, SqlError> {
+    let client = &engine.client;
+    let taken = client.snapshot().await.map_err(client_error)?;
+    let mut purged = BTreeMap::new();
+    if let Ok(last) = &last {
+        for (table, known) in &last.purged {
+            let mut rows = purged_rows(client, *table, last.view.lsn);
+            rows.remove(known);
+            purged.insert(*table, rows);
+        }
+    }
+    // The order matters: this snapshot is not older than any of the purges.
+    let newest = client.known_view().unwrap_or(taken);
+    let is_wanted = |view: &View| {
+        query_of(&view.catalog, id).is_some_and(|query| query.options.refresh_every_ms.is_some() && !query.options.unpopulated)
+    };
+    let Some(name) = newest.catalog.databases.get(&database).map(|database| database.name.clone()) else { return Ok(None) };
+    let view = engine.databases.view(database, &newest)?;
+    let Some(table) = view.catalog.tables.get(&id).filter(|_| is_wanted(&view)).cloned() else { return Ok(None) };
+    let last = match last {
+        Ok(last)
+            if Arc::ptr_eq(&last.view.catalog, &view.catalog) && last.mark == RowsMark::of(&view, id) && last.has_same_input(&view) =>
+        {
+            return Ok(Some((Refreshed { view, ..last }, None)));
+        }
+        last => last,
+    };
+    let owner = view.catalog.access.name_of(view.catalog.owner_of(RightsTarget::Relation(id)));
+    let mut session = background_session(engine, &name, &owner, APPLICATION).await?;
+    let is_to_end = session.is_to_end();
+    let last = last.as_ref().map(|last| (last, &purged)).map_err(|reason| *reason);
+    let done = tokio::select! {
+        biased;
+        error = is_to_end => Err(error),
+        done = Box::pin(in_transaction(&mut session, &table, view, last)) => done,
+    };
+    session.close();
+    done.map(Some)
+}
+
+/// The last refresh with the rows that have been purged since, or the reason why there is none to build on.
+type Last<'a> = Result<(&'a Refreshed, &'a BTreeMap<TableId, RowSet>), &'static str>;
+
+/// Refreshes a view in one transaction with one snapshot, as a security-restricted operation, and commits if a row has changed.
+async fn in_transaction(
+    session: &mut Session,
+    table: &Arc<TableDef>,
+    view: Arc<View>,
+    last: Last<'_>,
+) -> Result<(Refreshed, Option<Way>), SqlError> {
+    let mut transaction =
+        Transaction::begin(view, Isolation::RepeatableRead, false, open_sessions::now()).with_locks(session.locker.begin());
+    transaction.queried = true;
+    transaction.locks().begin_attempt(true);
+    let cx = &mut session.statement;
+    cx.cell.moments.begin_statement();
+    cx.cell.set(transaction.scope());
+    let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(table.id, &transaction)?));
+    let written = Box::pin(write_rows(&mut operation, table, last, &mut transaction)).await;
+    cx.end_restricted(&mut operation);
+    let written = written?;
+    resume_after_query(cx, &mut transaction)?;
+    transaction.notifications.extend(cx.cell.pending_notifications.lock().drain(..));
+    transaction.locks().end_statement();
+    Box::pin(session.commit(transaction)).await?;
+    Ok(written)
+}
+
+async fn write_rows(
+    cx: &mut WriteContext,
+    table: &Arc<TableDef>,
+    last: Last<'_>,
+    transaction: &mut Transaction,
+) -> Result<(Refreshed, Option<Way>), SqlError> {
+    // Readers go on, and REFRESH MATERIALIZED VIEW gets its turn.
+    let scope = transaction.scope();
+    scope.lock_table(table.id, LockMode::RowExclusive).await?;
+    let (bound, view) = (Box::pin(bind_as_owner(cx, table, transaction)).await?, scope.view);
+    let tables = deciding_tables(&bound.query, &view.catalog);
+    let known_purged = tables.iter().flatten().map(|id| (*id, purged_rows(&cx.engine.client, *id, view.lsn))).collect();
+    let last = last.and_then(|(last, purged)| last.obstacle(&view, table.id, &bound, tables.as_ref()).map_or(Ok((last, purged)), Err));
+    let (way, mark) = match last {
+        Ok((last, _)) if last.has_same_input(&view) => (None, last.mark),
+        last => {
+            let basis = last.map(|(last, purged)| Basis { view: &last.view, purged });
+            let (way, mark) = Box::pin(bring_up_to_date(cx, table, &bound, basis, transaction)).await?;
+            (Some(way), mark)
+        }
+    };
+    Ok((Refreshed { view, bound, tables, purged: known_purged, mark }, way))
+}

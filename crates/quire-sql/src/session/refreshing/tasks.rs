@@ -1,0 +1,187 @@
+//! Finds the views that refresh themselves, and decides on which node and when each is refreshed.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quire_client::{AdvisoryLock, LockOutcome, LockSession, SessionLocks};
+use quire_kit::{Shutdown, clock, task};
+use quire_node::freshness::Freshness;
+use quire_node::open_sessions::{self, OpenSessions};
+use quire_settings::as_of::SNAPSHOT_LOCKS;
+use quire_types::{Catalog, DatabaseId, TableId};
+use tokio::sync::Semaphore;
+
+use crate::SqlError;
+use crate::base::errors::is_retryable;
+use crate::dml::view_changes::writing::Way;
+use crate::names::materialized_views::owner;
+use crate::planner::engine::Engine;
+use crate::session::refreshing::refresh::{Refreshed, refresh};
+
+/// How often a node looks for new views in the catalog that it knows. That takes no request.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a node takes a snapshot to learn of the views that other nodes have created. It is rare because it interrupts the lease of a
+/// writing node.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a node tries to take over a view that another node refreshes.
+const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest wait after a failed refresh, unless the view's own interval is longer.
+const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+/// The longest interval for which the last refresh's snapshot is kept. Storage retains replaced segments for as long.
+const KEPT_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// The most refreshes that a node runs at once, so that they leave processors and memory to the clients' statements.
+const REFRESHES_MAX: usize = 4;
+
+/// A view that refreshes itself, with its interval.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Schedule {
+    database: DatabaseId,
+    table: TableId,
+    every: Duration,
+}
+
+/// Runs a task for each view that refreshes itself. Ends when the engine closes or is dropped.
+pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
+    let (mut running, turns) = (BTreeMap::<Schedule, Shutdown>::new(), Arc::new(Semaphore::new(REFRESHES_MAX)));
+    let (mut seen, mut asked) = (Weak::<Catalog>::new(), clock::now());
+    while let Some(client) = engine.upgrade().filter(|engine| !engine.closing.is_triggered()).map(|engine| engine.client.clone()) {
+        // There is no latest view after this node has changed a definition.
+        if clock::since(asked) >= SNAPSHOT_INTERVAL || client.latest_view().is_none() {
+            asked = clock::now();
+            if let Err(error) = client.snapshot().await {
+                tracing::debug!(%error, "cannot look for views that refresh themselves");
+            }
+        }
+        if let Some(catalog) = client.known_view().map(|view| view.catalog.clone()).filter(|now| !seen.ptr_eq(&Arc::downgrade(now))) {
+            seen = Arc::downgrade(&catalog);
+            let mut before = std::mem::take(&mut running);
+            for schedule in schedules(&catalog) {
+                running.insert(schedule, before.remove(&schedule).unwrap_or_else(|| start(engine.clone(), schedule, turns.clone())));
+            }
+            before.values().for_each(Shutdown::trigger);
+        }
+        clock::sleep(LOOK_INTERVAL).await;
+    }
+    running.values().for_each(Shutdown::trigger);
+}
+
+fn schedules(catalog: &Catalog) -> impl Iterator<Item = Schedule> {
+    catalog.views.values().filter(|query| !query.options.unpopulated).filter_map(|query| {
+        let (every, table) = (Duration::from_millis(query.options.refresh_every_ms?), catalog.tables.get(&owner(query)?)?);
+        Some(Schedule { database: catalog.schemas.get(&table.schema)?.database, table: table.id, every })
+    })
+}
+
+/// Starts a view's task, and returns the signal that ends it.
+fn start(engine: Weak<Engine>, schedule: Schedule, turns: Arc<Semaphore>) -> Shutdown {
+    let stop = Shutdown::new();
+    let stopped = stop.clone();
+    let keeping = async move {
+        loop {
+            if let Some(ownership) = Box::pin(take_over(&engine, schedule.table)).await {
+                Box::pin(refresh_while_owner(&engine, schedule, ownership, &turns)).await;
+            }
+            clock::sleep(TAKEOVER_INTERVAL).await;
+        }
+    };
+    task::spawn("refresh view", async move {
+        tokio::select! {
+            biased;
+            () = stopped.triggered() => {}
+            () = keeping => {}
+        }
+    });
+    stop
+}
+
+/// The lock by which this node refreshes a view, and the view's entry in the node's reports. Dropping it gives up both.
+struct Ownership {
+    table: TableId,
+    sessions: Arc<OpenSessions>,
+    locks: SessionLocks,
+}
+
+impl Ownership {
+    fn report(&self, change: impl FnOnce(&mut Freshness)) {
+        let new = || Freshness { view: self.table.0, node: self.sessions.node.clone(), ..Freshness::default() };
+        change(self.sessions.freshness.lock().entry(self.table.0).or_insert_with(new));
+    }
+}
+
+impl Drop for Ownership {
+    fn drop(&mut self) {
+        self.sessions.freshness.lock().remove(&self.table.0);
+    }
+}
+
+/// Takes a view's lock. Returns `None` if another node has it, or the leader does not answer.
+async fn take_over(engine: &Weak<Engine>, table: TableId) -> Option<Ownership> {
+    let (client, sessions) = engine.upgrade().map(|engine| (engine.client.clone(), engine.open_sessions.clone()))?;
+    // The locks of exported snapshots are not pairs, so the keys cannot clash.
+    let lock = AdvisoryLock { key: table.0.into(), is_pair: true, is_shared: false, database: SNAPSHOT_LOCKS };
+    let locks = client.session_locks(LockSession::new(0)).await;
+    let mut locks = locks.inspect_err(|error| tracing::debug!(%error, "cannot ask for the lock of a view")).ok()?;
+    let outcome = locks.try_take(lock).await.inspect_err(|error| tracing::debug!(%error, "cannot take the lock of a view")).ok()?;
+    matches!(outcome, LockOutcome::Taken).then(|| Ownership { table, sessions, locks })
+}
+
+/// Refreshes a view at its interval, until the lock is lost or the view no longer refreshes itself.
+async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut ownership: Ownership, turns: &Semaphore) {
+    let mut last: Result<Refreshed, &'static str> = Err("this node has not refreshed the view before");
+    let (mut failures, mut has_retried) = (0u32, false);
+    while ownership.locks.confirm().await.is_ok() {
+        let (Ok(turn), Some(engine)) = (turns.acquire().await, engine.upgrade()) else { return };
+        let (began, at, had_basis) = (clock::now(), open_sessions::now(), last.is_ok());
+        let oldest = last.as_ref().ok().map(|last| last.view.lsn).or_else(|| engine.client.known_view().map(|view| view.lsn));
+        ownership.report(|state| state.held = oldest.map(|lsn| lsn.0));
+        let done = Box::pin(refresh(&engine, (schedule.database, schedule.table), last)).await;
+        drop((turn, engine));
+        // After a failure it may be unknown whether the commit has happened.
+        last = Err("the attempt before has failed");
+        let wait = match done {
+            Ok(None) => return,
+            Ok(Some((refreshed, way))) => {
+                let (lsn, is_kept) = (refreshed.view.lsn.0, schedule.every <= KEPT_INTERVAL_MAX);
+                ownership.report(|state| {
+                    (state.lsn, state.at, state.error, state.held) = (Some(lsn), Some(at), None, is_kept.then_some(lsn));
+                    way.into_iter().for_each(|way| note_refresh(state, way, clock::since(began)));
+                });
+                last = if is_kept { Ok(refreshed) } else { Err("the interval is too long to keep the last snapshot") };
+                (failures, has_retried) = (0, false);
+                schedule.every.saturating_sub(clock::since(began))
+            }
+            // Joining old rows with new ones can raise an error that the query itself does not raise.
+            Err(error) if !has_retried && (had_basis || is_retryable(&error)) => {
+                tracing::debug!(view = schedule.table.0, %error, "a refresh has failed, trying again in full");
+                has_retried = true;
+                Duration::ZERO
+            }
+            Err(error) => {
+                ownership.report(|state| note_failure(state, &error));
+                failures = failures.saturating_add(1);
+                schedule.every.saturating_mul(2u32.saturating_pow(failures)).min(BACK_OFF_MAX).max(schedule.every)
+            }
+        };
+        clock::sleep(wait).await;
+    }
+}
+
+fn note_refresh(state: &mut Freshness, way: Way, took: Duration) {
+    let (name, reason) = match way {
+        Way::Changes => ("changes", None),
+        Way::Groups => ("groups", None),
+        Way::Full(reason) => ("full", Some(reason.to_string())),
+    };
+    metrics::counter!("quire_sql_view_refreshes_total", "way" => name).increment(1);
+    (state.way, state.reason, state.milliseconds) = (Some(name.to_string()), reason, Some(took.as_secs_f64() * 1e3));
+}
+
+/// Records a failed refresh, and logs it unless the one before has failed too.
+fn note_failure(state: &mut Freshness, error: &SqlError) {
+    metrics::counter!("quire_sql_view_refresh_failures_total").increment(1);
+    if state.error.is_none() {
+        tracing::info!(view = state.view, sqlstate = error.code, "a materialized view cannot be refreshed: see quire_materialized_views");
+    }
+    (state.error, state.held) = (Some(format!("{}: {}", error.code, error.message)), None);
+}
