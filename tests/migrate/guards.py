@@ -14,7 +14,6 @@ def check(stage: Stage) -> None:
     source.run("CREATE TABLE page (x regoper); CREATE RULE told AS ON DELETE TO t DO (NOTIFY a; NOTIFY b); SELECT lo_create(0)")
     for flags in (["--check"], []):
         stage.migrate(*flags).ends(1, "public.page", "CREATE RULE told", "large objects", "--skip-unsupported")
-    stage.migrate(source=target.url, target=source.url).ends(1, "FROM_URL must name a PostgreSQL database")
     stage.migrate(target=source.url).ends(1, "TO_URL must name a Quire database")
     stage.migrate("--exclude", "t").ends(1, "the source has no table t")
     stage.migrate("--abort").ends(1, "no migration")

@@ -1,4 +1,4 @@
-//! `quire migrate`: moves a running PostgreSQL database into Quire, as a plain client of both.
+//! `quire migrate`: moves a running PostgreSQL or Quire database into Quire, as a plain client of both.
 //!
 //! The steps are [`preflight`] and [`schema`], [`reconcile`], [`copy`], [`follow`] and [`finish`]. Each step commits its progress to the
 //! [`state`] in the target together with its work, so a run may end anywhere. After a lost connection or a changed table the run begins
@@ -40,7 +40,7 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Args)]
 pub struct MigrateArgs {
-    /// The PostgreSQL database, as postgres://user@host:5432/database. The password may come from PGPASSWORD or ~/.pgpass
+    /// The PostgreSQL or Quire database, as postgres://user@host:5432/database. The password may come from PGPASSWORD or ~/.pgpass
     #[arg(value_name = "FROM_URL")]
     from: SecretUrl,
     /// The Quire database, with a superuser

@@ -95,7 +95,7 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
         FROM {RELATIONS}
         CROSS JOIN LATERAL (SELECT ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')) g (generated)
         LEFT JOIN LATERAL (
-            SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
+            SELECT ARRAY(SELECT k FROM unnest(indkey::int2[]) WITH ORDINALITY u (k, place) WHERE place <= indnkeyatts) FROM pg_index
             WHERE indrelid = c.oid AND indisvalid AND indimmediate
                 AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'n' THEN false ELSE indisprimary END
         ) i (key) ON NOT key && generated

@@ -40,6 +40,10 @@ const NOTES: &Checks = &[
         "EXISTS (SELECT FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase WHERE setdatabase = 0 OR datname = current_database())",
         "the settings of ALTER DATABASE and ALTER ROLE are not copied: \\drds in psql lists them",
     ),
+    (
+        "EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron')",
+        "once cron.job is copied, its jobs run in Quire too: add --exclude cron.job, and schedule them after the switch",
+    ),
     ("(SELECT datacl IS NOT NULL FROM pg_database WHERE datname = current_database())", "the rights of GRANT … ON DATABASE are not copied"),
 ];
 

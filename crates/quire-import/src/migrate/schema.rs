@@ -19,10 +19,11 @@ use super::state::{self, Progress};
 use crate::connect::quoted;
 
 /// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
+/// In Quire it is empty, so all roles of a Quire source are taken.
 /// Each group comes with the options of PostgreSQL 16 that differ from the defaults. The grants of several grantors add up.
 const ROLES: &str = "
     WITH RECURSIVE used (oid) AS (
-        SELECT 10::oid
+        SELECT oid FROM pg_roles WHERE oid = 10 OR version() LIKE '%(Quire %' AND rolname !~ '^pg_'
         UNION SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
             WHERE datname = current_database() AND refclassid = 'pg_authid'::regclass
         UNION SELECT member FROM pg_auth_members JOIN used ON used.oid = roleid),

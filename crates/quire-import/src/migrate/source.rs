@@ -48,7 +48,6 @@ pub(super) fn publication_of(slot: &str, table: &Table) -> Option<String> {
 impl Source {
     pub(super) async fn open(server: &Server) -> Result<Source> {
         let session = Session::open(server).await?;
-        ensure!(!session.is_quire().await?, "FROM_URL must name a PostgreSQL database, and {server} is Quire");
         let version: i32 = session.value("SELECT current_setting('server_version_num')::int / 10000", &[]).await?;
         ensure!(version >= VERSION_MIN, "the source is PostgreSQL {version}, and must be {VERSION_MIN} or later");
         // Compiling the queries of the catalog would take longer than running them.
