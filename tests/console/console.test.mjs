@@ -235,6 +235,21 @@ describe('the console', () => {
     }
   })
 
+  it('shows a replication slot and its lag', async () => {
+    await server.psql("SELECT pg_create_logical_replication_slot('unread', 'pgoutput')")
+    try {
+      await server.psql('INSERT INTO salaries SELECT generate_series(1, 100)')
+      await onPage(ADMIN, 'Cluster', async () => {
+        const slot = rows('Replication slots').filter({ hasText: 'unread' })
+        await slot.getByRole('cell', { name: /^6\.\d+ KiB$/ }).waitFor()
+        await slot.getByRole('cell', { name: 'inactive', exact: true }).waitFor()
+      })
+    } finally {
+      await server.psql("SELECT pg_drop_replication_slot('unread')")
+      await server.psql('DELETE FROM salaries')
+    }
+  })
+
   it('cancels a statement that runs on another node', async () => {
     const { ended } = await startSleeper('to_be_cancelled')
     await onPage(ADMIN, 'Activity', async () => {

@@ -166,7 +166,7 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
     Ok(match name {
         "nodes" => "SELECT * FROM quire_nodes ORDER BY kind, node_group, name".into(),
         "storage" => "SELECT * FROM quire_storage_nodes ORDER BY node_id".into(),
-        "load" | "statements" | "profiles" | "tables" | "holds" | "databases" => format!("SELECT * FROM quire_{name}"),
+        "load" | "statements" | "profiles" | "tables" | "holds" | "databases" | "slots" => format!("SELECT * FROM quire_{name}"),
         "activity" => ACTIVITY.into(),
         "history" => HISTORY.into(),
         "columns" => format!(

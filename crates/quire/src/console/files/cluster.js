@@ -61,6 +61,16 @@ const STORAGE = [
   { title: 'Version', by: 'version' },
 ]
 
+/** @type {Column[]} */
+const SLOTS = [
+  { title: 'Slot', by: 'slot_name', cell: (row) => h('b', {}, row.slot_name) },
+  { title: 'Database', by: 'database' },
+  { title: 'State', by: 'state', cell: (row) => badge(row.state, row.state === 'lost' ? 'bad' : row.active === 't' ? 'good' : 'warning') },
+  numbers('Lag', 'lag_bytes', bytes),
+  { title: 'Behind since', by: 'behind_since', cell: (row) => moment(row.behind_since) },
+  { title: 'Detail', by: 'detail' },
+]
+
 /**
  * Sorts samples into evenly spaced points that end with the latest. The server's clock decides, never the browser's.
  * @param {Row[]} load at least one row
@@ -195,6 +205,7 @@ export function cluster() {
   const storageGrid = new Grid({ key: ['node_id'], sortBy: 'node_id' })
   const pageServerGrid = new Grid({ key: ['name'], sortBy: 'name' })
   const proxyGrid = new Grid({ key: ['name'], sortBy: 'name' })
+  const slotGrid = new Grid({ key: ['slot_name'], sortBy: 'slot_name' })
   let spanMs = 3_600_000
   let group = ''
   /** @type {Row[]} the last samples that could be read */
@@ -218,7 +229,7 @@ export function cluster() {
   }
 
   async function load() {
-    const [nodes, storage, history] = await Promise.all(['nodes', 'storage', 'load'].map(attempt))
+    const [nodes, storage, history, slots] = await Promise.all(['nodes', 'storage', 'load', 'slots'].map(attempt))
     if (nodes.error) throw nodes.error
     if (!history.error) loadRows = history.rows
     const compute = nodes.rows.filter((node) => node.kind === 'compute')
@@ -242,6 +253,9 @@ export function cluster() {
         pageServers.length > 0 && card('Page servers', pageServerGrid.draw(PAGE_SERVERS, pageServers, null)),
         proxies.length > 0 && card('Proxies', proxyGrid.draw(PROXIES, proxies, null)),
       ),
+      // An outage of storage fails this view too, and is shown once.
+      slots.error && !storage.error ? card('Replication slots', alert(problemOf(slots.error))) : null,
+      slots.rows.length > 0 && card('Replication slots', slotGrid.draw(SLOTS, slots.rows, null)),
     ]
   }
 
