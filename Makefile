@@ -119,7 +119,7 @@ hot-functions: setup-tests release ## profile small transactions and list their 
 
 ##@ Check
 
-test: setup-tests fmt python javascript chart workflows deny build warnings packages-slice applications-slice isolation-slice contention-slice elastic-slice distributed-slice migrate-slice console tests ## run all checks, as CI does
+test: setup-tests fmt python javascript chart workflows deny build warnings packages-slice applications-slice isolation-slice contention-slice elastic-slice distributed-slice migrate-slice replication-slice console tests ## run all checks, as CI does
 
 check: test
 
@@ -234,6 +234,15 @@ migrate: setup-tests release ## migrate from PostgreSQL under pgbench and kills
 migrate-slice:
 	@$(TIMED) migrate scripts/elastic.sh $(BIN) migrate --only kinds kills --scale 1 --kills 5 --rate 100 --pause 0.5
 
+REPLICATION := scripts/elastic.sh $(BIN) replication --packages $(CACHE)/clients
+
+replication: setup-tests release ## stream changes to PostgreSQL, Debezium and another Quire under kills; ONLY= chooses parts
+	@$(REPLICATION)
+
+# Uses the program that was built last.
+replication-slice:
+	@$(TIMED) stream $(REPLICATION) --only subscribers way_back --subscribers 15 --kills 4 --failovers 1 --pause 0.2 --rate 50 --batch 2000 --timeout 120
+
 upgrade: setup build ## do a rolling upgrade under load, from the program FROM=path
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
@@ -273,11 +282,12 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions
-BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench results scaling sequences statements steady storage tpch transaction versions
+BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch transaction versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
+BENCH_replication := streaming
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))
 BENCH_storage := storage $(if $(FROM),--before $(abspath $(FROM)))
