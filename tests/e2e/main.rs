@@ -42,6 +42,7 @@ mod hidden_rows;
 mod histories;
 mod iceberg;
 mod index_scan;
+mod jobs;
 mod join_keys;
 mod keepalive;
 mod kept_statements;

@@ -175,8 +175,10 @@ async fn a_dump_leaves_out_what_extensions_bring() -> Result<()> {
         CREATE TABLE v (path ltree CHECK (path ~ 'a.*'), wanted lquery, changed timestamptz);
         CREATE INDEX ON v USING gist (path);
         CREATE TRIGGER stamp BEFORE UPDATE ON v FOR EACH ROW EXECUTE FUNCTION moddatetime(changed);
-        CREATE MATERIALIZED VIEW empty AS SELECT room FROM t WITH NO DATA;";
+        CREATE MATERIALIZED VIEW empty AS SELECT room FROM t WITH NO DATA;
+        SELECT cron.schedule_in_database('leap', '0 0 29 2 *', 'SELECT 1', 'postgres', active => false);";
     let look = "
+        SELECT jobid, jobname, schedule FROM cron.job; SELECT nextval('cron.jobid_seq') > 1;
         SELECT extname, extnamespace::regnamespace FROM pg_extension ORDER BY 1;
         SELECT indexdef FROM pg_indexes WHERE tablename = 't' ORDER BY 1;
         INSERT INTO u (tags) VALUES ('a => 1'); SELECT * FROM tagged;

@@ -110,7 +110,7 @@ macro_rules! peer_load {
 
 peer_load! {
     sessions, sessions_max, pinned, running, queued, memory_bytes, memory_limit_bytes, idle_ms, statements, errors, statement_us, pages_hit,
-    pages_read, blocked
+    pages_read, blocked, next_job_us
 }
 
 /// The load of a compute group at one moment.

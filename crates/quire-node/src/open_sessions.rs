@@ -19,7 +19,7 @@ use quire_kit::{Shutdown, clock, threads};
 use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
-use quire_types::{Lsn, RoleId};
+use quire_types::{DatabaseId, Lsn, RoleId};
 use tokio::sync::Notify;
 
 use crate::cancel::{CancelHandle, unknown_outcome};
@@ -47,6 +47,7 @@ pub struct OpenSessions {
     pub statements: StatementTotals,
     pub profiles: Profiles,
     pub counters: Counters,
+    pub background: Background,
     /// The node's name.
     pub node: String,
     /// The other nodes of the cluster; `None` in the template that sessions are cloned from.
@@ -61,6 +62,16 @@ pub struct Counters {
     pub microseconds: AtomicU64,
     /// When the node's last statement other than a health check ended.
     pub last_work: AtomicI64,
+}
+
+/// What a node knows about its work without a client.
+#[derive(Default)]
+pub struct Background {
+    /// The options that the server gives to all its sessions.
+    pub defaults: OnceLock<SessionOptions>,
+    pub jobs_running: AtomicU64,
+    /// For each database with pg_cron, when this node's next job is due, in microseconds since 1970; `u64::MAX` if none is.
+    pub next_jobs_us: Mutex<BTreeMap<DatabaseId, u64>>,
 }
 
 /// The costs of a statement's queries that their plans' metrics do not include, such as time in the queue.
@@ -82,8 +93,8 @@ impl Default for OpenSessions {
 impl OpenSessions {
     pub fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
-        let (by_pid, relayed, statements, profiles, counters) = Default::default();
-        OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, node, peers }
+        let (by_pid, relayed, statements, profiles, counters, background) = Default::default();
+        OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, background, node, peers }
     }
 
     /// Registers a session, until the returned guard is dropped.
@@ -124,6 +135,7 @@ pub struct OpenSession {
     pub group: String,
     pub proxy: Option<String>,
     pub is_monitor: bool,
+    pub is_background: bool,
     pub costs: Mutex<Costs>,
     /// Signals each cancel of the session, also while no statement runs.
     pub cancels: Notify,
@@ -260,6 +272,7 @@ impl OpenSession {
             group: options.group.clone(),
             proxy: options.proxy.clone(),
             is_monitor: options.is_monitor,
+            is_background: options.is_background,
             costs: Mutex::default(),
             cancels: Notify::new(),
             secret: options.cancel_secret.clone(),

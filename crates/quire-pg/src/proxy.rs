@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quire_client::Peers;
+use quire_sql::Engine;
 
 pub(crate) mod balancer;
 pub(crate) mod pipe;
@@ -48,8 +49,14 @@ impl Proxy {
         Proxy { balancer, scaler: options.scaling.map(|scaling| Arc::new(Scaler::new(scaling))), wake_timeout: options.wake_timeout }
     }
 
-    /// Feeds each update of the node list to the balancer and the scaler, until the future is dropped.
-    pub(crate) async fn follow(&self, peers: &Peers) {
+    /// Follows the node list and wakes groups for their jobs, until the future is dropped.
+    pub(crate) async fn follow(&self, engine: &Arc<Engine>) {
+        let waking = futures::future::OptionFuture::from(self.scaler.as_ref().map(|scaler| scaler.wake_for_jobs(engine)));
+        futures::future::join(self.follow_nodes(engine.peers()), waking).await;
+    }
+
+    /// Feeds each update of the node list to the balancer and the scaler.
+    async fn follow_nodes(&self, peers: &Peers) {
         let mut list = peers.watch();
         loop {
             let nodes = list.borrow_and_update().clone();

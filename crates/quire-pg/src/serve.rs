@@ -194,6 +194,8 @@ impl Server {
     pub fn new(engine: Arc<Engine>, options: PgOptions, access: Arc<Access>, stop: Stop) -> Server {
         metrics::gauge!("quire_pg_connections_max").set(options.connections_max as f64);
         metrics::gauge!("quire_pg_connections").increment(0);
+        let (connections_max, postgres_version) = (options.connections_max, options.postgres_version);
+        engine.set_background_options(SessionOptions { connections_max, postgres_version, ..SessionOptions::default() });
         Server(Arc::new(ServerState {
             node: engine.peers().own(),
             proxy: options.proxy.clone().map(Proxy::new),
@@ -221,9 +223,18 @@ impl Server {
                     shared.spawn(|shared| async move { Box::pin(relayed::serve_connection(&shared, connection)).await });
                 }
             };
-            let follow = futures::future::OptionFuture::from(shared.proxy.as_ref().map(|proxy| proxy.follow(shared.engine.peers())));
+            let follow = futures::future::OptionFuture::from(shared.proxy.as_ref().map(|proxy| proxy.follow(&shared.engine)));
+            // A node that stops gives its running jobs as much time as its sessions.
+            let jobs = async {
+                tokio::select! {
+                    biased;
+                    () = shared.stop.abandon.triggered() => {}
+                    () = quire_sql::run_jobs(shared.engine.clone(), shared.stop.close.clone()) => {}
+                }
+            };
+            let jobs = futures::future::OptionFuture::from(shared.proxy.is_none().then_some(jobs));
             tokio::select! {
-                () = accept(shared, listener) => {}
+                _ = futures::future::join(accept(shared, listener), jobs) => {}
                 _ = futures::future::join(take_relayed, follow) => {}
             }
         }

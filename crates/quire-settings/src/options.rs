@@ -152,6 +152,8 @@ pub struct SessionOptions {
     pub began: Option<i64>,
     /// Whether the session reads statistics for the web console, and so is not counted in them.
     pub is_monitor: bool,
+    /// Whether the session has no client: the node runs a job or refreshes a view in it.
+    pub is_background: bool,
 }
 
 impl SessionOptions {

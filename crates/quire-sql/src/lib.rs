@@ -56,6 +56,7 @@ pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::engine::startup::{open_session, start_engine};
 pub use session::handover::{Handover, is_handed_over, resume_session};
+pub use session::jobs::supervisor::{JobWatch, run_jobs};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::prepared::{Prepared, Request};
 pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

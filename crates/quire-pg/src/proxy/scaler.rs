@@ -1,4 +1,5 @@
-//! Scales an idle compute group to zero nodes, and wakes it for a statement. Idleness comes from the nodes' reports, so all proxies agree.
+//! Scales an idle compute group to zero nodes, and wakes it for a statement or a job.
+//! Idleness comes from the nodes' reports, so all proxies agree.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use quire_client::Peer;
 use quire_kit::clock::{self, Instant};
 use quire_kit::task;
+use quire_sql::{DEFAULT_GROUP, Engine, JobWatch};
 
 /// The interval after which the proxy asks again to start a compute group that still has no node. Another proxy may have stopped the group
 /// at the same moment.
@@ -19,6 +21,12 @@ const WAKE_AGAIN_AFTER_FAILURE: Duration = Duration::from_secs(1);
 const WAKE_MORE: Duration = Duration::from_millis(500);
 /// The interval after which nodes that should have stopped, and still run, are stopped again.
 const SLEEP_AGAIN: Duration = Duration::from_secs(60);
+/// How often the proxy reads the jobs while a group sleeps.
+const READ_JOBS_EVERY: Duration = Duration::from_secs(1);
+/// How long before a job is due its group is woken: the time between two reads, and a second for the node to start.
+const WAKE_AHEAD: Duration = Duration::from_secs(2);
+/// A group whose next job is due within this time is not stopped, since it would be woken while its nodes still leave.
+const STAY_FOR_JOB: Duration = Duration::from_secs(5);
 
 /// A scaling action on a compute group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +86,9 @@ impl Scaler {
                 (group.woken, group.failure) = (None, None);
             }
             let is_idle = |after| nodes.iter().all(|node| node.load.pinned == 0 && Duration::from_millis(node.load.idle_ms) >= after);
-            if was_stopped || !self.scaling.sleep_after.is_some_and(is_idle) {
+            let soon_us = (clock::wall() + STAY_FOR_JOB).as_micros() as u64;
+            let expects_job = nodes.iter().any(|node| (1..soon_us).contains(&node.load.next_job_us));
+            if was_stopped || expects_job || !self.scaling.sleep_after.is_some_and(is_idle) {
                 continue;
             }
             (group.stopped, group.woken) = (Some((clock::now(), ids)), None);
@@ -90,6 +100,34 @@ impl Scaler {
                     tracing::warn!(group = name, error, "an idle group could not be stopped");
                 }
             });
+        }
+    }
+
+    /// Wakes each sleeping group whose job is about to be due, until the future is dropped. The proxy reads the jobs from storage, so it
+    /// may start while the group sleeps.
+    pub(super) async fn wake_for_jobs(self: &Arc<Self>, engine: &Arc<Engine>) {
+        let mut watch = JobWatch::default();
+        loop {
+            clock::sleep(READ_JOBS_EVERY).await;
+            let peers = engine.peers().watch().borrow().clone();
+            let awake: Vec<&String> =
+                peers.iter().filter(|peer| !peer.is_draining && !peer.group.is_empty()).map(|peer| &peer.group).collect();
+            let asleep: Vec<&String> = self.scaling.groups.iter().filter(|group| !awake.contains(group)).collect();
+            if asleep.is_empty() {
+                // A new watch takes a snapshot at its first look, which shows the jobs that the group has left.
+                watch = JobWatch::default();
+                continue;
+            }
+            let next = watch.next_due(engine).await.inspect_err(|error| tracing::info!(%error, "the proxy cannot read the jobs now"));
+            let soon = (clock::wall() + WAKE_AHEAD).as_secs() as i64;
+            for (chosen, _) in next.into_iter().flatten().filter(|(_, due)| *due <= soon) {
+                // A job that has chosen no group runs on any node if the default group has none.
+                let named = asleep.iter().find(|group| group.as_str() == chosen.as_deref().unwrap_or(DEFAULT_GROUP));
+                let group = if chosen.is_some() { named } else { named.or(asleep.first()).filter(|_| awake.is_empty()) };
+                if let Some(Err(reason)) = group.map(|group| self.wake(group, 1)) {
+                    tracing::debug!(reason, "a job waits for a group that could not be woken");
+                }
+            }
         }
     }
 

@@ -21,6 +21,29 @@ pub(crate) const LTREE: &str = "ltree";
 /// The name of the extension `moddatetime`, and of its trigger function.
 pub(crate) const MODDATETIME: &str = "moddatetime";
 
+/// The name of the extension for scheduled jobs. The catalog records it in the schema of its objects, and shows it in `pg_catalog`.
+pub(crate) const PG_CRON: &str = "pg_cron";
+pub(crate) const CRON_SCHEMA: &str = "cron";
+/// The relations of pg_cron whose contents are dumped.
+pub(crate) const CRON_DUMPED: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];
+/// The names of pg_cron's other relations and of its functions.
+pub(crate) const CRON_OTHERS: [&str; 14] = [
+    "job_claim",
+    "job_home",
+    "own_job",
+    "alterable_job",
+    "schedule",
+    "schedule_in_database",
+    "unschedule",
+    "alter_job",
+    "is_superuser",
+    "guard_job",
+    "adopt_copy",
+    "check_schedule",
+    "check_owner",
+    "check_given",
+];
+
 /// An extension whose functions and types are built into Quire.
 pub(crate) struct Extension {
     pub(crate) name: &'static str,
@@ -29,7 +52,7 @@ pub(crate) struct Extension {
 }
 
 /// All built-in extensions. Add new ones at the end, since their oids follow from their positions.
-pub(crate) const EXTENSIONS: [Extension; 15] = [
+pub(crate) const EXTENSIONS: [Extension; 16] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
     Extension { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
@@ -49,6 +72,7 @@ pub(crate) const EXTENSIONS: [Extension; 15] = [
     Extension { name: "fuzzystrmatch", version: "1.1", comment: "determine similarities and distance between strings" },
     Extension { name: "tablefunc", version: "1.0", comment: "functions that manipulate whole tables, including crosstab" },
     Extension { name: MODDATETIME, version: "1.0", comment: "functions for tracking last modification time" },
+    Extension { name: PG_CRON, version: "1.6", comment: "Job scheduler for PostgreSQL" },
 ];
 
 pub(crate) fn extension(name: &str) -> Option<&'static Extension> {

@@ -7,7 +7,7 @@ use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, T
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
-use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PLPGSQL, extension};
+use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PG_CRON, PLPGSQL, extension};
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::UsedObject;
@@ -40,7 +40,7 @@ pub(crate) fn change_extension(
         ExtensionAction::SetSchema(schema) => {
             installed(name, transaction.catalog())?;
             let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
-            if was.is_none() {
+            if was.is_none() || name == PG_CRON {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" does not support SET SCHEMA")));
             }
             cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
@@ -54,7 +54,7 @@ pub(crate) fn change_extension(
 }
 
 /// Sends a notice if the requested version of an extension is not the single built-in version.
-fn notice_other_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
+pub(crate) fn notice_other_version(cx: &mut StatementContext, name: &str, wanted: Option<&str>) {
     if let Some(known) = extension(name).filter(|known| wanted.is_some_and(|wanted| wanted != known.version)) {
         cx.notice(
             "NOTICE",

@@ -96,7 +96,9 @@ pub struct Session {
 impl Session {
     pub(crate) async fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
         let database = engine.database(&options.database)?;
-        let settings = Settings::at_login(&options, Some(&database), &engine.known_catalog())?.of_session(&options, &database);
+        // The scheduler of jobs works as a superuser, so it ignores the settings that a database's owner has stored.
+        let stored = (!(options.is_background && options.is_monitor)).then_some(&*database);
+        let settings = Settings::at_login(&options, stored, &engine.known_catalog())?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());

@@ -14,10 +14,10 @@ use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{ResetStatement, Statement};
 
 use crate::SqlError;
+use crate::base::builtin::PG_CRON;
 use crate::ddl::access::policies::{alter_policy, changes_policies, create_policy, drop_policy};
 use crate::ddl::dropping::drops::drop_objects;
 use crate::ddl::dropping::object_dependents::check_temporary_functions_unused;
-use crate::ddl::extensions::drop_extensions;
 use crate::ddl::indexes::index_statements::create_index;
 use crate::ddl::locks::lock_table::lock_tables;
 use crate::ddl::locks::lock_waits::lock_for_definition;
@@ -201,6 +201,7 @@ impl Session {
             PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
             PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(call_procedure(&mut self.statement, call, transaction)).await,
             PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
+            PgStatement::Extension(change) if change.name == PG_CRON => Box::pin(self.change_pg_cron(change, transaction)).await,
             other => Box::pin(run_pg(&mut self.statement, other, transaction)).await,
         }
     }
@@ -258,7 +259,7 @@ impl Session {
                 Box::pin(create_materialized_view(&mut self.statement, create, transaction)).await
             }
             Statement::CreateView(create) => create_view(&mut self.statement, create, transaction).await,
-            Statement::DropExtension(drop) => Box::pin(drop_extensions(&mut self.statement, &drop, transaction)).await,
+            Statement::DropExtension(drop) => Box::pin(self.drop_extensions(&drop, transaction)).await,
             Statement::CreateSchema { schema_name, if_not_exists, .. } => {
                 create_schema(&mut self.statement, &schema_name, if_not_exists, transaction)
             }

@@ -2,6 +2,7 @@
 
 mod accounting;
 pub(crate) mod analysis;
+pub(crate) mod background;
 pub(crate) mod connection;
 pub(crate) mod copy_from_stdin;
 pub(crate) mod cursors;
@@ -12,6 +13,7 @@ pub(crate) mod explain;
 pub(crate) mod forecast;
 pub(crate) mod functions;
 pub(crate) mod handover;
+pub(crate) mod jobs;
 pub(crate) mod known_texts;
 pub(crate) mod moving;
 pub(crate) mod notifications;

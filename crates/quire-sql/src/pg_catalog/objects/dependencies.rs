@@ -11,7 +11,7 @@ use quire_types::{
     TableId, TextObjectKind, TypeId, TypeKind, ViewDef,
 };
 
-use crate::base::builtin::{BLOOM, EXTENSIONS as EXTENSIONS_BUILT_IN};
+use crate::base::builtin::{BLOOM, CRON_DUMPED, CRON_OTHERS, EXTENSIONS as EXTENSIONS_BUILT_IN, PG_CRON};
 use crate::names::dependencies::relations_named;
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
@@ -223,10 +223,26 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         needed.insert((SCHEMAS, object.schema.0.into(), 0));
         rows.extend(needed.into_iter().map(|thing| row(text_object(object.kind(), object.oid), thing, "n")));
     }
+    rows.extend(members_of_pg_cron(catalog).into_iter().map(|thing| row(thing, extension(PG_CRON), "e")));
     if catalog.extension(BLOOM).is_some() {
         rows.push(row((ACCESS_METHODS, method_oid(IndexMethod::Bloom), 0), extension(BLOOM), "e"));
     }
     rows
+}
+
+/// Returns the schema, relations and functions of pg_cron, if it is installed.
+fn members_of_pg_cron(catalog: &Catalog) -> Vec<ObjectAddress> {
+    let Some(schema) = catalog.extension(PG_CRON) else { return vec![] };
+    let mut members = vec![(SCHEMAS, schema.0.into(), 0)];
+    for name in CRON_DUMPED.into_iter().chain(CRON_OTHERS) {
+        let (table, view) = (catalog.table_by_name(schema, name), catalog.view_by_name(schema, name));
+        let relation = table.map(|table| table.id).or(view.map(|view| view.id));
+        let relation = relation.or_else(|| Some(catalog.sequence_by_name(schema, name)?.id));
+        members.extend(relation.map(|id| (CLASSES, i64::from(id.0), 0)));
+        let functions = catalog.functions.0.values().filter(|function| function.schema == schema && function.name == name);
+        members.extend(functions.map(|function| (FUNCTIONS, i64::from(function.id.0), 0)));
+    }
+    members
 }
 
 /// Returns the primary keys that a view groups by. The view depends on them because it may select other columns of their tables.

@@ -3,8 +3,8 @@
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, IndexMethod, SchemaId};
 
-use crate::base::builtin::{BLOOM, EXTENSIONS, Extension, OWNER, PG_CATALOG, PLPGSQL};
-use crate::pg_catalog::rows::{Row, count, oid, text, truth};
+use crate::base::builtin::{BLOOM, CRON_DUMPED, EXTENSIONS, Extension, OWNER, PG_CATALOG, PG_CRON, PLPGSQL};
+use crate::pg_catalog::rows::{Row, count, oid, oids, text, texts, truth};
 use crate::postgres::oids::extension_oid;
 use crate::postgres::operator_classes::{OperatorClass, method_name, method_oid, of_extension};
 
@@ -17,22 +17,36 @@ const PLPGSQL_OID: i64 = 13_970;
 /// Lists the installed extensions with their oids and schemas.
 fn installed(catalog: &Catalog) -> impl Iterator<Item = (&'static Extension, i64, u32)> {
     EXTENSIONS.iter().enumerate().filter_map(|(at, extension)| match catalog.extension(extension.name) {
+        Some(_) if extension.name == PG_CRON => Some((extension, extension_oid(at), PG_CATALOG.0)),
         Some(schema) => Some((extension, extension_oid(at), schema.0)),
         None => (extension.name == PLPGSQL).then_some((extension, PLPGSQL_OID, PG_CATALOG.0)),
     })
 }
 
+fn is_relocatable(extension: &Extension) -> bool {
+    ![PLPGSQL, PG_CRON].contains(&extension.name)
+}
+
 /// Returns the rows of `pg_extension`.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |(extension, id, schema): (&Extension, i64, u32)| {
-        Row::from([
+        let mut row = Row::from([
             ("oid", oid(id)),
             ("extname", text(extension.name)),
             ("extowner", oid(OWNER)),
             ("extnamespace", oid(schema)),
-            ("extrelocatable", truth(extension.name != PLPGSQL)),
+            ("extrelocatable", truth(is_relocatable(extension))),
             ("extversion", text(extension.version)),
-        ])
+        ]);
+        if let Some(cron) = catalog.extension(PG_CRON).filter(|_| extension.name == PG_CRON) {
+            let relation = |name: &str| {
+                catalog.table_by_name(cron, name).map(|table| table.id).or_else(|| Some(catalog.sequence_by_name(cron, name)?.id))
+            };
+            let dumped: Vec<i64> = CRON_DUMPED.into_iter().filter_map(relation).map(|id| id.0.into()).collect();
+            row.insert("extcondition", texts(vec![String::new(); dumped.len()]));
+            row.insert("extconfig", oids(dumped));
+        }
+        row
     };
     installed(catalog).map(row).collect()
 }
@@ -112,7 +126,7 @@ pub(crate) fn versions(catalog: &Catalog) -> Vec<Row> {
             ("name", text(extension.name)),
             ("version", text(extension.version)),
             ("installed", truth(installed(catalog).any(|(other, ..)| other.name == extension.name))),
-            ("relocatable", truth(extension.name != PLPGSQL)),
+            ("relocatable", truth(is_relocatable(extension))),
             ("comment", text(extension.comment)),
         ])
     };

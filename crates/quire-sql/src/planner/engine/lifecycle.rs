@@ -54,6 +54,11 @@ impl Engine {
         Ok(Some(settings.get(GROUP)?).filter(|group| !group.is_empty()))
     }
 
+    /// Sets the options that the server gives to all its sessions, for those without a client. Only the first call counts.
+    pub fn set_background_options(&self, options: SessionOptions) {
+        self.open_sessions.background.defaults.get_or_init(|| options);
+    }
+
     /// Returns a future that completes when this node's session `pid` is next cancelled.
     pub fn cancellation(&self, pid: i32) -> BoxFuture<'static, ()> {
         match self.open_sessions.find(pid) {

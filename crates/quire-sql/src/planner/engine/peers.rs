@@ -102,14 +102,20 @@ impl Engine {
 
     fn load(&self) -> PeerLoad {
         let (sessions, counters, now) = (self.open_sessions.all(), &self.open_sessions.counters, open_sessions::now());
-        let is_busy = sessions.iter().filter(|session| !session.is_monitor).map(|session| session.doing()).any(|doing| match doing.state {
-            State::Idle => false,
-            State::Active => doing.transaction_began.is_some_and(|began| now - began > CHECK_MICROSECONDS_MAX),
-            State::IdleInTransaction | State::IdleInFailedTransaction => true,
+        let background = &self.open_sessions.background;
+        let is_busy = sessions.iter().filter(|session| !session.is_monitor).any(|session| {
+            let doing = session.doing();
+            match doing.state {
+                State::Idle => false,
+                State::Active => doing.transaction_began.is_some_and(|began| now - began > CHECK_MICROSECONDS_MAX),
+                State::IdleInTransaction | State::IdleInFailedTransaction => !session.is_background,
+            }
         });
+        let is_busy = is_busy || background.jobs_running.load(Ordering::Relaxed) > 0;
+        let next_job_us = background.next_jobs_us.lock().values().copied().min().unwrap_or(0);
         let last_work = counters.last_work.load(Ordering::Relaxed).max(self.open_sessions.since);
         let ((running, queued), cache) = (self.admission.counts(), self.source.cache());
-        let (pages, clients) = (cache.stats(), sessions.iter().filter(|session| !session.is_monitor));
+        let (pages, clients) = (cache.stats(), sessions.iter().filter(|session| !session.is_monitor && !session.is_background));
         let waits = sessions.iter().filter_map(|session| session.wait());
         PeerLoad {
             sessions: clients.clone().count() as u64,
@@ -126,6 +132,7 @@ impl Engine {
             pages_hit: pages.memory_hits + pages.disk_hits,
             pages_read: pages.remote_reads,
             blocked: waits.filter(|wait| matches!(wait, Wait::Row | Wait::Table | Wait::AdvisoryLock)).count() as u64,
+            next_job_us,
         }
     }
 }

@@ -126,6 +126,10 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
         });
         super::warm_up::warm_up(&engine)?;
         super::run_builder::start(&engine);
+        // A proxy is in no group, and refreshes no views.
+        if !options.node.group.is_empty() {
+            task::spawn("refresh views", crate::session::refreshing::keep_fresh(Arc::downgrade(&engine)));
+        }
         Ok(engine)
     }
     .boxed()

@@ -1,0 +1,85 @@
+"""Each due run starts exactly once while compute nodes and the storage leader are killed."""
+
+import time
+
+from contention.load import Connection, Failed, row
+from elastic.stage import NODES, Stage, wait_until
+
+KILL_EVERY_SECONDS = 3
+
+# A run commits a row at its start, and then lasts long enough for kills to hit some runs.
+SETUP = """
+CREATE EXTENSION pg_cron;
+CREATE TABLE started (job int, due bigint DEFAULT current_setting('cron.due_time')::bigint);
+"""
+COMMAND = "BEGIN; INSERT INTO started (job) VALUES ({job}); COMMIT; SELECT pg_sleep(0.2)"
+
+# For each job: the due times from its first to its last, and the runs that were claimed, that have written their row, and that have not
+# succeeded.
+COUNTS = """
+SELECT jobid, c.due - s.first + 1, d.claimed, s.written, s.different, d.killed
+FROM cron.job j JOIN cron.job_claim c USING (jobid)
+JOIN (SELECT job::text AS jobname, min(due) AS first, count(*) AS written, count(DISTINCT due) AS different FROM started GROUP BY job) s
+    USING (jobname)
+JOIN (SELECT jobid, count(*) AS claimed, count(*) FILTER (WHERE status <> 'succeeded') AS killed FROM cron.job_run_details GROUP BY 1) d
+    USING (jobid)
+"""
+OVERLAPS = """
+SELECT count(*)
+FROM (SELECT start_time, lag(end_time) OVER (PARTITION BY jobid ORDER BY start_time) AS previous FROM cron.job_run_details) d
+WHERE start_time < previous
+"""
+
+
+def kill_in_turn(stage: Stage) -> int:
+    """Two of the three compute nodes are up at any time. Returns the number of kills."""
+    count = max(1, stage.args.seconds // KILL_EVERY_SECONDS)
+    for turn in range(count):
+        time.sleep(KILL_EVERY_SECONDS)
+        stage.kill(node := NODES[turn % len(NODES)])
+        stage.add(node)
+        if turn == count // 2 and (child := (leader := stage.leader()).child):
+            child.kill()
+            child.wait()
+            leader.start()
+    return count
+
+
+def check(connection: Connection, jobs: int) -> str:
+    counts = connection.execute(COUNTS).fetchall()
+    if len(counts) != jobs:
+        raise Failed(f"{len(counts)} of {jobs} jobs have run")
+    for jobid, due, claimed, written, different, killed in counts:
+        if written != different or claimed > due:
+            raise Failed(
+                f"job {jobid} has started twice: {due} due times, {claimed} claims, {written} rows for {different} due times"
+            )
+        if claimed < due or written < claimed - killed:
+            raise Failed(
+                f"job {jobid} has missed runs: {due} due times, {claimed} claims, {killed} unfinished, {written} rows"
+            )
+    if overlaps := row(connection, OVERLAPS)[0]:
+        raise Failed(f"{overlaps} runs began before the previous one had ended")
+    return f"{sum(count[2] for count in counts)} due runs started once each, of which {sum(count[5] for count in counts)} were killed or still run"
+
+
+def kills(stage: Stage) -> str:
+    jobs = stage.args.jobs
+    with stage.serving(*NODES):
+        with stage.connect() as connection:
+            connection.execute(SETUP)
+            for job in range(jobs):
+                row(connection, "SELECT cron.schedule(%s, '1 seconds', %s)", str(job), COMMAND.format(job=job))
+            wait_until(
+                "each job has run", lambda: row(connection, "SELECT count(DISTINCT job) FROM started")[0] == jobs
+            )
+        count, end = kill_in_turn(stage), int(time.time())
+        with stage.connect() as connection:
+            wait_until("the jobs catch up", lambda: row(connection, "SELECT min(due) FROM cron.job_claim")[0] >= end)
+            try:
+                # The jobs go on, so all counts are read from one snapshot.
+                with connection.transaction():
+                    connection.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+                    return f"{check(connection, jobs)}, by {count} kills of compute nodes and one of the storage leader"
+            finally:
+                connection.execute("DROP EXTENSION pg_cron")
