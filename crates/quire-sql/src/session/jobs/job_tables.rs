@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chrono_tz::Tz;
 use futures::TryStreamExt;
 use quire_kit::clock;
-use quire_types::{Catalog, DatabaseId, FIRST_ROLE, RightsTarget, SqlType, TableId};
+use quire_types::{Catalog, DatabaseId, FIRST_ROLE, RightsTarget, SchemaId, SqlType, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::SqlError;
@@ -47,7 +47,7 @@ impl Installation {
     /// that role could run commands as any other.
     pub(super) fn all(catalog: &Catalog) -> Vec<Installation> {
         let is_trusted = |object| catalog.access.is_superuser(catalog.owner_of(object));
-        let installed = |database, schema| {
+        let installed = |database: DatabaseId, schema: SchemaId| {
             catalog.schemas.get(&schema).filter(|found| found.name == CRON_SCHEMA && is_trusted(RightsTarget::Schema(schema)))?;
             let table =
                 |name| catalog.table_by_name(schema, name).map(|table| table.id).filter(|id| is_trusted(RightsTarget::Relation(*id)));
