@@ -203,6 +203,9 @@ elastic-slice:
 	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill queues crowd --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1 \
 		--queues procrastinate --sessions 60 --max-connections 20
 
+jobs: setup-tests release ## run scheduled jobs while nodes are killed, and while their group sleeps
+	@scripts/elastic.sh $(BIN) jobs $(if $(SECONDS),--seconds $(SECONDS))
+
 soak: setup-tests release ## run mixed loads while nodes of each kind are killed; MINUTES=30
 	@scripts/elastic.sh $(BIN) soak
 
@@ -281,7 +284,7 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions
+BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions views
 BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch transaction versions
 
 # The program of benches/ and its flags, where the name alone does not say them.

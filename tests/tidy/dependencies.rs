@@ -82,7 +82,11 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
         ],
     ),
     ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-table"]),
-    ("quire-changes", 6, &["quire-error", "quire-kit", "quire-values", "quire-binder", "quire-client", "quire-cache", "quire-segment", "quire-table"]),
+    (
+        "quire-changes",
+        6,
+        &["quire-error", "quire-kit", "quire-values", "quire-binder", "quire-client", "quire-cache", "quire-segment", "quire-table"],
+    ),
     (
         "quire-settings",
         6,

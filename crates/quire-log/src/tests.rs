@@ -16,6 +16,7 @@ use crate::{Level, State};
 mod checked_at;
 mod regions;
 mod shares;
+mod stream;
 
 const T: TableId = TableId(16_400);
 

@@ -17,12 +17,14 @@ use quire_error::{SqlError, sqlstate};
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
 use quire_settings::options::{Encryption, SessionOptions};
+use quire_settings::replication::asks_for_replication;
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
 use quire_types::{DatabaseId, Lsn, RoleId};
 use tokio::sync::Notify;
 
 use crate::cancel::{CancelHandle, unknown_outcome};
+use crate::freshness::Freshness;
 use crate::profiles::Profiles;
 use crate::progress::Progress;
 use crate::statement_totals::StatementTotals;
@@ -46,6 +48,8 @@ pub struct OpenSessions {
     /// The statistics of the statements of all sessions, including those that have ended.
     pub statements: StatementTotals,
     pub profiles: Profiles,
+    /// The materialized views that this node keeps fresh, by their oids.
+    pub freshness: Mutex<BTreeMap<u32, Freshness>>,
     pub counters: Counters,
     pub background: Background,
     /// The node's name.
@@ -93,8 +97,8 @@ impl Default for OpenSessions {
 impl OpenSessions {
     pub fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
-        let (by_pid, relayed, statements, profiles, counters, background) = Default::default();
-        OpenSessions { since: now(), by_pid, relayed, statements, profiles, counters, background, node, peers }
+        let (by_pid, relayed, statements, profiles, freshness, counters, background) = Default::default();
+        OpenSessions { since: now(), by_pid, relayed, statements, profiles, freshness, counters, background, node, peers }
     }
 
     /// Registers a session, until the returned guard is dropped.
@@ -136,6 +140,8 @@ pub struct OpenSession {
     pub proxy: Option<String>,
     pub is_monitor: bool,
     pub is_background: bool,
+    /// Whether the session is that of a replication connection.
+    pub is_replication: bool,
     pub costs: Mutex<Costs>,
     /// Signals each cancel of the session, also while no statement runs.
     pub cancels: Notify,
@@ -273,6 +279,7 @@ impl OpenSession {
             proxy: options.proxy.clone(),
             is_monitor: options.is_monitor,
             is_background: options.is_background,
+            is_replication: asks_for_replication(&options.parameters),
             costs: Mutex::default(),
             cancels: Notify::new(),
             secret: options.cancel_secret.clone(),

@@ -31,7 +31,8 @@ use quire_proto::v1::{self, state_record as r};
 use quire_proto::{decode_rows, encode_rows};
 use quire_types::{
     AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FunctionChange, LogEntry, Lsn,
-    RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, PublicationChange, StreamPosition, TableId, TriggerChange, TxnId, TypeChange, View,
+    PublicationChange, RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, StreamPosition, TableId, TriggerChange, TxnId, TypeChange,
+    View,
 };
 
 use crate::store::{Family, OrderedStore, SmallBytes, StoreFailure, Write};

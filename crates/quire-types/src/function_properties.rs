@@ -106,7 +106,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("current_schemas", &[ReadsSearchPath]),
     ("pg_backend_pid", &[SelfContained, Cheap]),
     ("pg_trigger_depth pg_typeof", &[SelfContained]),
-    ("pg_notify", &[Varies, Notifies]),
+    ("pg_notify pg_logical_emit_message", &[Varies, Notifies]),
     ("pg_cancel_backend", &[Varies, SignalsBackend]),
     ("pg_terminate_backend", &[Varies, SignalsBackend, BlocksThread]),
     ("pg_export_snapshot", &[ExportsSnapshot]),

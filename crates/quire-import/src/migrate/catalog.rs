@@ -99,7 +99,8 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
             WHERE indrelid = c.oid AND indisvalid AND indimmediate
                 AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'n' THEN false ELSE indisprimary END
         ) i (key) ON NOT key && generated
-        WHERE relkind = 'r'"
+        WHERE relkind = 'r' AND NOT (nspname = 'cron' AND relname IN ('job', 'job_run_details', 'job_claim', 'job_home')
+            AND EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron'))"
     );
     let texts: Vec<String> = source.values(&query, &[]).await.context("cannot read the source's catalog")?;
     texts.iter().map(|text| Ok(serde_json::from_str::<Table>(text).map(|table| (table.label.clone(), table))?)).collect()

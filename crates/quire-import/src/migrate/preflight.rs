@@ -42,7 +42,7 @@ const NOTES: &Checks = &[
     ),
     (
         "EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron')",
-        "once cron.job is copied, its jobs run in Quire too: add --exclude cron.job, and schedule them after the switch",
+        "the jobs of pg_cron are not copied, because they would run on both servers: schedule them after the switch",
     ),
     ("(SELECT datacl IS NOT NULL FROM pg_database WHERE datname = current_database())", "the rights of GRANT … ON DATABASE are not copied"),
 ];

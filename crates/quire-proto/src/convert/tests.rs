@@ -322,6 +322,7 @@ fn log_entries_round_trip() {
         txn_id: TxnId(1 << 100),
         snapshot: Lsn(9),
         isolation: Isolation::RepeatableRead,
+        stream: Default::default(),
         catalog: vec![
             CatalogChange::CreateSchema(SchemaDef { id: SchemaId(1), name: "s".into(), database: FIRST_DATABASE.0 }),
             CatalogChange::RenameSchema {
@@ -353,6 +354,7 @@ fn log_entries_round_trip() {
                         security_invoker: false,
                         check: Some(ViewCheck::Cascaded),
                         unpopulated: true,
+                        refresh_every_ms: Some(500),
                     },
                 },
                 replace: true,
@@ -388,6 +390,8 @@ fn log_entries_round_trip() {
             key_reads: vec![KeyAssert { constraint: 1, hash: 2 }],
             all_key_reads: true,
             unwritten: true,
+            dead_rows: vec![1],
+            hints: quire_types::WriteHints { actions: quire_types::Actions::UPDATE, is_rewrite: true, is_unfit: true },
             footprint: vec![quire_types::Region::all_rows(quire_types::ColumnMask::ALL)],
             deleted_set: [RowId(7), RowId(1 << 40)].into_iter().collect(),
             segment_deleted_set: [RowId(0)].into_iter().collect(),

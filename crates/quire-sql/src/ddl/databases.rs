@@ -265,7 +265,7 @@ pub(super) async fn drop_contents(
 /// at their next statement that the database is gone.
 fn check_no_sessions(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
     let sessions = cx.engine.open_sessions.all();
-    let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name).collect();
+    let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name && (force || !session.is_background)).collect();
     if force {
         sessions.iter().for_each(|session| session.end());
         return Ok(());

@@ -182,6 +182,7 @@ impl Session {
     pub(super) async fn step(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.is_in_block = !matches!(self.block, Block::None);
         self.statement.cell.pending_notifications.lock().clear();
+        *self.statement.cell.pending_messages.lock() = None;
         let began_on = transaction.view().clone();
         let mut done = match job.statement.is_of_rows {
             true => self.run_rows_job(job, transaction).await,
@@ -189,6 +190,14 @@ impl Session {
         };
         if done.is_ok() {
             transaction.notifications.extend(self.statement.cell.pending_notifications.lock().drain(..));
+        }
+        let messages = self.statement.cell.pending_messages.lock().take();
+        if let Some(messages) = messages {
+            let emitted = Box::pin(self.emit_messages(messages, done.is_ok(), transaction)).await;
+            done = done.and_then(|response| emitted.map(|()| response));
+        }
+        for warning in std::mem::take(&mut transaction.stream_warnings) {
+            self.statement.notice("WARNING", sqlstate::WARNING, warning);
         }
         if done.is_ok() && transaction.has_redefined() {
             done = Box::pin(self.statement.lock_redefined_tables(began_on, transaction)).await.and(done);

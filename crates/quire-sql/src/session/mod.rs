@@ -20,6 +20,8 @@ pub(crate) mod notifications;
 pub(crate) mod prepared;
 pub(crate) mod prepared_statements;
 pub(crate) mod procedural;
+pub(crate) mod refreshing;
+pub(crate) mod replication;
 pub(crate) mod row_statements;
 pub(crate) mod schema_elements;
 pub(crate) mod set;

@@ -155,6 +155,7 @@ impl Session {
         let pins = [
             (self.is_replication(), "replication connection"),
             (self.temp.schema.is_some(), "temporary objects"),
+            (!self.advisory_locks.temporary_slots().is_empty(), "temporary replication slots"),
             (self.advisory_locks.outlast_transaction(), "advisory locks"),
             (self.statement.cell.inbox.listens(), "LISTEN"),
             (self.statement.cursors.lock().values().any(|cursor| cursor.is_kept), "held cursors"),

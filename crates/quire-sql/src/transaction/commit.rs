@@ -49,7 +49,7 @@ impl Transaction {
             txn_id: self.id,
             snapshot: checked_at.fold(self.write_snapshot.unwrap_or(self.view().lsn), Ord::min),
             isolation: self.isolation,
-            catalog: self.changes.to_vec(),
+            catalog: super::publications::with_publications_settled(&self.changes, self.catalog()),
             writes,
             reads: reads.into_values().filter(|read| !read.is_empty()).collect(),
             needs: self.needs.clone(),

@@ -86,6 +86,12 @@ impl PublicationDef {
         self.tables.iter().find(|listed| listed.table == table)
     }
 
+    /// Removes the listed tables and schemas that a catalog does not have.
+    pub fn forget_dropped(&mut self, catalog: &Catalog) {
+        self.tables.retain(|listed| catalog.tables.contains_key(&listed.table));
+        self.schemas.retain(|listed| catalog.schemas.contains_key(&listed.schema));
+    }
+
     /// Whether the publication has all tables of a schema.
     pub fn has_schema(&self, schema: SchemaId) -> bool {
         self.all_tables || self.schemas.iter().any(|listed| listed.schema == schema)

@@ -15,7 +15,7 @@ use crate::base::errors::client_error;
 use crate::pg_catalog::access;
 use crate::pg_catalog::functions::connection;
 use crate::pg_catalog::monitoring::hidden_rows::databases_with_hidden_rows;
-use crate::pg_catalog::monitoring::statements;
+use crate::pg_catalog::monitoring::{fresh_views, statements};
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::{self, may_read_all_stats, may_watch, moment, role, sees_statements_of};
 use crate::postgres::oids::schema_name;
@@ -52,6 +52,7 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
             Err(error) => return Some(Err(client_error(error))),
         },
         "quire_storage_nodes" => return Some(storage_nodes(client, may_read_all_stats(cell, &catalog)).await),
+        "quire_materialized_views" => fresh_views::rows(cell).await,
         "quire_tables" => tables(cell, &catalog),
         _ => return None,
     }))

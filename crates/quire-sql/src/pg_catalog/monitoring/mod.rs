@@ -2,6 +2,7 @@
 
 pub(super) mod branches;
 pub(super) mod cluster_views;
+mod fresh_views;
 pub(super) mod hidden_rows;
 pub(super) mod holds;
 pub(super) mod iceberg;

@@ -120,7 +120,7 @@ fn table_class(seen: &VisibleCatalog<'_>, table: &TableDef) -> Row {
     let is_check = |kind: &ConstraintKind| matches!(kind, ConstraintKind::Check(_));
     row.insert("reltype", oid(row_type_oid(table.id.0)));
     row.insert("relam", oid(HEAP));
-    row.insert("relreplident", text("d"));
+    row.insert("relreplident", text(char::from(table.replica_identity.letter())));
     row.insert("relrowsecurity", truth(table.row_security.enabled));
     row.insert("relforcerowsecurity", truth(table.row_security.forced));
     row.insert("relhasindex", truth(table.indexes().next().is_some()));

@@ -113,6 +113,8 @@ impl Engine {
         });
         let is_busy = is_busy || background.jobs_running.load(Ordering::Relaxed) > 0;
         let next_job_us = background.next_jobs_us.lock().values().copied().min().unwrap_or(0);
+        // A replication connection would end if its group went to sleep.
+        let is_busy = is_busy || sessions.iter().any(|session| session.is_replication);
         let last_work = counters.last_work.load(Ordering::Relaxed).max(self.open_sessions.since);
         let ((running, queued), cache) = (self.admission.counts(), self.source.cache());
         let (pages, clients) = (cache.stats(), sessions.iter().filter(|session| !session.is_monitor && !session.is_background));

@@ -53,6 +53,7 @@ use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
 use crate::transaction::references::References;
 use crate::transaction::sequences::Sequences;
+use crate::transaction::slots::sweep_temporary_slots;
 
 /// Starts the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
 pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
@@ -125,6 +126,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             closing: quire_kit::Shutdown::new(),
         });
         super::warm_up::warm_up(&engine)?;
+        task::spawn("sweep temporary slots", sweep_temporary_slots(engine.client.clone(), engine.closing.clone()));
         super::run_builder::start(&engine);
         // A proxy is in no group, and refreshes no views.
         if !options.node.group.is_empty() {

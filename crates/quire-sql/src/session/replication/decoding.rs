@@ -9,7 +9,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_binder::Clause;
 use quire_changes::{Chunk, DecodeError, Filter, Setup, SqlHost};
-use quire_client::{PastPoint, StorageClient};
+use quire_client::{ClientError, PastPoint, StorageClient};
 use quire_error::sqlstate;
 use quire_kit::threads::{self, WorkerTask};
 use quire_settings::options::SessionOptions;
@@ -129,7 +129,13 @@ impl Decoding {
         let now = Box::pin(client.snapshot()).await.map_err(client_error)?;
         let slot = held.state_in(&now)?;
         let view = match now.stream.is_behind(&slot) {
-            true => Box::pin(client.past(PastPoint::Lsn(slot.restart))).await.map_err(client_error)?,
+            true => match Box::pin(client.past(PastPoint::Lsn(slot.restart))).await {
+                Err(ClientError::Unreadable { reason }) => {
+                    let loss = SlotLoss { is_removed: true, detail: format!("The database at LSN {} is gone: {reason}.", slot.restart) };
+                    return Err(Box::pin(invalidate(&client, &slot, Lsn(slot.restart.0 + 1), loss)).await?);
+                }
+                view => view.map_err(client_error)?,
+            },
             false => now,
         };
         let (engine, caller, planning) = (cx.engine.clone(), cx.cell.clone(), set.planning.clone());

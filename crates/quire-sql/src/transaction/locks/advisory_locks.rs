@@ -19,8 +19,10 @@ use tokio::sync::Notify;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::base::row_value::RowValue;
 use crate::transaction::locks::advisory_counts::{Counts, Level};
 use crate::transaction::locks::transaction_locks::{Locker, deadlock};
+use crate::transaction::slots::{SlotCall, SlotCalls, TemporarySlots};
 
 /// How long a finished statement waits for confirmation that its advisory locks are released. They are released even if that takes longer.
 const RELEASE_MAX: Duration = Duration::from_secs(1);
@@ -56,16 +58,25 @@ struct Shared {
     stream: tokio::sync::Mutex<Option<SessionLocks>>,
     /// The signal that wakes the session's calls that are waiting for an advisory lock, so that they stop waiting.
     interrupt: Notify,
+    temporary_slots: TemporarySlots,
 }
 
 #[derive(Default)]
 struct State {
     counts: Counts,
+    slot_calls: SlotCalls,
     /// Whether the session's stream for advisory locks may be open or in use. If not, statements skip all advisory lock work.
     is_in_use: bool,
     /// Whether the advisory locks were lost, so that other sessions may hold locks which this session believes it has.
     is_lost: bool,
     is_closed: bool,
+}
+
+/// The start of a statement's attempt, among the changes of advisory locks and among the calls that change replication slots.
+#[derive(Clone, Copy)]
+pub(crate) struct AttemptStart {
+    locks: usize,
+    slot_calls: usize,
 }
 
 /// The outcome of a request for an advisory lock.
@@ -160,17 +171,21 @@ impl AdvisoryLocks {
     }
 
     /// Returns a marker for the start of a statement's attempt, for [`AdvisoryLocks::undo`].
-    pub(crate) fn attempt(&self) -> usize {
-        self.shared.state.lock().counts.attempt()
+    pub(crate) fn attempt(&self) -> AttemptStart {
+        let state = self.shared.state.lock();
+        AttemptStart { locks: state.counts.attempt(), slot_calls: state.slot_calls.made }
     }
 
     /// Undoes the session-level advisory locks and unlocks since `attempt`, because the statement will run again.
-    pub(crate) fn undo(&self, attempt: usize) {
-        self.shared.state.lock().counts.undo(attempt);
+    pub(crate) fn undo(&self, attempt: AttemptStart) {
+        let mut state = self.shared.state.lock();
+        state.counts.undo(attempt.locks);
+        state.slot_calls.made = attempt.slot_calls;
     }
 
     /// Makes the advisory locks and unlocks so far final, because nothing that has run will be retried.
     pub(crate) fn end_attempts(&self) {
+        self.shared.state.lock().slot_calls = SlotCalls::default();
         self.release(Counts::end_attempts);
     }
 
@@ -180,6 +195,7 @@ impl AdvisoryLocks {
         if !self.shared.state.lock().is_in_use {
             return false;
         }
+        self.shared.state.lock().slot_calls = SlotCalls::default();
         self.release(|counts| {
             counts.end_attempts();
             savepoint.into_iter().for_each(|savepoint| counts.roll_back(savepoint, 0));
@@ -210,6 +226,9 @@ impl AdvisoryLocks {
     /// Releases all advisory locks because the session ends.
     pub(crate) fn close(&self) {
         self.shared.state.lock().is_closed = true;
+        if let Some(locker) = self.shared.locker.get() {
+            self.shared.temporary_slots.close(&locker.client);
+        }
         self.interrupt();
         self.send_if_free();
     }
@@ -245,6 +264,25 @@ impl AdvisoryLocks {
         } else if let Some(stream) = stream.as_mut().filter(|_| !unwanted.is_empty()) {
             stream.give_back(unwanted);
         }
+    }
+}
+
+/// The state of replication slots, which a session shares with its nested sessions as it shares its advisory locks.
+impl AdvisoryLocks {
+    pub(crate) fn temporary_slots(&self) -> &TemporarySlots {
+        &self.shared.temporary_slots
+    }
+
+    /// Keeps a call that has changed a slot until nothing that has run can be restarted.
+    pub(crate) fn note_slot_call(&self, call: SlotCall) {
+        let mut state = self.shared.state.lock();
+        state.slot_calls.note(call);
+        state.is_in_use = true;
+    }
+
+    /// Returns the result of a call that an earlier attempt of the statement has made.
+    pub(crate) fn repeat_slot_call(&self, function: &str, arguments: &[RowValue]) -> Option<RowValue> {
+        self.shared.state.lock().slot_calls.repeat(function, arguments)
     }
 }
 
