@@ -41,7 +41,7 @@ async fn a_job_runs_once_for_each_due_time_as_its_owner_and_not_in_a_branch() ->
 
     one.batch_execute("CREATE DATABASE branch TEMPLATE quire").await?;
     let branch = quire.connect_in(1, "branch").await?;
-    until_lines(&branch, "SELECT bool_or(active) FROM cron.job", &["f"]).await?;
+    until_lines(&branch, "SELECT DISTINCT active, database FROM cron.job", &["f|branch"]).await?;
     ensure!(lines(&one, "SELECT bool_and(active) FROM cron.job").await? == ["t"]);
     one.batch_execute("DROP EXTENSION pg_cron").await?;
     Ok(())

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use quire_tests::{Quire, lines, until_lines};
+use quire_tests::{Quire, connect_with, lines, until_lines};
 use tokio::net::TcpStream;
 
 use crate::peers::named;
 use crate::proxy::behind_a_proxy;
 use crate::raw::{Raw, fatal, field, message, parse, query, startup, sync, values};
+use crate::undo::point;
 
 /// The timeout after which a stream counts as hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -121,14 +122,33 @@ async fn a_role_streams_only_while_it_has_replication() -> Result<()> {
 
     start(&mut raw).await?;
     ensure!(transaction(&mut raw).await?.0 == "BIC");
+    let mut earlier = open(quire.address(), "clerk").await?;
+    row(&mut earlier, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t").await?;
     client.batch_execute("ALTER ROLE clerk NOREPLICATION").await?;
     ensure!(failure(&mut raw).await? == "42501");
+    ensure!(earlier.ask(&query("SELECT pg_drop_replication_slot('s')")).await?.1 == ["42501"]);
 
     let mut silent = open(quire.address(), "quire").await?;
     silent.ask(&query("SET wal_sender_timeout = 200")).await?;
     start(&mut silent).await?;
     ensure!(failure(&mut silent).await? == "08006");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_rewind_on_another_node_ends_a_stream_before_any_of_its_rows() -> Result<()> {
+    let mut cluster = named(2).start().await?;
+    let (client, addresses) = (cluster.connect(0).await?, cluster.addresses());
+    client.batch_execute(&format!("{PUBLISHED}; INSERT INTO t VALUES (1, 'a')")).await?;
+    let rewind = format!("REWIND DATABASE quire {}", point(&client).await?.replace("AS OF", "TO"));
+    let mut raw = open(&addresses[0], "quire").await?;
+    row(&mut raw, CREATE).await?;
+    start(&mut raw).await?;
+    connect_with(&addresses[1], "user=quire dbname=postgres").await?.batch_execute(&rewind).await?;
+    let messages = tokio::time::timeout(PATIENCE, raw.until(b'E')).await??;
+    ensure!(messages.iter().all(|message| message.0 != b'd' || message.1[0] == b'k'), "rows were sent");
+    ensure!(field(&messages.last().context("no error")?.1, b'C') == "55000");
+    cluster.stop().await
 }
 
 #[tokio::test]

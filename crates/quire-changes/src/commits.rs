@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quire_client::View;
-use quire_types::{Actions, CatalogChange, Change, LogicalMessage, RowId, RowSet, StreamPosition, TableId, WriteHints};
+use quire_types::{Actions, CatalogChange, Change, LogicalMessage, RowId, RowSet, StreamPosition, TableDef, TableId, WriteHints};
 
 use crate::chunk::Progress;
 use crate::routes::Route;
 
 /// The most deleted rows of a write that is decoded together with those of other commits. The log carries as many new rows.
 const SMALL_ROWS_MAX: u64 = 16_384;
+/// An old row that is read whole counts as this many rows, since its size is not known beforehand.
+const WHOLE_ROW_WEIGHT: u64 = 64;
 
 /// A commit that waits to be sent.
 pub(crate) struct Commit {
@@ -41,7 +43,21 @@ pub(crate) struct Write {
 impl Write {
     /// Whether the write is a few deleted rows and rows of the log.
     pub(crate) fn is_small(&self) -> bool {
-        !self.has_segments && !self.is_truncated && self.deleted.len() <= SMALL_ROWS_MAX
+        !self.has_segments && !self.is_truncated && self.deleted_weight() <= SMALL_ROWS_MAX
+    }
+
+    /// Returns the number of deleted rows, weighted by the memory that their values may take.
+    pub(crate) fn deleted_weight(&self) -> u64 {
+        self.deleted.len() * if self.route.sends_old_rows() { WHOLE_ROW_WEIGHT } else { 1 }
+    }
+
+    /// Whether the write has old rows that the table's replica identity does not name for certain, because the commit has moved the
+    /// identity to another key. `before` is the table's definition before the commit.
+    pub(crate) fn lacks_identity_of_old_rows(&self, before: &TableDef, first_new: RowId) -> bool {
+        let Some((_, key)) = self.route.table.identity_key() else { return false };
+        let had_key = before.certain_keys().any(|(.., earlier)| earlier.iter().all(|id| key.contains(id)));
+        let sends_old_rows = self.route.actions.intersects(Actions::UPDATE | Actions::DELETE);
+        sends_old_rows && !had_key && self.deleted.iter().next().is_some_and(|row| row < first_new)
     }
 
     /// Returns the number of deleted rows that earlier commits had written. The write must be small.
@@ -75,7 +91,7 @@ impl Write {
 /// Whether a change may belong to a write that is not [small](Write::is_small).
 pub(crate) fn may_be_large(change: &Change) -> bool {
     match change {
-        Change::RowsDeleted { rows, .. } => rows.len() > SMALL_ROWS_MAX,
+        Change::RowsDeleted { rows, .. } => rows.len() * WHOLE_ROW_WEIGHT > SMALL_ROWS_MAX,
         Change::Truncated(_) | Change::SegmentAdded(_) | Change::SegmentShared { .. } | Change::SegmentAdopted { .. } => true,
         _ => false,
     }
@@ -113,7 +129,7 @@ pub(crate) fn writes_of<E>(
         }
         let Some(write) = writes.last_mut().filter(|_| is_published) else { continue };
         match change {
-            Change::Truncated(_) => write.is_truncated = !write.is_created,
+            Change::Truncated(_) => write.is_truncated = true,
             Change::DeltaAdded { delta, .. } => write.logged = delta.first.0..delta.first.0 + delta.rows,
             Change::RowLimit { .. } => has_limit = true,
             // The deleted rows that a clone inherits come before its row limit, and were never rows of the clone.
@@ -121,6 +137,10 @@ pub(crate) fn writes_of<E>(
             Change::RowsDeleted { .. } => {}
             _ => write.has_segments = true,
         }
+    }
+    // The truncation of a new table is sent only for rows that it has removed, since a DELETE of those would need a replica identity.
+    for write in writes.iter_mut().filter(|write| write.is_created) {
+        write.is_truncated &= !write.deleted.is_empty() && !write.hints.is_rewrite && write.route.sent_as.id == write.route.table.id;
     }
     writes.retain(|write| !(write.is_truncated && write.hints.is_rewrite && write.hints.actions.is_empty()));
     writes.sort_by_key(Write::order);

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use quire_client::{FollowError, FollowedEntry, View};
 use quire_kit::clock;
-use quire_types::{CatalogChange, Change, LogTime, Lsn, RowId, SlotLoss};
+use quire_types::{CatalogChange, Change, DatabaseId, LogTime, Lsn, RowId, SlotLoss};
 use tokio::sync::mpsc;
 
 use crate::chunk::{Chunk, Progress};
 use crate::commits::{Commit, Write, may_be_large, writes_of};
-use crate::large_writes::{LargeWrite, Truncation, truncation};
+use crate::large_writes::{LargeWrite, Truncation, emptied_roots, truncation};
 use crate::messages::{Messages, commit_position};
 use crate::routes::Routes;
 use crate::setup::{DecodeError, Setup, unreadable};
@@ -72,6 +72,28 @@ fn is_definition(change: &Change) -> bool {
     change.as_catalog().is_some_and(|change| !matches!(change, CatalogChange::MoveSequence { .. }))
 }
 
+/// Returns the reason why the slots of a database are invalid, if these changes rewind it. Only a rewind both invalidates a slot and
+/// changes definitions. Its rows must not be sent, since the consumer would add them to those that it has.
+fn rewind_loss(changes: &[Change], database: DatabaseId) -> Option<SlotLoss> {
+    let loss = changes.iter().find_map(|change| match change {
+        Change::SlotSet(slot) if slot.database == database => slot.loss.clone(),
+        _ => None,
+    });
+    loss.filter(|_| changes.iter().any(is_definition))
+}
+
+/// Fails if a commit has both changed a table's rows and given it a replica identity that the old rows did not have.
+fn check_identities(writes: &[Write], before: &View, lsn: Lsn) -> Result<(), DecodeError> {
+    let lacks_identity = |write: &&Write| {
+        let earlier = before.catalog.tables.get(&write.route.table.id).zip(before.tables.get(&write.route.table.id));
+        earlier.is_some_and(|(table, rows)| **table != *write.route.table && write.lacks_identity_of_old_rows(table, rows.next_row_id))
+    };
+    writes.iter().find(lacks_identity).map_or(Ok(()), |write| {
+        let detail = format!("A transaction changed rows of table \"{}\" and gave it a new key as its identity.", write.route.table.name);
+        Err(DecodeError::unstreamable(lsn, detail))
+    })
+}
+
 struct Decoder<'a> {
     setup: &'a Setup,
     /// The view after the last entry that was taken.
@@ -101,7 +123,10 @@ impl<'a> Decoder<'a> {
             self.is_over = true;
             return Ok(());
         }
-        let before = changes.iter().any(may_be_large).then(|| self.view.clone());
+        if let Some(loss) = rewind_loss(&changes, setup.database) {
+            return Err(DecodeError::Lost { lsn, loss });
+        }
+        let before = changes.iter().any(|change| may_be_large(change) || is_definition(change)).then(|| self.view.clone());
         self.view.apply(lsn, &changes);
         (self.reached, self.is_over) = (end, setup.end.is_some_and(|limit| limit <= end.position));
         if changes.iter().any(is_definition) {
@@ -116,6 +141,7 @@ impl<'a> Decoder<'a> {
         }
         let Some(streamed) = streamed.filter(|_| setup.start <= commit_position(end.position)) else { return Ok(()) };
         let writes = writes_of(&changes, &streamed.hints, |table| self.routes.of(setup, table))?;
+        before.iter().try_for_each(|before| check_identities(&writes, before, lsn))?;
         let batches =
             changes.iter().filter_map(|change| if let Change::DeltaAdded { table, delta } = change { Some((table, delta)) } else { None });
         for ((table, delta), rows) in batches.zip(rows) {
@@ -126,7 +152,7 @@ impl<'a> Decoder<'a> {
         let messages: Vec<_> =
             streamed.messages.iter().filter(|message| setup.has_messages && message.database == setup.database).cloned().collect();
         if !writes.is_empty() || !messages.is_empty() {
-            self.waiting_rows += 1 + writes.iter().map(|write| write.deleted.len() + write.logged.end - write.logged.start).sum::<u64>();
+            self.waiting_rows += 1 + writes.iter().map(|write| write.deleted_weight() + write.logged.end - write.logged.start).sum::<u64>();
             let views = before.filter(|_| !writes.iter().all(Write::is_small)).map(|before| Box::new([before, self.view.clone()]));
             self.waiting.push(Commit { begin, end, writes, messages, views });
         }
@@ -175,13 +201,13 @@ impl<'a> Decoder<'a> {
     where
         'a: 'c,
     {
-        let (mut all, mut truncated) = (vec![], BTreeMap::new());
+        let (mut all, mut truncated, emptied) = (vec![], BTreeMap::new(), emptied_roots(&commit.writes));
         for write in &commit.writes {
             if write.is_small() {
                 all.push(None);
                 continue;
             }
-            let truncation = truncation(write, &commit.writes, &views[0], commit.end.lsn)?;
+            let truncation = truncation(write, &emptied, &views[0], commit.end.lsn)?;
             if truncation == Truncation::Message {
                 truncated.insert(write.route.sent_as.id, write.route.as_ref());
             }

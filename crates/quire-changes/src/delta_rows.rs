@@ -63,13 +63,16 @@ impl DeltaRows {
             Box::pin(self.fetch(client, view, table, delta)).await?;
         }
         let encoded: Vec<Bytes> = batches.iter().filter_map(|batch| self.batches.get(&(table.id, batch.first.0)).cloned()).collect();
+        // Rows from before a rewrite need not fit the table's other columns.
+        let columns = positions.iter().map(|position| table.columns[*position].clone()).collect();
+        let narrow = TableDef { columns, arrow: Default::default(), ..table.clone() };
         let (mut found, mut rows, mut first) = (vec![], rows.as_slice(), 0);
         for decoded in self.decoder.decode_all(&encoded).map_err(unreadable)? {
             let end = first + decoded.num_rows() as u32;
             let own = rows.split_off(..rows.partition_point(|(row, _)| *row < end)).unwrap_or_default();
             let (decoded, taken) =
-                (widen(table, decoded).map_err(scan_error)?, own.iter().map(|(row, _)| row - first).collect::<UInt32Array>());
-            let columns = positions.iter().map(|position| values_at(decoded.column(*position), &taken)).collect::<Result<_, _>>()?;
+                (widen(&narrow, decoded).map_err(scan_error)?, own.iter().map(|(row, _)| row - first).collect::<UInt32Array>());
+            let columns = decoded.columns().iter().map(|values| values_at(values, &taken)).collect::<Result<_, _>>()?;
             found.push(Found { places: own.iter().map(|(_, place)| *place).collect(), columns });
             first = end;
         }

@@ -3,9 +3,10 @@
 //! Only the links between the rows stay in memory. The hashes by which rows are paired are sorted in as many rounds as the memory requires,
 //! and each round reads the keys again.
 
+use foldhash::{HashMap, HashSet};
 use quire_client::View;
 use quire_error::SqlError;
-use quire_types::{Actions, ColumnDef, ConstraintKind, Lsn, ROW_GROUP_ROWS, RowId, RowSet, TableView};
+use quire_types::{Actions, ColumnDef, ConstraintKind, Lsn, ROW_GROUP_ROWS, RowId, RowSet, TableId, TableView};
 
 use crate::commits::Write;
 use crate::messages::Messages;
@@ -32,14 +33,22 @@ pub(crate) enum Truncation {
     OldRows,
 }
 
-/// Decides how the truncation of one of a commit's `writes` is sent. `before` is the view before the commit.
-pub(crate) fn truncation(write: &Write, writes: &[Write], before: &View, lsn: Lsn) -> Result<Truncation, DecodeError> {
+/// Returns the tables under whose names a commit's writes are sent, if the commit leaves no earlier row in any of their partitions.
+pub(crate) fn emptied_roots(writes: &[Write]) -> HashSet<TableId> {
+    let emptied = || writes.iter().filter(|write| write.is_created || write.is_truncated && !write.hints.is_rewrite);
+    let leaves: HashSet<TableId> = emptied().map(|write| write.route.table.id).collect();
+    let mut roots: HashMap<TableId, &Route> = emptied().map(|write| (write.route.sent_as.id, write.route.as_ref())).collect();
+    roots.retain(|_, route| route.catalog.with_rows(&route.sent_as).iter().all(|leaf| leaves.contains(&leaf.id)));
+    roots.into_keys().collect()
+}
+
+/// Decides how a write's truncation is sent. `emptied` has the commit's [`emptied_roots`], and `before` is the view before the commit.
+pub(crate) fn truncation(write: &Write, emptied: &HashSet<TableId>, before: &View, lsn: Lsn) -> Result<Truncation, DecodeError> {
     let (route, table) = (&write.route, &write.route.table);
     if !write.is_truncated || !write.hints.is_rewrite && !route.actions.contains(Actions::TRUNCATE) {
         return Ok(Truncation::Unsent);
     }
-    let is_truncated = |id| writes.iter().any(|other| other.route.table.id == id && other.is_truncated && !other.hints.is_rewrite);
-    let is_whole = route.sent_as.id == table.id || route.catalog.with_rows(&route.sent_as).iter().all(|leaf| is_truncated(leaf.id));
+    let is_whole = route.sent_as.id == table.id || emptied.contains(&route.sent_as.id);
     let is_unchanged = |column: &ColumnDef| {
         before.catalog.tables.get(&table.id).and_then(|old| old.column(column.id)).is_some_and(|old| old.ty == column.ty)
     };

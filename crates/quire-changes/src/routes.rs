@@ -157,11 +157,11 @@ fn route(setup: &Setup, catalog: &Arc<Catalog>, table: &Arc<TableDef>) -> Result
 fn covering<'a>(setup: &Setup, catalog: &'a Catalog, table: &Arc<TableDef>) -> Result<Vec<Covering<'a>>, SqlError> {
     let mut covering = vec![];
     for name in &setup.publications {
-        let exists_now =
-            || setup.source.client.known_view().is_some_and(|now| now.catalog.publication_named(setup.database, name).is_some());
-        match catalog.publication_named(setup.database, name) {
+        let oid_now = || setup.source.client.known_view()?.catalog.publication_named(setup.database, name).map(|now| now.oid);
+        // The publication may have had another name then.
+        match catalog.publication_named(setup.database, name).or_else(|| catalog.publications.get(&(setup.database, oid_now()?))) {
             Some(publication) => covering.extend(publication.coverage(catalog, table).map(|coverage| (publication.as_ref(), coverage))),
-            None if exists_now() => {}
+            None if oid_now().is_some() => {}
             None => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("publication \"{name}\" does not exist"))),
         }
     }

@@ -1,7 +1,8 @@
 //! Replication slots, and the positions of the stream of changes.
 //!
 //! Only a commit that changes rows or has messages moves the position, and only while a slot exists. A confirmation does not, or each
-//! would cause another. The position depends on the commit alone, so every sender gives a message the same one.
+//! would cause another. The position depends on the commit alone, so every sender gives a message the same one. The end of the last slot
+//! moves it by one step.
 
 use std::sync::Arc;
 
@@ -66,6 +67,12 @@ impl State {
                 let slots = after.slots.values().filter(|slot| slot.database == dropped.id);
                 changes.extend(slots.map(|slot| Change::SlotDropped(slot.name.clone())));
             }
+        }
+        // Without slots, commits do not move the position. A consumer that compares its own position with that of a slot which was created
+        // again must still see that it may have missed some.
+        let dropped = changes.iter().filter(|change| matches!(change, Change::SlotDropped(_))).count();
+        if dropped > 0 && dropped == before.slots.len() {
+            changes.push(Change::position(StreamPosition(after.position.0.saturating_add(StreamPosition::STEP))));
         }
         changes
     }

@@ -103,7 +103,9 @@ impl Catalog {
     }
 
     fn descend(&self, table: &Arc<TableDef>, found: &mut Vec<Arc<TableDef>>) {
-        if found.iter().any(|other| other.id == table.id) {
+        // A partition has one parent, so only the table at which the search began can be met again.
+        let compared = if table.is_partition() { 1 } else { found.len() };
+        if found.iter().take(compared).any(|other| other.id == table.id) {
             return;
         }
         found.push(table.clone());

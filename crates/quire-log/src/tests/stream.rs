@@ -59,8 +59,9 @@ fn only_rows_and_messages_move_the_position_and_only_while_a_slot_exists() {
     assert_eq!(steps(&state), 7);
     confirm(&mut state, 7, StreamPosition(u64::MAX), 4);
     change(&mut state, SlotChange::Drop { name: "s".into(), id: 7 });
+    assert_eq!(steps(&state), 8, "a later slot begins after all that this one has sent");
     add_row(&mut state);
-    assert_eq!(steps(&state), 7);
+    assert_eq!(steps(&state), 8);
 }
 
 #[test]

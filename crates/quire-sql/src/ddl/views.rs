@@ -87,6 +87,20 @@ fn alter_refresh_interval(
     Ok(rest)
 }
 
+/// Applies ALTER TABLE … RESET (…) to `refresh_every`, if the relation is a materialized view.
+pub(crate) fn reset_refresh_interval(
+    cx: &mut StatementContext,
+    relation: &ObjectName,
+    names: &[Ident],
+    transaction: &mut Transaction,
+) -> Result<(), SqlError> {
+    let path = cx.search_path();
+    let found = cx.resolver(transaction, &path).find_relation(relation)?;
+    let Some(Relation::MaterializedView(table)) = found else { return Ok(()) };
+    cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+    alter_refresh_interval(cx, table.id, &ViewAction::Reset(names.to_vec()), transaction).map(drop)
+}
+
 /// Parses the options of CREATE VIEW … WITH (…).
 pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, SqlError> {
     let CreateTableOptions::With(options) = options else { return Ok(ViewOptions::default()) };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_types::{Actions, Catalog, ColumnId, Coverage, ReplicaIdentity, TableDef, TableId};
+use quire_types::{Actions, Catalog, CatalogChange, ColumnId, Coverage, ReplicaIdentity, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -34,7 +34,7 @@ impl Transaction {
 
     /// Whether [`Transaction::check_replica_identity`] fails for any partition of a table.
     pub(crate) fn has_unidentified_partition(&mut self, table: &Arc<TableDef>, operations: &[Operation]) -> bool {
-        if self.catalog().publications.is_empty() {
+        if self.catalog().publications_in(self.catalog().database).next().is_none() {
             return false;
         }
         let partitions = self.catalog().with_rows(table);
@@ -56,10 +56,43 @@ impl Transaction {
         // DROP TABLE may have removed the table from its publications already.
         let is_published = [self.catalog(), &self.view().catalog].iter().any(|catalog| !catalog.published_actions(table).is_empty());
         let Some(name) = self.catalog().tables.get(&table).filter(|_| is_published).map(|def| def.name.clone()) else { return };
-        self.stream_warnings.push(format!(
-            "subscribers will not get this transaction's earlier inserts, updates and deletes of table \"{name}\", because it is {fate}"
-        ));
+        self.stream_warnings.push(lost_changes(&name, fate));
     }
+
+    /// Returns the current catalog if `change` may take a table that the transaction has written out of a publication.
+    pub(super) fn catalog_if_coverage_matters(&self, change: &CatalogChange) -> Option<Arc<Catalog>> {
+        let is_moved = |new: &TableDef| {
+            self.catalog()
+                .tables
+                .get(&new.id)
+                .is_some_and(|old| old.schema != new.schema || old.inheritance.parents != new.inheritance.parents)
+        };
+        let matters = match change {
+            CatalogChange::Publication(change) => change.was.is_some() && change.now.is_some(),
+            CatalogChange::ReplaceTable(table) => !self.catalog().publications.is_empty() && is_moved(table),
+            _ => false,
+        };
+        (matters && !self.writes.is_empty()).then(|| self.catalog().clone())
+    }
+
+    /// Records a warning for each written table that a publication sent under the `earlier` catalog, and no longer sends under the same
+    /// name. A commit is decoded with the catalog that it leaves.
+    pub(super) fn warn_of_lost_coverage(&mut self, earlier: &Catalog) {
+        let names = |catalog: &Catalog, id: &TableId| -> Vec<(u32, TableId)> {
+            let covering = catalog.tables.get(id).into_iter().flat_map(|table| catalog.publications_of(table));
+            covering.map(|(publication, coverage)| (publication.oid, coverage.sent_as.id)).collect()
+        };
+        let lost = self.writes.iter().filter(|(_, write)| write.has_events()).filter_map(|(id, _)| {
+            let (before, after) = (names(earlier, id), names(self.catalog(), id));
+            earlier.tables.get(id).filter(|table| table.schema != TEMP_SCHEMA && before.iter().any(|name| !after.contains(name)))
+        });
+        let warnings: Vec<String> = lost.map(|table| lost_changes(&table.name, "taken out of a publication")).collect();
+        self.stream_warnings.extend(warnings);
+    }
+}
+
+fn lost_changes(table: &str, fate: &str) -> String {
+    format!("subscribers will not get this transaction's earlier inserts, updates and deletes of table \"{table}\", because it is {fate}")
 }
 
 /// Checks a table's replica identity against the publications that send `action`, which is UPDATE or DELETE.

@@ -534,9 +534,13 @@ impl Transaction {
             return Ok(());
         }
         let rights = initial_privileges(&change, &self.catalog, self.role);
+        let earlier = self.catalog_if_coverage_matters(&change);
         for change in std::iter::once(change).chain(rights) {
             Arc::make_mut(&mut self.catalog).apply(&change);
             Arc::make_mut(&mut self.changes).push(change);
+        }
+        if let Some(earlier) = earlier {
+            self.warn_of_lost_coverage(&earlier);
         }
         Ok(())
     }

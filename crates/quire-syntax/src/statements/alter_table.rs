@@ -33,6 +33,8 @@ pub enum ExtendedAlterAction {
     },
     /// SET (…) of a table's storage parameters. They are checked once the relation is known to be a table, and are not stored.
     Parameters(Vec<(String, String)>),
+    /// RESET (…) of storage parameters, with those of their names that have no namespace.
+    Reset(Vec<Ident>),
     /// ADD CONSTRAINT … EXCLUDE, which adds an exclusion constraint.
     Exclude(Box<Exclusion>),
     /// CLUSTER ON with the name of an index, or SET WITHOUT CLUSTER.
@@ -146,8 +148,8 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>,
     } else if is(tokens.get(1), &Token::LParen) && reader.word("SET") {
         ExtendedAlterAction::Parameters(storage_clauses::parameters(&mut reader)?)
     } else if reader.word("RESET") {
-        reader.in_parentheses(TokenReader::name)?;
-        ExtendedAlterAction::Storage { column: None }
+        let names = reader.in_parentheses(TokenReader::name)?;
+        ExtendedAlterAction::Reset(names.iter().filter(|name| name.0.len() == 1).filter_map(|name| name.0[0].as_ident().cloned()).collect())
     } else if let Some(exclusion) = exclusions::added(&mut reader)? {
         ExtendedAlterAction::Exclude(Box::new(exclusion))
     } else if reader.words(&["CLUSTER", "ON"]) {

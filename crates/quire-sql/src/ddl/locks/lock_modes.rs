@@ -152,6 +152,7 @@ fn of_further(action: &ExtendedAlterAction) -> (LockMode, Descendants) {
         ExtendedAlterAction::Storage { .. } | ExtendedAlterAction::Parameters(_) | ExtendedAlterAction::ClusterOn(_) => {
             (ShareUpdateExclusive, Descendants::Nothing)
         }
+        ExtendedAlterAction::Reset(_) => (ShareUpdateExclusive, Descendants::Nothing),
         ExtendedAlterAction::Place(change) if matches!(**change, InheritanceChange::Attach { .. }) => {
             (ShareUpdateExclusive, Descendants::Nothing)
         }

@@ -23,6 +23,7 @@ use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::cluster::mark_clustered;
 use crate::ddl::tables::partitions::{add_parent, attach_partition, detach_partition, remove_parent};
 use crate::ddl::tables::table_builder::deferrable;
+use crate::ddl::views::reset_refresh_interval;
 use crate::dml::response::Response;
 use crate::dml::write_context::WriteContext;
 use crate::names::resolver::Resolver;
@@ -35,6 +36,11 @@ pub(crate) async fn alter_table_further(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     cx.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
+    for action in &alter.further {
+        if let ExtendedAlterAction::Reset(names) = action {
+            reset_refresh_interval(cx, &alter.known.name, names, transaction)?;
+        }
+    }
     alter_table_with(cx, alter.known.clone(), &alter.further, transaction).await
 }
 
@@ -72,6 +78,8 @@ pub(crate) fn alter_further(
     match action {
         ExtendedAlterAction::Place(_) => Err(SqlError::unsupported("ALTER TABLE with this action among others")),
         ExtendedAlterAction::Storage { column } => column.as_ref().map_or(Ok(()), |column| alteration.column(column).map(|_| ())),
+        // Only `refresh_every` is stored, and `alter_table_further` has reset it.
+        ExtendedAlterAction::Reset(_) => Ok(()),
         ExtendedAlterAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
         ExtendedAlterAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
         ExtendedAlterAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),

@@ -41,7 +41,7 @@ impl Lowering<'_> {
         if ty.is_number() && value.ty.is_number() {
             return self.cast_number(value, ty);
         }
-        if is_catalog_vector(&value.field) && to.element().is_none() {
+        if (is_catalog_vector(&value.field) || matches!(value.ty, Type::INT2VECTOR | Type::OIDVECTOR)) && to.element().is_none() {
             value = self.kernel("array_to_string", vec![value, Value::text(" ")], Type::TEXT)?;
         }
         if !has_blanks(&field) {

@@ -5,7 +5,7 @@ use datafusion::common::ScalarValue;
 use quire_client::{StorageClient, View};
 use quire_node::cluster::ClusterRequest;
 use quire_node::open_sessions::State;
-use quire_types::Slot;
+use quire_types::{Slot, StreamPosition};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -47,7 +47,8 @@ fn slot_row(view: &View, slot: &Slot, pid: Option<i32>, shows_detail: bool) -> R
         ("temporary", truth(slot.is_temporary)),
         ("active", truth(pid.is_some())),
         ("active_pid", ScalarValue::Int64(pid.map(i64::from))),
-        ("restart_lsn", ScalarValue::Utf8(is_valid.then(|| slot.confirmed.to_string()))),
+        // Consumers take a position for gone unless it is after this one.
+        ("restart_lsn", ScalarValue::Utf8(is_valid.then(|| StreamPosition(slot.confirmed.0 - StreamPosition::STEP / 2).to_string()))),
         ("confirmed_flush_lsn", text(slot.confirmed.to_string())),
         ("wal_status", text(if is_valid { "reserved" } else { "lost" })),
         ("two_phase", truth(false)),

@@ -1,6 +1,7 @@
 -- The objects of the extension pg_cron. The bootstrap role runs this script, with only pg_catalog on the search path.
 --
 -- No function here writes a job with more rights than its caller has. Roles write through two views, which accept only their own rows.
+-- Each call of a function of this schema has exactly the declared types, so that no overload by another role is a better match.
 
 CREATE SCHEMA cron;
 CREATE SEQUENCE cron.jobid_seq;
@@ -59,19 +60,21 @@ BEGIN
 END $$;
 CREATE TRIGGER guard_job BEFORE INSERT OR UPDATE ON cron.job FOR EACH ROW EXECUTE FUNCTION cron.guard_job();
 
--- Makes the jobs of a copied database inactive, once.
+-- Makes the jobs of a copied database inactive, once. Those that ran in the source now name the copy, in case they are made active.
 CREATE FUNCTION cron.adopt_copy() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET session_replication_role = replica AS $$
 DECLARE
     here oid := (SELECT oid FROM pg_database WHERE datname = current_database());
+    source oid;
 BEGIN
     IF EXISTS (SELECT FROM cron.job_home WHERE database = here) THEN
         RETURN;
     END IF;
     INSERT INTO cron.job_home VALUES (here) ON CONFLICT DO NOTHING;
-    DELETE FROM cron.job_home WHERE database <> here;
+    DELETE FROM cron.job_home WHERE database <> here RETURNING database INTO source;
     IF FOUND THEN
         UPDATE cron.job SET active = false WHERE active;
+        UPDATE cron.job SET database = current_database() WHERE database = (SELECT datname FROM pg_database WHERE oid = source);
     END IF;
 END $$;
 
@@ -133,7 +136,7 @@ SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     id bigint;
 BEGIN
-    PERFORM cron.check_schedule($1), cron.check_owner(current_user, current_database()), cron.adopt_copy();
+    PERFORM cron.check_schedule($1), cron.check_owner(current_user::text, current_database()::text), cron.adopt_copy();
     INSERT INTO cron.own_job (schedule, command) VALUES ($1, $2) RETURNING jobid INTO id;
     RETURN id;
 END $$;
@@ -154,7 +157,7 @@ SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     id bigint;
 BEGIN
-    PERFORM cron.check_given($1, $2, $3), cron.check_owner(current_user, current_database()), cron.adopt_copy();
+    PERFORM cron.check_given($1, $2, $3), cron.check_owner(current_user::text, current_database()::text), cron.adopt_copy();
     INSERT INTO cron.own_job (jobname, schedule, command) VALUES ($1, $2, $3)
     ON CONFLICT (jobname, username) DO UPDATE SET schedule = $2, command = $3 RETURNING jobid INTO id;
     RETURN id;
@@ -171,7 +174,7 @@ BEGIN
     IF $5 IS NOT NULL AND NOT cron.is_superuser() THEN
         RAISE internal_error USING MESSAGE = 'must be superuser to create a job for another role';
     END IF;
-    PERFORM cron.check_owner(coalesce($5, current_user), coalesce($4, current_database())), cron.adopt_copy();
+    PERFORM cron.check_owner(coalesce($5, current_user::text), coalesce($4, current_database()::text)), cron.adopt_copy();
     INSERT INTO cron.alterable_job (jobname, schedule, command, database, username, active)
     VALUES ($1, $2, $3, coalesce($4, current_database()), coalesce($5, current_user), coalesce($6, true))
     ON CONFLICT (jobname, username) DO UPDATE SET schedule = $2, command = $3, database = coalesce($4, current_database())
@@ -197,7 +200,7 @@ BEGIN
         PERFORM cron.check_schedule($2);
     END IF;
     IF $4 IS NOT NULL OR $5 IS NOT NULL THEN
-        PERFORM cron.check_owner(coalesce($5, current_user), coalesce($4, current_database()));
+        PERFORM cron.check_owner(coalesce($5, current_user::text), coalesce($4, current_database()::text));
     END IF;
     PERFORM cron.adopt_copy();
     UPDATE cron.alterable_job SET schedule = coalesce($2, schedule), command = coalesce($3, command), database = coalesce($4, database),

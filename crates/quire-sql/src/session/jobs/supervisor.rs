@@ -50,7 +50,11 @@ impl JobWatch {
                     tables.read(0).await?;
                     Ok::<_, SqlError>(tables.next_runs(&engine, now()))
                 };
-                for run in threads::spawn_on_workers("read jobs", reading.boxed()).await? {
+                let runs = threads::spawn_on_workers("read jobs", reading.boxed()).await.unwrap_or_else(|error| {
+                    tracing::info!(database = installation.database.0, %error, "the proxy cannot read the jobs of a database now");
+                    vec![]
+                });
+                for run in runs {
                     let due = next.entry(run.group).or_insert(run.due);
                     *due = run.due.min(*due);
                 }

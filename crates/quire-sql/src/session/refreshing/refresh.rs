@@ -47,8 +47,16 @@ impl Refreshed {
         let (old, new) = (&self.view.catalog, &view.catalog);
         // A function may call others, which the bound query does not show.
         let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
+        // Some immutable casts depend on settings, such as that of `bytea` to `text`.
+        let settings = |view: &View| {
+            let catalog = &view.catalog;
+            let owner = catalog.access.roles.get(&catalog.owner_of(RightsTarget::Relation(table)));
+            (owner.map(|role| role.settings.clone()), catalog.databases.get(&catalog.database).map(|database| database.settings.clone()))
+        };
         if tables.is_none() {
             Some("the query is not immutable")
+        } else if settings(&self.view) != settings(view) {
+            Some("a setting of the owner or the database has changed")
         } else if self.mark != RowsMark::of(view, table) {
             Some("another refresh has written the view")
         } else if !has_same_code || self.bound != *bound || self.tables.as_ref() != tables {

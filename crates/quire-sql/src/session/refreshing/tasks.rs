@@ -1,11 +1,13 @@
 //! Finds the views that refresh themselves, and decides on which node and when each is refreshed.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::FutureExt;
 use quire_client::{AdvisoryLock, LockOutcome, LockSession, SessionLocks};
-use quire_kit::{Shutdown, clock, task};
+use quire_kit::{Shutdown, clock, task, threads};
 use quire_node::freshness::Freshness;
 use quire_node::open_sessions::{self, OpenSessions};
 use quire_settings::as_of::SNAPSHOT_LOCKS;
@@ -21,8 +23,8 @@ use crate::session::refreshing::refresh::{Refreshed, refresh};
 
 /// How often a node looks for new views in the catalog that it knows. That takes no request.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a node takes a snapshot to learn of the views that other nodes have created. It is rare because it interrupts the lease of a
-/// writing node.
+/// How often a node that knows of such views takes a snapshot, to learn what other nodes have altered. It is rare because it interrupts the
+/// lease of a writing node.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a node tries to take over a view that another node refreshes.
 const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
@@ -45,13 +47,20 @@ struct Schedule {
 pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
     let (mut running, turns) = (BTreeMap::<Schedule, Shutdown>::new(), Arc::new(Semaphore::new(REFRESHES_MAX)));
     let (mut seen, mut asked) = (Weak::<Catalog>::new(), clock::now());
-    while let Some(client) = engine.upgrade().filter(|engine| !engine.closing.is_triggered()).map(|engine| engine.client.clone()) {
+    let (mut nodes, mut must_ask) = (Vec::<u64>::new(), false);
+    let look = |engine: Arc<Engine>| {
+        let ids: Vec<u64> = engine.peers.watch().borrow().iter().map(|peer| peer.id).collect();
+        (engine.client.clone(), ids)
+    };
+    while let Some((client, listed)) = engine.upgrade().filter(|engine| !engine.closing.is_triggered()).map(look) {
+        // A node that has left may have been the only one that knew of a view.
+        must_ask |= nodes.iter().any(|id| !listed.contains(id)) || (!running.is_empty() && clock::since(asked) >= SNAPSHOT_INTERVAL);
+        nodes = listed;
         // There is no latest view after this node has changed a definition.
-        if clock::since(asked) >= SNAPSHOT_INTERVAL || client.latest_view().is_none() {
+        if must_ask || client.latest_view().is_none() {
             asked = clock::now();
-            if let Err(error) = client.snapshot().await {
-                tracing::debug!(%error, "cannot look for views that refresh themselves");
-            }
+            let taken = client.snapshot().await;
+            must_ask = taken.inspect_err(|error| tracing::debug!(%error, "cannot look for views that refresh themselves")).is_err();
         }
         if let Some(catalog) = client.known_view().map(|view| view.catalog.clone()).filter(|now| !seen.ptr_eq(&Arc::downgrade(now))) {
             seen = Arc::downgrade(&catalog);
@@ -135,8 +144,10 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
         let (began, at, had_basis) = (clock::now(), open_sessions::now(), last.is_ok());
         let oldest = last.as_ref().ok().map(|last| last.view.lsn).or_else(|| engine.client.known_view().map(|view| view.lsn));
         ownership.report(|state| state.held = oldest.map(|lsn| lsn.0));
-        let done = Box::pin(refresh(&engine, (schedule.database, schedule.table), last)).await;
-        drop((turn, engine));
+        let work = async move { Box::pin(refresh(&engine, (schedule.database, schedule.table), last)).await };
+        let done = AssertUnwindSafe(threads::spawn_on_workers("refresh a view", work)).catch_unwind().await;
+        let done = done.unwrap_or_else(|_| Err(SqlError::internal("the refresh failed because of a bug; the server's log has more")));
+        drop(turn);
         // After a failure it may be unknown whether the commit has happened.
         last = Err("the attempt before has failed");
         let wait = match done {
@@ -153,7 +164,10 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
             }
             // Joining old rows with new ones can raise an error that the query itself does not raise.
             Err(error) if !has_retried && (had_basis || is_retryable(&error)) => {
-                tracing::debug!(view = schedule.table.0, %error, "a refresh has failed, trying again in full");
+                tracing::info!(view = schedule.table.0, sqlstate = error.code, "a refresh has failed, trying again in full");
+                if !is_retryable(&error) {
+                    metrics::counter!("quire_sql_view_refresh_failures_total").increment(1);
+                }
                 has_retried = true;
                 Duration::ZERO
             }

@@ -36,7 +36,9 @@ impl Session {
         if !name.contains("_slot") {
             return describe_log(&cx.engine.client, name, gives).await;
         }
-        check_may_replicate(&cx.cell.catalog().access, cx.cell.identity()?.current)?;
+        // A slot gives changes that are later than the transaction's snapshot, so the roles of that snapshot must not decide.
+        let now = Box::pin(cx.engine.client.snapshot()).await.map_err(client_error)?;
+        check_may_replicate(&now.catalog.access, cx.cell.identity()?.current)?;
         if let Some(result) = cx.cell.advisory_locks.repeat_slot_call(name, arguments) {
             return Ok(result);
         }
