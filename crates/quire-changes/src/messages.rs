@@ -8,7 +8,7 @@ use foldhash::HashMap;
 use quire_binder::Type;
 use quire_error::SqlError;
 use quire_kit::clock;
-use quire_types::{Catalog, ColumnDef, LogicalMessage, StreamPosition, TableDef, TableId};
+use quire_types::{Catalog, ColumnDef, LogicalMessage, SqlType, StreamPosition, TableDef, TableId};
 use quire_values::Output;
 use quire_values::encodings::Encoding;
 use tokio::sync::mpsc;
@@ -193,7 +193,10 @@ pub(crate) fn relation_messages(
         }
         relation.push(u8::from(table.is_in_identity(column.id)));
         put_name(&column.name, setup.encoding.as_ref(), &mut relation)?;
-        relation.extend(ty.oid.to_be_bytes().into_iter().chain(ty.modifier.to_be_bytes()));
+        // The system catalogs show no modifier for some decimals, and consumers compare the two.
+        let is_decimal = column.domain.is_none() && matches!(column.ty.element().unwrap_or(column.ty), SqlType::Numeric { .. });
+        let modifier = if is_decimal { quire_values::typmod(column.ty) } else { ty.modifier };
+        relation.extend(ty.oid.to_be_bytes().into_iter().chain(modifier.to_be_bytes()));
     }
     messages.push(relation);
     Ok(messages)
