@@ -34,6 +34,9 @@ SETTINGS = {
     "max_sync_workers_per_subscription": 4,
 }
 SENDERS = "SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL"
+WORKERS = """
+    SELECT concat_ws(' | ', pid, backend_type, state, wait_event, now() - state_change, left(query, 200)) FROM pg_stat_activity
+    WHERE backend_type = 'walsender' OR backend_type LIKE 'logical%worker'"""
 COMPLAINT = re.compile(r"\b(WARN|ERROR|FATAL(?!:  role \S+ does not exist)|PANIC|panicked|conflict detected)\b|^error|Exception")
 # A failure shows so many lines of each log and so many rows of each table, cut to this length.
 SHOWN_MAX = 8
@@ -76,6 +79,7 @@ class Stage:
         self, args: argparse.Namespace, cleanup: contextlib.ExitStack, storage_flags: tuple[str, ...], compute_flags: tuple[str, ...]
     ) -> None:
         self.args, self.cleanup, self.bin = args, cleanup, programs(args, 15)
+        self.servers: dict[str, Database] = {}
         self.cluster = elastic.Stage(args) if args.on == "quire" else None
         if self.cluster:
             # The elastic stage has a third compute node.
@@ -89,7 +93,7 @@ class Stage:
             # The data is thrown away, so no node needs the seconds of an orderly stop.
             for process in [*self.cluster.storage, *self.cluster.computes, self.cluster.proxy]:
                 process.stop_signal = signal.SIGKILL
-            self.source = Database(self.cluster.proxy_url, "shop")
+            self.source = self.servers["quire"] = Database(self.cluster.proxy_url, "shop")
         else:
             self.source = self.postgres("publisher", 15)
 
@@ -104,7 +108,16 @@ class Stage:
         server.process.stop_signal = signal.SIGQUIT
         self.cleanup.enter_context(running(server))
         server.start()
-        return Database(server.url, "shop")
+        self.servers[name] = Database(server.url, "shop")
+        return self.servers[name]
+
+    def activity(self) -> Iterator[str]:
+        """What the senders and the subscribers' workers do."""
+        for name, server in self.servers.items():
+            try:
+                yield from (f"{name}: {line}" for line in server.values(WORKERS))
+            except psycopg.Error as error:
+                yield f"{name}: {error}"
 
     def start(self, name: str, *command: object, env: Mapping[str, str] | None = None) -> Run:
         run = Run(name, self.args.logs / f"{name}.log", command, env)
@@ -125,7 +138,7 @@ class Stage:
                     raise
                 last_error = f"; last error: {error}"
             time.sleep(POLL_SECONDS)
-        raise Failed(f"not within {self.args.timeout:.0f} s: {what}{last_error}")
+        raise Failed("\n".join([f"not within {self.args.timeout:.0f} s: {what}{last_error}", *self.activity()]))
 
     def kill_senders(self) -> None:
         query = f"SELECT pg_terminate_backend(active_pid) FROM ({SENDERS}) senders"

@@ -18,6 +18,8 @@ use crate::node::Node;
 
 /// The most read views of past points in time that are cached.
 const KEPT_MAX: usize = 4;
+/// The most snapshots that are cached because they will be read as past points. A subscriber copies a few tables at once, each at its own.
+const EXPECTED_MAX: usize = 16;
 /// How long an unused read view of a past point in time stays cached.
 const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// The timeout for a read view of a past point in time. The leader may first read several hundred megabytes of the archive.
@@ -47,15 +49,22 @@ impl PastViewCache {
         self.0.lock().iter().find(|(view, _)| view.lsn == lsn).map(|(view, _)| view.clone())
     }
 
-    fn keep(&self, view: &Arc<View>) {
+    /// Puts a view first. A new one evicts the least recently used until at most `count_max` are left.
+    fn keep(&self, view: &Arc<View>, count_max: usize) {
         let mut kept = self.0.lock();
+        let count_max = if kept.iter().any(|(other, _)| other.lsn == view.lsn) { kept.len() } else { count_max };
         kept.retain(|(other, _)| other.lsn != view.lsn);
         kept.insert(0, (view.clone(), clock::now()));
-        kept.truncate(KEPT_MAX);
+        kept.truncate(count_max);
     }
 }
 
 impl StorageClient {
+    /// Caches a current snapshot that is about to be read as a past point, so that storage need not build it from the archive.
+    pub fn expect_as_past(&self, view: &Arc<View>) {
+        self.inner.past.keep(view, EXPECTED_MAX);
+    }
+
     /// Returns the read view of a past point. Storage retains its data for a minute, and after that for as long as
     /// [`StorageClient::hold_snapshots`] asks for it.
     pub async fn past(&self, point: PastPoint) -> Result<Arc<View>, ClientError> {
@@ -82,7 +91,7 @@ impl StorageClient {
         };
         match self.inner.leader.call(DEADLINE, attempt).await {
             Ok(Ok(view)) => {
-                kept.keep(&view);
+                kept.keep(&view, KEPT_MAX);
                 Ok(view)
             }
             Ok(Err(reason)) => Err(ClientError::Unreadable { reason }),

@@ -151,7 +151,8 @@ impl HistoricalViews {
         Some(found.0.clone())
     }
 
-    fn check(&self, target: RestoreTarget) -> Result<(), TimeTravelError> {
+    /// Fails if a point is before the horizon or in the future.
+    pub(crate) fn check(&self, target: RestoreTarget) -> Result<(), TimeTravelError> {
         let agreed = self.replica.published().agreed().terms();
         if agreed.level < Level::FIFTH {
             return Err(TimeTravelError::Unreadable("not before every storage node runs this version of Quire".into()));

@@ -180,15 +180,18 @@ impl StorageService {
             Point::Lsn(lsn) => RestoreTarget::Lsn(Lsn(lsn)),
             Point::AtUs(at) => RestoreTarget::Time(LogTime(at)),
         };
-        let point = match self.guards.past.at(target).await {
-            Ok(point) => point,
+        let found = match target {
+            RestoreTarget::Lsn(lsn) if request.known_lsns.contains(&lsn.0) => self.guards.past.check(target).map(|()| (lsn, None)),
+            _ => self.guards.past.at(target).await.map(|point| (point.view.lsn, Some(point))),
+        };
+        let (lsn, point) = match found {
+            Ok(found) => found,
             Err(TimeTravelError::Unreadable(reason)) => return Ok(Err(reason)),
             Err(error @ TimeTravelError::Archive(_)) => return Err(Status::unavailable(error.to_string())),
         };
-        let lsn = point.view.lsn;
         self.guards.retired.readers.hold_also(reader(&request.reader)?, lsn);
         let full = !request.known_lsns.contains(&lsn.0);
-        let changes = if full { point.view.dump() } else { vec![] };
+        let changes = point.filter(|_| full).map_or_else(Vec::new, |point| point.view.dump());
         Ok(Ok(ViewUpdate { log_name, lsn, full, told: vec![Arc::new(AppliedEntry::new(lsn, changes, vec![]))], ids_only: None }))
     }
 

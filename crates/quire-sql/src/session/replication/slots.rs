@@ -89,6 +89,8 @@ pub(super) fn progress_at(view: &View) -> Progress {
 /// `confirmed` is the position of that view.
 pub(crate) async fn create_slot(cx: &StatementContext, new: NewSlot<'_>) -> Result<(HeldSlot, Arc<View>), SqlError> {
     let (mut held, view) = Box::pin(add_slot(cx, new, None)).await?;
+    // The consumer copies the tables at this view, and then streams from it.
+    cx.engine.client.expect_as_past(&view);
     // The slot moves up to the snapshot, which is cheaper than building the view of the slot's own LSN.
     if view.stream.is_behind(&held.slot) {
         let now = progress_at(&view);
