@@ -10,6 +10,7 @@ from clients.servers import Failed
 from .debezium import debezium
 from .limits import large, lost
 from .moves import migrate, way_back
+from .shuffled import shuffled
 from .subscribers import subscribers, version_18
 
 
@@ -26,13 +27,13 @@ def main() -> None:
     harness.option(parser, "kills", 20, type=int, help="of senders; every fourth time their compute node is killed")
     harness.option(parser, "failovers", 5, type=int, help="kills of the storage leader")
     harness.option(parser, "pause", 2.0, type=float, help="the most seconds between two faults")
-    harness.option(parser, "seed", 1, type=int, help="of the order and the times of the faults")
+    harness.option(parser, "seed", 1, type=int, help="of the faults, and of the statements of `shuffled`")
     harness.option(parser, "rate", 100, type=int, help="pgbench's transactions a second")
     harness.option(parser, "batch", 50_000, type=int, help="rows of each bulk load, and of each large update beside it")
     harness.option(parser, "stops", 5, type=int, help="of Debezium, each inside a transaction")
     harness.option(parser, "rows", 10_000_000, type=int, help="of the UPDATE of the part `large`")
     harness.option(parser, "timeout", 300.0, type=float, help="seconds after which a wait has failed")
-    parts.run(parser, subscribers, version_18, debezium, migrate, way_back, large, lost)
+    parts.run(parser, subscribers, version_18, shuffled, debezium, migrate, way_back, large, lost)
 
 
 if __name__ == "__main__":
