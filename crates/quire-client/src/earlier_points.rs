@@ -49,10 +49,10 @@ impl PastViewCache {
         self.0.lock().iter().find(|(view, _)| view.lsn == lsn).map(|(view, _)| view.clone())
     }
 
-    /// Puts a view first. A new one evicts the least recently used until at most `count_max` are left.
+    /// Puts a view first. A new one evicts the least recently used if there are `count_max` or more already.
     fn keep(&self, view: &Arc<View>, count_max: usize) {
         let mut kept = self.0.lock();
-        let count_max = if kept.iter().any(|(other, _)| other.lsn == view.lsn) { kept.len() } else { count_max };
+        let count_max = if kept.iter().any(|(other, _)| other.lsn == view.lsn) { kept.len() } else { count_max.max(kept.len()) };
         kept.retain(|(other, _)| other.lsn != view.lsn);
         kept.insert(0, (view.clone(), clock::now()));
         kept.truncate(count_max);
@@ -63,6 +63,11 @@ impl StorageClient {
     /// Caches a current snapshot that is about to be read as a past point, so that storage need not build it from the archive.
     pub fn expect_as_past(&self, view: &Arc<View>) {
         self.inner.past.keep(view, EXPECTED_MAX);
+    }
+
+    /// Returns the LSN of the newest cached view of a past point that `is_fit` accepts.
+    pub fn cached_past(&self, is_fit: impl Fn(&View) -> bool) -> Option<Lsn> {
+        self.inner.past.0.lock().iter().filter(|(view, _)| is_fit(view)).map(|(view, _)| view.lsn).max()
     }
 
     /// Returns the read view of a past point. Storage retains its data for a minute, and after that for as long as

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_binder::Clause;
 use quire_changes::{Chunk, DecodeError, Filter, Setup, SqlHost};
-use quire_client::{ClientError, PastPoint, StorageClient};
+use quire_client::{ClientError, PastPoint, StorageClient, View};
 use quire_error::sqlstate;
 use quire_kit::threads::{self, WorkerTask};
 use quire_settings::options::SessionOptions;
@@ -129,7 +129,7 @@ impl Decoding {
         let now = Box::pin(client.snapshot()).await.map_err(client_error)?;
         let slot = held.state_in(&now)?;
         let view = match now.stream.is_behind(&slot) {
-            true => match Box::pin(client.past(PastPoint::Lsn(slot.restart))).await {
+            true => match Box::pin(restart_view(&client, &slot)).await {
                 Err(ClientError::Unreadable { reason }) => {
                     let loss = SlotLoss { is_removed: true, detail: format!("The database at LSN {} is gone: {reason}.", slot.restart) };
                     return Err(Box::pin(invalidate(&client, &slot, Lsn(slot.restart.0 + 1), loss)).await?);
@@ -241,4 +241,18 @@ impl SqlHost for Host {
             Ok(passes.nulls().map_or_else(|| passes.values().clone(), |valid| passes.values() & valid.inner()))
         }))
     }
+}
+
+/// Returns a view from which the changes that a slot has not confirmed can be decoded. Storage would build the view at the slot's restart
+/// point from the archive, so a cached view is preferred from which only entries without rows lead there.
+async fn restart_view(client: &StorageClient, slot: &Slot) -> Result<Arc<View>, ClientError> {
+    let has_slot = |view: &View| view.stream.slots.get(&slot.name).is_some_and(|other| other.id == slot.id);
+    let is_fit = |view: &View| view.lsn <= slot.restart && view.stream.position == slot.confirmed && has_slot(view);
+    if let Some(lsn) = client.cached_past(is_fit) {
+        match client.past(PastPoint::Lsn(lsn)).await {
+            Err(ClientError::Unreadable { .. }) => {}
+            view => return view,
+        }
+    }
+    client.past(PastPoint::Lsn(slot.restart)).await
 }
