@@ -141,6 +141,20 @@ groups:
         annotations:
           summary: "A reader or the archive has kept old data for {{ $value | humanizeDuration }}: the view quire_holds names it"
           page: docs/operating/backup.md#read-an-earlier-point
+      - alert: QuireSlotBehind
+        expr: max by (namespace) (quire_storage_slot_hold_seconds) > 6 * 3600
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A replication slot is {{ $value | humanizeDuration }} behind: the view quire_holds names it"
+          page: docs/operating/slots.md
+      - alert: QuireSlotLost
+        expr: max by (namespace) (quire_storage_slots{state="lost"}) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A replication slot is invalidated, and its consumer gets no changes: see pg_replication_slots"
+          page: docs/operating/slots.md
       - alert: QuireCompactionsFail
         expr: increase(quire_storage_compactions_failed_total[15m]) > 3
         for: 15m
