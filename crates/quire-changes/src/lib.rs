@@ -31,6 +31,7 @@ mod stored_rows;
 mod delta_rows;
 
 mod segment_rows;
+pub use segment_rows::rows_in_segments;
 
 mod row_messages;
 

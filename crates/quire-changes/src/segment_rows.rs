@@ -13,6 +13,7 @@ use quire_error::SqlError;
 use quire_table::execution::errors::scan_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::page_reader::PageColumns;
+use quire_table::provider::QuireTable;
 use quire_types::{ColumnDef, Datum, PageId, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableDef, TableView};
 
 use crate::setup::unreadable;
@@ -37,6 +38,14 @@ struct Group<'a> {
     segment: &'a Arc<SegmentMeta>,
     number: usize,
     ids: (u64, u64),
+}
+
+/// Reads the columns at `positions` of those rows with the ascending `ids` that a table's segments have, deleted or not. Returns the number
+/// of rows and the columns for each row group.
+pub async fn rows_in_segments(table: &QuireTable, positions: &[usize], ids: &[u64]) -> Result<Vec<(usize, Vec<ArrayRef>)>, SqlError> {
+    let wanted: Vec<Wanted> = ids.iter().copied().zip(0..).collect();
+    let found = SegmentRows::new(table.source.clone()).read(&table.view, &table.def, positions, &wanted).await?;
+    Ok(found.into_iter().map(|found| (found.places.len(), found.columns)).collect())
 }
 
 impl SegmentRows {

@@ -86,7 +86,7 @@ pub struct Scan {
     indexed: bool,
     /// The cached index searches derived from the scan's predicates, with the version number of the runtime filters that they reflect.
     seeks: Mutex<Option<(u64, Arc<Vec<Seek>>)>>,
-    /// The searches by row id, in expression indexes and in term indexes that can find the scan's rows.
+    /// The searches in expression indexes and term indexes that can find the scan's rows.
     finders: Vec<Arc<dyn RowFinder>>,
     /// Whether the last index search left too many rows of a row group to read them individually.
     has_found_many: AtomicBool,

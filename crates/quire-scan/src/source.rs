@@ -98,11 +98,11 @@ pub enum ScanError {
     Arrow(#[from] ArrowError),
 }
 
-/// A search for rows by their ids, or in an index over computed values, such as an expression index or a term index.
+/// A search in an index over computed values, such as an expression index or a term index.
 #[async_trait]
 pub trait RowFinder: Send + Sync {
-    /// Returns the name of the index that is searched, or `None` if the rows are found by their ids.
-    fn index(&self) -> Option<&str>;
+    /// Returns the name of the index that is searched.
+    fn index(&self) -> &str;
 
     /// Returns the ascending positions of a row group's rows that may match, including deleted rows. Returns `None` if the index cannot
     /// tell or finds too many.

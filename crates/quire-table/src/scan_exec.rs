@@ -40,7 +40,6 @@ use quire_walk::Walk;
 
 use crate::execution::guarded_operators::Pauses;
 use crate::indexes::computed_indexes::ComputedIndexes;
-use crate::indexes::id_lookup::IdLookup;
 use crate::join_keys::JoinKey;
 use crate::provider::QuireTable;
 use crate::row_places::by_ids;
@@ -115,8 +114,7 @@ impl ScanExec {
     }
 
     fn finders(&self, filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Arc<dyn RowFinder>> {
-        let by_id = IdLookup::of(&self.spec, &self.source, filters).map(|lookup| Arc::new(lookup) as Arc<dyn RowFinder>);
-        by_id.into_iter().chain(self.computed.iter().flat_map(|computed| computed.finders(filters))).collect()
+        self.computed.as_ref().map_or_else(Vec::new, |computed| computed.finders(filters))
     }
 
     /// Returns a copy of the scan with additional filters.
@@ -259,7 +257,7 @@ impl ScanExec {
     /// Returns the names of the indexes by which the scan may find rows, in the order in which it tries them.
     pub fn indexes(&self) -> Vec<String> {
         let finders = self.finders(&self.filters);
-        let mut indexes: Vec<String> = finders.iter().filter_map(|finder| finder.index().map(str::to_string)).collect();
+        let mut indexes: Vec<String> = finders.iter().map(|finder| finder.index().to_string()).collect();
         indexes.extend(indexes_for(&self.filters, &self.spec.table));
         indexes.extend(self.spec.first.iter().map(|first| first.index.clone()));
         indexes.dedup();

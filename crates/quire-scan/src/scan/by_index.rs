@@ -92,7 +92,7 @@ impl Scan {
         }
         for seek in seeks.iter() {
             if self.may_find_few(seek, segment, row_group)
-                && let Some(found) = self.noted(Some(seek.index.as_str()), self.find_values(seek, search, columns).await?)
+                && let Some(found) = self.noted(&seek.index, self.find_values(seek, search, columns).await?)
             {
                 return Ok(Some(found));
             }
@@ -100,8 +100,8 @@ impl Scan {
         Ok(None)
     }
 
-    fn noted(&self, index: Option<&str>, found: Option<Vec<u32>>) -> Option<Vec<u32>> {
-        if let (Some(index), Some(_)) = (index, &found) {
+    fn noted(&self, index: &str, found: Option<Vec<u32>>) -> Option<Vec<u32>> {
+        if found.is_some() {
             self.index_used.get_or_init(|| index.to_string());
         }
         self.has_found_many.store(found.as_ref().is_none_or(|found| found.len() > SINGLE_ROWS_MAX), Ordering::Relaxed);

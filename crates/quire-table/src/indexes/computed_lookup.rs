@@ -48,8 +48,8 @@ impl ComputedLookup {
 
 #[async_trait]
 impl RowFinder for ComputedLookup {
-    fn index(&self) -> Option<&str> {
-        Some(&self.name)
+    fn index(&self) -> &str {
+        &self.name
     }
 
     async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError> {

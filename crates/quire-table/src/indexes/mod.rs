@@ -5,7 +5,6 @@ pub(crate) mod clustered_search;
 pub mod computed_indexes;
 pub(crate) mod computed_lookup;
 mod filtered_keys;
-pub(crate) mod id_lookup;
 pub mod index_order;
 pub mod index_settings;
 pub mod key_form;

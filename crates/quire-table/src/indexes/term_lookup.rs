@@ -80,8 +80,8 @@ impl TermLookup {
 
 #[async_trait]
 impl RowFinder for TermLookup {
-    fn index(&self) -> Option<&str> {
-        Some(&self.name)
+    fn index(&self) -> &str {
+        &self.name
     }
 
     async fn positions(&self, search: IndexSearch<'_>) -> Result<Option<Vec<u32>>, ScanError> {

@@ -3,25 +3,20 @@
 //! Row ids are never reused. So the inserted rows are those from the old snapshot's next row id on, and the deleted rows are among those
 //! that the new snapshot marks as deleted or that storage has purged meanwhile. The tables' row counts prove that none was missed.
 
+use arrow::array::UInt64Array;
+use arrow::compute::take;
 use arrow::record_batch::RecordBatch;
-use datafusion::catalog::TableProvider;
-use datafusion::logical_expr::{Expr, ident, lit};
-use datafusion::physical_plan::execute_stream;
-use futures::StreamExt;
 use quire_binder::tree::{self, Table};
 use quire_client::{StorageClient, View};
-use quire_kit::threads;
 use quire_scan::OwnRows;
 use quire_table::execution::errors::{datafusion_error, scan_error};
-use quire_table::execution::task_context::task_context;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::permits::Purpose;
 use quire_table::provider::QuireTable;
-use quire_types::{Lsn, ROW_ID_FIELD, RowId, RowSet, SqlType, TableId};
+use quire_types::{Lsn, RowId, RowSet, SqlType, TableId};
 
 use crate::SqlError;
-use crate::dml::own_queries::with_integers;
-use crate::planner::query::drive_on_workers;
+use crate::dml::own_queries::{batch_of, with_integers};
 use crate::planner::statement_context::StatementContext;
 
 /// The most inserted and deleted rows of one table from which a view is refreshed. They are held in memory, and joining more of them is
@@ -74,41 +69,40 @@ pub(super) async fn signed_rows(
     purged.into_iter().for_each(|purged| gone.add(purged));
     gone.remove(&old.view.deleted);
     let added = new.view.next_row_id.0.saturating_sub(first_new.0);
-    let gone: Vec<i64> = gone.iter().take_while(|id| *id < first_new).take(CHANGED_ROWS_MAX as usize + 1).map(|id| id.0 as i64).collect();
+    let gone: Vec<u64> = gone.iter().take_while(|id| *id < first_new).take(CHANGED_ROWS_MAX as usize + 1).map(|id| id.0).collect();
     if gone.len() as u64 + added > CHANGED_ROWS_MAX {
         return Ok(Err("too many rows have changed"));
     }
-    let (id, mut rows) = (|| ident(ROW_ID_FIELD), vec![]);
-    let (mut deleted, mut inserted) = (0, 0);
-    if let (Some(first), Some(last)) = (gone.first(), gone.last()) {
-        let listed = id().in_list(gone.iter().copied().map(lit).collect(), false);
-        deleted = scan(cx, old, columns, &[id().gt_eq(lit(*first)), id().lt_eq(lit(*last)), listed], -1, &mut rows).await?;
-    }
-    if added > 0 {
-        inserted = scan(cx, new, columns, &[id().gt_eq(lit(first_new.0 as i64))], 1, &mut rows).await?;
-    }
+    let come: Vec<u64> = (first_new.0..first_new.0 + added).filter(|id| !new.view.deleted.contains(RowId(*id))).collect();
+    let mut rows = vec![];
+    let deleted = read(cx, &old, columns, &gone, -1, &mut rows).await?;
+    let inserted = read(cx, &new, columns, &come, 1, &mut rows).await?;
     Ok(if old_rows + inserted == new_rows + deleted { Ok(rows) } else { Err("the node has not seen all deleted rows") })
 }
 
-/// Appends the rows of a table that satisfy conditions on the row id to `rows`, each with `sign`, and returns their number.
-async fn scan(
+/// Appends those rows with the ascending `ids` that a table has to `rows`, each with `sign`, and returns their number.
+async fn read(
     cx: &StatementContext,
-    table: QuireTable,
+    table: &QuireTable,
     columns: &[usize],
-    conditions: &[Expr],
+    ids: &[u64],
     sign: i64,
     rows: &mut Vec<RecordBatch>,
 ) -> Result<u64, SqlError> {
-    let projection: Vec<usize> = columns.iter().copied().chain([table.def.columns.len()]).collect();
-    let without_id: Vec<usize> = (0..columns.len()).collect();
-    let (table, state) = (table.with_row_ids(ROW_ID_FIELD), cx.context.state());
-    let plan = table.scan(&state, Some(&projection), conditions, None).await.map_err(datafusion_error)?;
-    let mut stream = drive_on_workers(threads::enter_workers(|| execute_stream(plan, task_context(&state))).map_err(datafusion_error)?);
-    let mut count = 0;
-    while let Some(batch) = stream.next().await {
-        let batch = batch.map_err(datafusion_error)?.project(&without_id).map_err(arrow_error)?;
-        count += batch.num_rows() as u64;
-        cx.engine.held_rows.push(rows, with_integers(&batch, SqlType::Int8, vec![sign; batch.num_rows()])?)?;
+    let mut parts = quire_changes::rows_in_segments(table, columns, ids).await?;
+    for (first, batch) in table.delta().await.map_err(datafusion_error)? {
+        let [start, end] = [first.0, first.0 + batch.num_rows() as u64].map(|bound| ids.partition_point(|id| *id < bound));
+        if start < end {
+            let positions: UInt64Array = ids[start..end].iter().map(|id| id - first.0).collect();
+            let taken = columns.iter().map(|at| take(batch.column(*at), &positions, None).map_err(arrow_error));
+            parts.push((end - start, taken.collect::<Result<_, _>>()?));
+        }
     }
-    Ok(count)
+    let (schema, mut total) = (table.def.arrow_schema(), 0);
+    for (count, values) in parts {
+        let batch = batch_of(columns.iter().map(|at| schema.fields()[*at].clone()).zip(values).collect(), count)?;
+        cx.engine.held_rows.push(rows, with_integers(&batch, SqlType::Int8, vec![sign; count])?)?;
+        total += count as u64;
+    }
+    Ok(total)
 }

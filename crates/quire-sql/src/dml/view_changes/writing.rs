@@ -10,18 +10,20 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Id, Query};
 use quire_client::View;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{RowSet, TableDef, TableId};
+use quire_types::{RowSet, SqlType, TableDef, TableId};
 
 use crate::SqlError;
+use crate::base::row_value::RowValue;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::batches::row_sink::{finish_rows, row_sink};
 use crate::dml::column_defaults::complete_rows;
-use crate::dml::own_queries::{compose, compose_after, hold_rows, stage};
+use crate::dml::own_queries::{batch_of, compose, compose_after, hold_rows, stage};
 use crate::dml::view_changes::changed_rows::{RowsMark, signed_rows, table_at};
 use crate::dml::view_changes::queries::{self, GroupChanges, LEADING_COLUMNS};
 use crate::dml::view_changes::shape::Shape;
 use crate::dml::write_context::WriteContext;
 use crate::planner::query;
+use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "REFRESH MATERIALIZED VIEW";
@@ -108,7 +110,7 @@ async fn changed_groups(
         };
         sources.insert(relation.id, stage(cx, &rows)?);
         let term = compose_after(cx, last_id, |binder| Ok(queries::changes_of_table(binder, shape, relation.id, &sources)))?;
-        terms.extend(hold_rows(cx, term, transaction).await?.into_iter().filter(|rows| rows.num_rows() > 0));
+        terms.extend(few_rows(cx, term, transaction).await?.into_iter().filter(|rows| rows.num_rows() > 0));
         let old = table_at(cx, read, basis.view).await?;
         sources.insert(relation.id, cx.cell.ephemeral.add(Arc::new(old)));
     }
@@ -122,7 +124,7 @@ async fn changed_groups(
         return Ok(Ok([hold_rows(cx, outdated, transaction).await?, hold_rows(cx, rows, transaction).await?]));
     };
     let added = compose_after(cx, last_id, |binder| queries::added_sums(binder, (shape, sums), (table, &now.catalog), &changes))?;
-    let added = hold_rows(cx, added, transaction).await?;
+    let added = few_rows(cx, added, transaction).await?;
     if added.iter().any(|rows| rows.column(2).as_boolean().true_count() > 0) {
         return Ok(Err("a sum is or was NaN"));
     }
@@ -130,6 +132,20 @@ async fn changed_groups(
     let existing = added.iter().map(|rows| filter_record_batch(&rows.project(&own)?, rows.column(1).as_boolean()));
     let existing = existing.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?;
     Ok(Ok([added, existing]))
+}
+
+/// Runs a query over changed rows, as a row program if it can be one. DataFusion takes longer to plan such a query than a program takes to
+/// run it.
+async fn few_rows(cx: &mut WriteContext, query: Query, transaction: &mut Transaction) -> Result<Vec<RecordBatch>, SqlError> {
+    let query = PreparedQuery::new(cx, query);
+    let values = Box::pin(query.values(cx, transaction, &[], None)).await?;
+    let (catalog, mut columns, mut rows) = (cx.cell.catalog(), vec![], vec![]);
+    for (at, column) in query.columns().iter().enumerate() {
+        let ty = column.ty.sql_type(&catalog).unwrap_or(SqlType::Text);
+        columns.push((Arc::new(ty.field(&column.name, true)), RowValue::array_of(values.iter().map(|row| &row[at]), ty)?));
+    }
+    cx.engine.held_rows.push(&mut rows, batch_of(columns, values.len())?)?;
+    Ok(rows)
 }
 
 /// Deletes the rows whose ids are in the first column of `batches`, skipping NULL, and returns their number.

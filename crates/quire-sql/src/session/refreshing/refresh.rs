@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::FutureExt;
 use quire_client::View;
 use quire_node::open_sessions;
 use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDef, TableId};
@@ -16,7 +17,7 @@ use crate::dml::view_changes::writing::{Basis, ViewQuery, Way, bring_up_to_date}
 use crate::dml::write_context::WriteContext;
 use crate::names::materialized_views::query_of;
 use crate::planner::engine::Engine;
-use crate::session::background::background_session;
+use crate::session::background::{background_session, rest};
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
@@ -67,12 +68,22 @@ impl Refreshed {
     }
 }
 
+/// A session that refreshes a view. Opening one takes longer than adding a thousand changed rows. Dropping it closes it.
+pub(super) struct OwnerSession(Box<Session>);
+
+impl Drop for OwnerSession {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
 /// Makes a view equal to its query at a new snapshot. `last` is the last refresh, or the reason why there is none to build on. Returns no
-/// way if nothing has changed, and nothing at all if the view no longer refreshes itself.
+/// way if nothing has changed, and nothing at all if the view no longer refreshes itself. `idle` holds the session between refreshes.
 pub(super) async fn refresh(
     engine: &Arc<Engine>,
     (database, id): (DatabaseId, TableId),
     last: Result<Refreshed, &'static str>,
+    idle: &mut Option<OwnerSession>,
 ) -> Result<Option<(Refreshed, Option<Way>)>, SqlError> {
     let client = &engine.client;
     let taken = client.snapshot().await.map_err(client_error)?;
@@ -92,24 +103,32 @@ pub(super) async fn refresh(
     let Some(name) = newest.catalog.databases.get(&database).map(|database| database.name.clone()) else { return Ok(None) };
     let view = engine.databases.view(database, &newest)?;
     let Some(table) = view.catalog.tables.get(&id).filter(|_| is_wanted(&view)).cloned() else { return Ok(None) };
+    // The catalog has the owner and the settings that the session was opened with.
+    let has_same_catalog = last.as_ref().is_ok_and(|last| Arc::ptr_eq(&last.view.catalog, &view.catalog));
+    idle.take_if(|session| !has_same_catalog || session.0.is_to_end().now_or_never().is_some());
     let last = match last {
-        Ok(last)
-            if Arc::ptr_eq(&last.view.catalog, &view.catalog) && last.mark == RowsMark::of(&view, id) && last.has_same_input(&view) =>
-        {
+        Ok(last) if has_same_catalog && last.mark == RowsMark::of(&view, id) && last.has_same_input(&view) => {
             return Ok(Some((Refreshed { view, ..last }, None)));
         }
         last => last,
     };
     let owner = view.catalog.access.name_of(view.catalog.owner_of(RightsTarget::Relation(id)));
-    let mut session = background_session(engine, &name, &owner, APPLICATION).await?;
-    let is_to_end = session.is_to_end();
+    let mut session = match idle.take() {
+        Some(session) => session,
+        None => OwnerSession(Box::new(background_session(engine, &name, &owner, APPLICATION).await?)),
+    };
+    let is_to_end = session.0.is_to_end();
     let last = last.as_ref().map(|last| (last, &purged)).map_err(|reason| *reason);
     let done = tokio::select! {
         biased;
         error = is_to_end => Err(error),
-        done = Box::pin(in_transaction(&mut session, &table, view, last)) => done,
+        done = Box::pin(in_transaction(&mut session.0, &table, view, last)) => done,
     };
-    session.close();
+    // Only an immutable query is refreshed from changes, and that leaves nothing behind in its session.
+    if matches!(done, Ok((_, Some(Way::Changes | Way::Groups)))) {
+        rest(&mut session.0);
+        *idle = Some(session);
+    }
     done.map(Some)
 }
 

@@ -32,6 +32,8 @@ const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 /// The longest interval for which the last refresh's snapshot is kept. Storage retains replaced segments for as long.
 const KEPT_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// The longest interval for which a view's session stays open between refreshes. An idle session takes about a megabyte.
+const IDLE_SESSION_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The most refreshes that a node runs at once, so that they leave processors and memory to the clients' statements.
 const REFRESHES_MAX: usize = 4;
 
@@ -138,15 +140,17 @@ async fn take_over(engine: &Weak<Engine>, table: TableId) -> Option<Ownership> {
 /// Refreshes a view at its interval, until the lock is lost or the view no longer refreshes itself.
 async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut ownership: Ownership, turns: &Semaphore) {
     let mut last: Result<Refreshed, &'static str> = Err("this node has not refreshed the view before");
-    let (mut failures, mut has_retried) = (0u32, false);
+    let (mut failures, mut has_retried, mut idle) = (0u32, false, None);
     while ownership.locks.confirm().await.is_ok() {
         let (Ok(turn), Some(engine)) = (turns.acquire().await, engine.upgrade()) else { return };
         let (began, at, had_basis) = (clock::now(), open_sessions::now(), last.is_ok());
         let oldest = last.as_ref().ok().map(|last| last.view.lsn).or_else(|| engine.client.known_view().map(|view| view.lsn));
         ownership.report(|state| state.held = oldest.map(|lsn| lsn.0));
-        let work = async move { Box::pin(refresh(&engine, (schedule.database, schedule.table), last)).await };
+        let work = async move { (Box::pin(refresh(&engine, (schedule.database, schedule.table), last, &mut idle)).await, idle) };
         let done = AssertUnwindSafe(threads::spawn_on_workers("refresh a view", work)).catch_unwind().await;
-        let done = done.unwrap_or_else(|_| Err(SqlError::internal("the refresh failed because of a bug; the server's log has more")));
+        let bug = |_| (Err(SqlError::internal("the refresh failed because of a bug; the server's log has more")), None);
+        let (done, session) = done.unwrap_or_else(bug);
+        idle = session.filter(|_| schedule.every <= IDLE_SESSION_INTERVAL_MAX);
         drop(turn);
         // After a failure it may be unknown whether the commit has happened.
         last = Err("the attempt before has failed");
