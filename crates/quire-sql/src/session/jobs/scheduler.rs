@@ -144,6 +144,10 @@ impl Scheduler {
                 () = stop.triggered().then(|()| clock::sleep(STOP_PATIENCE)), if is_idle => continue,
             };
             if let Err(error) = stepped {
+                // A node that stops no longer ends the schedulers of dropped extensions, which can never record their runs.
+                if stop.is_triggered() && !Installation::all(&self.node.engine.known_catalog()).contains(&self.installation) {
+                    return Ok(());
+                }
                 // A scheduler without runs loses nothing by starting again, in a new session.
                 if self.tables.session.advisory_locks.lost().is_some() || (self.started.is_empty() && self.asked.is_empty()) {
                     return Err(error);
