@@ -79,12 +79,11 @@ impl PendingWrite {
         !rows.is_empty() || !segments.is_empty()
     }
 
-    /// Stops keeping deleted rows before a rewrite, since they need not fit the new definition. Returns the write as it was.
+    /// Empties the write before a rewrite, since its rows need not fit the new definition. Returns the write as it was.
     pub(in crate::transaction) fn begin_rewrite(&mut self) -> PendingWrite {
         self.streaming.is_unfit |= !self.streaming.is_published && self.dead_rows > 0;
-        let before = self.clone();
-        self.streaming = Streaming::default();
-        before
+        let empty = PendingWrite { version: self.version, ..PendingWrite::default() };
+        std::mem::replace(self, empty)
     }
 
     fn deletes_without_identity(&self, table: &TableDef) -> bool {
