@@ -67,6 +67,9 @@ pub enum IndexMethod {
     Spgist,
     /// A Bloom filter index. Only the definition is stored.
     Bloom,
+    /// The methods of the extension `vector`. Both store the same codes.
+    Hnsw,
+    Ivfflat,
 }
 
 impl IndexMethod {

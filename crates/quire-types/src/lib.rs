@@ -103,6 +103,9 @@ pub use rights::{Grant, ObjectKind, RequiredPrivilege, Rights, RightsTarget};
 mod sequence;
 pub use sequence::{SequenceDef, SequencePosition, sequences_of};
 
+mod vector;
+pub use vector::{Metric, VectorIndex, VectorKind};
+
 mod manifest;
 pub use manifest::{ColumnStats, PageMeta, RowGroupMeta, RowIds, SegmentMeta};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 
-use crate::{Digits, Element, Figure, RangeOver, Reg, TypeId, is_range};
+use crate::{Digits, Element, Figure, RangeOver, Reg, TypeId, VectorKind, is_range};
 
 /// Metadata key on an Arrow field: the SQL type, in the form [`SqlType::name`] prints, where Arrow cannot tell.
 pub const FIELD_SQL_TYPE: &str = "quire.sql_type";
@@ -137,6 +137,8 @@ pub enum SqlType {
     Reg(Reg),
     /// The SQL type `xml`, stored as the input text.
     Xml,
+    /// A type of the extension `vector`, with its dimensions if they are declared.
+    Vector(VectorKind, Option<u32>),
 }
 
 impl SqlType {
