@@ -3,6 +3,7 @@
 #
 #     scripts/builtins.sh postgres://USER@HOST:PORT/DATABASE postgres://USER@HOST:PORT_OF_18/DATABASE
 #
+# The PostgreSQL 18 must have pgvector 0.8.1 installed.
 # quire-binder gets the types, casts, operators and functions, quire-sql the system relations and their fixed rows.
 set -euo pipefail
 
@@ -12,21 +13,27 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../crates"
 credit="# From the catalogs of PostgreSQL 15 (PostgreSQL License), written by scripts/builtins.sh."
 extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements ltree fuzzystrmatch tablefunc moddatetime)
 
-# write FILE QUERY [SETUP]: the query's rows in COPY's text format, with a header. The setup is rolled back.
+# copy URL QUERY SETUP: prints the query's rows in COPY's text format, with a header. The setup is rolled back.
+copy() {
+    psql -X -q -v ON_ERROR_STOP=1 "$1" -c "BEGIN; $3" -c "COPY ($2) TO STDOUT (HEADER, NULL '')" -c ROLLBACK
+}
+
+# write FILE QUERY [SETUP]: the rows of PostgreSQL 15.
 write() {
     local rows
-    rows=$(psql -X -q -v ON_ERROR_STOP=1 "$url" -c "BEGIN; ${3:-}" -c "COPY ($2) TO STDOUT (HEADER, NULL '')" -c ROLLBACK)
+    rows=$(copy "$url" "$2" "${3:-}")
     printf '%s\n%s\n' "$credit" "$rows" >"$1"
 }
 
 # Quire gives the types of extensions fixed oids, and their functions and operators none.
-setup="$extensions
+views="
     CREATE TEMP VIEW types AS
         SELECT *, coalesce(13979 + array_position('{citext,_citext,hstore,_hstore}', typname::text),
-                           13999 + array_position('{ltree,_ltree,lquery,_lquery,ltxtquery,_ltxtquery}', typname::text), oid::int) AS id
+                           13999 + array_position('{ltree,_ltree,lquery,_lquery,ltxtquery,_ltxtquery}', typname::text),
+                           14009 + array_position('{vector,_vector,halfvec,_halfvec,sparsevec,_sparsevec}', typname::text), oid::int) AS id
         FROM pg_type
         WHERE oid < 10000 AND typtype <> 'c' AND typelem NOT IN (SELECT oid FROM pg_type WHERE typtype = 'c')
-           OR typname ~ '^_?(citext|hstore|ltree|lquery|ltxtquery)$';
+           OR typname ~ '^_?(citext|hstore|ltree|lquery|ltxtquery|vector|halfvec|sparsevec)$';
     CREATE FUNCTION pg_temp.names(types oid[]) RETURNS text
         RETURN (SELECT string_agg(typname, ',' ORDER BY n) FROM unnest(types) WITH ORDINALITY t (id, n) JOIN pg_type ON oid = id);
     CREATE FUNCTION pg_temp.name(type oid) RETURNS text RETURN pg_temp.names(ARRAY[type]);
@@ -36,23 +43,33 @@ setup="$extensions
         WHERE (pronamespace = 'pg_catalog'::regnamespace OR extname IS NOT NULL)
           AND proargtypes::oid[] || prorettype <@ ARRAY(SELECT oid FROM types WHERE typname !~ '^internal$|_handler$');"
 
-write quire-binder/src/builtins/types.tsv "
+# write_builtins FILE QUERY: the rows of PostgreSQL 15, followed by those that the extension `vector` adds to PostgreSQL 18.
+write_builtins() {
+    local out=quire-binder/src/builtins/$1 without with
+    write "$out" "$2" "$extensions $views"
+    without=$(copy "$url_of_18" "$2" "$views")
+    with=$(copy "$url_of_18" "$2" "CREATE EXTENSION vector VERSION '0.8.1'; $views")
+    grep -vxFf <(echo "$without") <<<"$with" >>"$out"
+    sed -i '1s/ (PostgreSQL License)/ and pgvector 0.8.1&/' "$out"
+}
+
+write_builtins types.tsv "
     SELECT t.id AS oid, t.typname AS name, t.typtype AS kind, t.typcategory AS category, t.typispreferred AS preferred,
            (SELECT id FROM types WHERE oid = t.typelem) AS element, (SELECT id FROM types WHERE oid = t.typarray) AS array,
            r.rngsubtype AS subtype, r.rngtypid AS range, r.rngmultitypid AS multirange
-    FROM types t LEFT JOIN pg_range r ON t.oid IN (r.rngtypid, r.rngmultitypid) ORDER BY 1" "$setup"
+    FROM types t LEFT JOIN pg_range r ON t.oid IN (r.rngtypid, r.rngmultitypid) ORDER BY 1"
 
-write quire-binder/src/builtins/casts.tsv "
+write_builtins casts.tsv "
     SELECT s.typname AS source, t.typname AS target, castcontext AS context, castmethod AS method, provolatile AS volatility
     FROM pg_cast JOIN types s ON s.oid = castsource JOIN types t ON t.oid = casttarget LEFT JOIN pg_proc p ON p.oid = castfunc
-    ORDER BY 1, 2" "$setup"
+    ORDER BY 1, 2"
 
-write quire-binder/src/builtins/operators.tsv "
+write_builtins operators.tsv "
     SELECT oprname AS name, pg_temp.names(ARRAY[oprleft, oprright]) AS operands, pg_temp.name(oprresult) AS result,
            proname AS function, CASE WHEN extname IS NULL THEN o.oid END AS oid
-    FROM pg_operator o JOIN functions f ON f.oid = oprcode ORDER BY 1, 2" "$setup"
+    FROM pg_operator o JOIN functions f ON f.oid = oprcode ORDER BY 1, 2"
 
-write quire-binder/src/builtins/functions.tsv "
+write_builtins functions.tsv "
     SELECT proname AS name, pg_temp.names(proargtypes) AS arguments, pg_temp.name(prorettype) AS result,
            concat(CASE WHEN aggkind IN ('o', 'h') THEN aggkind ELSE prokind END, provolatile,
                   CASE WHEN proisstrict THEN '!' END, CASE WHEN proretset THEN '*' END) AS flags,
@@ -62,7 +79,7 @@ write quire-binder/src/builtins/functions.tsv "
            (SELECT string_agg(name || ':' || pg_temp.name(type), ',')
             FROM unnest(proargnames, proargmodes, proallargtypes) a (name, mode, type) WHERE mode IN ('o', 'b', 't')) AS columns,
            extname AS extension, CASE WHEN extname IS NULL THEN f.oid END AS oid
-    FROM functions f LEFT JOIN pg_aggregate ON aggfnoid = f.oid ORDER BY 1, 2" "$setup"
+    FROM functions f LEFT JOIN pg_aggregate ON aggfnoid = f.oid ORDER BY 1, 2"
 
 # rows CATALOG CONDITION: its rows without rights and parse trees, which Quire does not have. A regproc is written as its oid.
 rows() {

@@ -1,13 +1,15 @@
 //! The parameters of PostgreSQL's extensions and procedural languages. Their names have a dot, as those of a client's own parameters do.
 
-/// The prefixes of the parameters of the extensions of PostgreSQL 15 to 18. The parameters that Quire implements are in the table of
-/// [`super::parameters`].
+/// The prefixes of the parameters of the extensions of PostgreSQL 15 to 18, and of pgvector. The parameters that Quire implements are in
+/// the table of [`super::parameters`].
 const PREFIXES: &[&str] = &[
     "auth_delay.",
     "auto_explain.",
     "basebackup_to_shell.",
     "basic_archive.",
+    "hnsw.",
     "isn.weak",
+    "ivfflat.",
     "passwordcheck.",
     "pg_prewarm.",
     "pg_stat_statements.",

@@ -2,6 +2,7 @@
 
 use std::any::TypeId;
 
+use quire_types::VectorKind;
 use sqlparser::ast::{
     BinaryOperator, CastKind, CheckConstraint, ColumnOption, Expr, GeneratedAs, GeneratedExpressionMode, Ident, UnaryOperator, Value,
 };
@@ -94,6 +95,8 @@ macro_rules! dialect {
                 // sqlparser calls this after each operand, so parsing a long text can be cancelled here.
                 match quire_kit::cancel::check() {
                     Ok(()) if is_at_local(parser) => Some(Ok(POSTGRES.prec_value(Precedence::AtTz))),
+                    // sqlparser takes `<=>` for MySQL's comparison.
+                    Ok(()) if parser.peek_token_ref().token == Token::Spaceship => Some(Ok(POSTGRES.prec_value(Precedence::PgOther))),
                     Ok(()) => POSTGRES.get_next_precedence(parser),
                     Err(cancelled) => Some(Err(ParserError::ParserError(cancelled.to_string()))),
                 }
@@ -239,11 +242,18 @@ fn uninherited_check(parser: &mut Parser) -> Option<ColumnOption> {
     Some(ColumnOption::Check(CheckConstraint { name: None, expr, enforced }))
 }
 
-/// Parses a constant prefixed by its type, such as `mood 'ok'` or `pg_catalog.int4 '1'`. sqlparser accepts only standard type names there.
+/// Parses a constant prefixed by its type, such as `mood 'ok'`, `pg_catalog.int4 '1'` or `vector(1) '[1]'`. sqlparser accepts only
+/// standard type names there.
 fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let Token::Word(word) = &parser.peek_token_ref().token else { return None };
     let is_qualified = parser.peek_nth_token_ref(1).token == Token::Period;
-    let has_constant = matches!(parser.peek_nth_token_ref(if is_qualified { 3 } else { 1 }).token, Token::SingleQuotedString(_));
+    let after_name = if is_qualified { 3 } else { 1 };
+    let token = |ahead: usize| &parser.peek_nth_token_ref(ahead).token;
+    let has_dimensions = *token(after_name) == Token::LParen
+        && matches!(token(after_name + 1), Token::Number(..))
+        && *token(after_name + 2) == Token::RParen
+        && matches!(token(after_name - 1), Token::Word(name) if VectorKind::named(&name.value.to_ascii_lowercase()).is_some());
+    let has_constant = matches!(token(if has_dimensions { after_name + 3 } else { after_name }), Token::SingleQuotedString(_));
     (has_constant && (is_qualified || word.keyword == Keyword::NoKeyword)).then(|| {
         let (data_type, expr) = (parser.parse_data_type()?, Box::new(Expr::Value(parser.parse_value()?)));
         Ok(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, array: false, format: None })

@@ -12,6 +12,12 @@ use quire_types::function_properties::Properties;
 use crate::Type;
 use crate::tree::{CastContext, Volatility};
 
+/// The name of pgvector's extension. Unlike the functions of other extensions, its functions exist only in a database that has created it.
+pub const VECTOR: &str = "vector";
+
+/// The functions of [`VECTOR`] whose names DataFusion also has, for arrays.
+pub const VECTOR_NAMES_FOR_ARRAYS: [&str; 2] = ["cosine_distance", "inner_product"];
+
 /// A built-in type, as a row of `pg_type` describes it.
 #[derive(Debug)]
 pub struct TypeInfo {
@@ -161,7 +167,11 @@ pub fn function(name: &str, arguments: &[Type]) -> Option<&'static Signature> {
 
 /// Returns all built-in operators, sorted by name.
 pub fn operators() -> &'static [Operator] {
-    static ALL: LazyLock<Vec<Operator>> = LazyLock::new(|| rows(include_str!("operators.tsv")).map(read_operator).collect());
+    static ALL: LazyLock<Vec<Operator>> = LazyLock::new(|| {
+        let mut all: Vec<_> = rows(include_str!("operators.tsv")).map(read_operator).collect();
+        all.sort_by_key(|operator| operator.name);
+        all
+    });
     &ALL
 }
 

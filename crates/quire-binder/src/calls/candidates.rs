@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId};
 
 use super::{Arguments, QualifiedName};
-use crate::builtins::{self, Signature};
+use crate::builtins::{self, Signature, VECTOR};
 use crate::names::schemas;
 use crate::tree::{Constant, DefinitionRef, Expr, Function};
 use crate::{Binder, Type};
@@ -85,7 +85,8 @@ impl Binder<'_> {
         let (is_shared, given) = (overloads.iter().any(|signature| signature.extension.is_none()), args.types());
         for signature in overloads.iter().filter(|signature| self.is_in_schema(signature, name)) {
             let is_extra = signature.oid == 0 && signature.extension.and_then(|name| self.catalog.extension(name)).is_none();
-            if is_extra && among == FunctionSet::Defined || is_shared && self.lacks_types(signature, &given) {
+            let needs_types = is_shared || signature.extension == Some(VECTOR);
+            if is_extra && among == FunctionSet::Defined || needs_types && self.lacks_types(signature, &given) {
                 continue;
             }
             if signature.is_later && self.is_datafusion_form(name, args) {
@@ -184,9 +185,15 @@ impl Binder<'_> {
         }
     }
 
-    /// Whether a function takes a type of an extension that is not installed, and that no given argument has.
+    /// Whether a function takes a type of an extension that is not installed, and that no given argument has. The functions of
+    /// `vector` that take none of its types need the extension too, except in a stored definition.
     pub(super) fn lacks_types(&self, signature: &Signature, given: &[Type]) -> bool {
-        let is_absent = |ty: &Type| !given.contains(ty) && ty.extension().is_some_and(|name| self.catalog.extension(name).is_none());
+        let is_absent = |ty: &Type| {
+            !given.iter().any(|given| given.is(*ty)) && ty.extension().is_some_and(|name| self.catalog.extension(name).is_none())
+        };
+        if signature.extension == Some(VECTOR) && signature.arguments.iter().all(|ty| ty.vector_kind().is_none()) {
+            return !self.options.is_stored && self.catalog.extension(VECTOR).is_none();
+        }
         signature.extension.is_some() && signature.arguments.iter().any(is_absent)
     }
 }

@@ -207,7 +207,8 @@ impl Binder<'_> {
 
     /// Resolves a call to a DataFusion function whose name PostgreSQL does not have.
     fn foreign_call(&mut self, name: &QualifiedName, args: &Arguments) -> Result<Option<ResolvedCall>> {
-        let is_known = !self.options.is_stored && !name.is_shared_with_datafusion() && !builtins::functions_named(&name.name).is_empty();
+        let is_shared = name.is_shared_with_datafusion() || builtins::VECTOR_NAMES_FOR_ARRAYS.contains(&name.name.as_str());
+        let is_known = !self.options.is_stored && !is_shared && !builtins::functions_named(&name.name).is_empty();
         if is_known || !name.may_be_builtin() || !args.names.is_empty() || args.is_variadic {
             return Ok(None);
         }

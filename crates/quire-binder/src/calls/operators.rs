@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 
 use super::selection::Mismatch;
-use crate::builtins::{self, Operator};
+use crate::builtins::{self, Operator, VECTOR};
 use crate::tree::CastContext::Implicit;
 use crate::tree::{Constant, Expr, ExprKind, Position, Quantifier};
 use crate::{Binder, Result, SqlError, Type};
@@ -83,6 +83,7 @@ impl Binder<'_> {
             [Type::UNKNOWN, known] | [known, Type::UNKNOWN] => builtins::operator(name, &[known.base(self.catalog); 2]),
             _ => builtins::operator(name, given),
         };
+        let exact = exact.filter(|operator| operator.function.extension != Some(VECTOR) || !self.lacks_types(operator.function, given));
         let operator = exact.map_or_else(|| self.best_operator(name, given), Ok);
         let operator = operator.map_err(|mismatch| at.locate(self.no_operator(name, given, mismatch)))?;
         self.depend_on_extension(operator.function);

@@ -284,7 +284,7 @@ impl<'a> Printer<'a> {
             return ty.full_name(self.catalog, self.env.search_path());
         }
         match (ty.definition(self.catalog), ty.element(self.catalog), ty.sql_type(self.catalog)) {
-            _ if ty.extension().is_some() => ty.name(self.catalog),
+            _ if ty.extension().is_some() => ty.unqualified_name(self.catalog),
             _ if ty.is_builtin() => ty.full_name(self.catalog, &[]),
             (Some(def), ..) => self.name(&def.stable_name()),
             (_, Some(element), _) => self.type_name(element) + "[]",

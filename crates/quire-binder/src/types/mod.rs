@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock};
 
 pub(crate) use lookup::TypeName;
 pub use modifiers::IntervalField;
-use quire_types::{Catalog, ColumnDef, Figure, FunctionType, RangeOver, Reg, SqlType, TypeDef, TypeId, TypeKind};
+use quire_types::{Catalog, ColumnDef, Figure, FunctionType, RangeOver, Reg, SqlType, TypeDef, TypeId, TypeKind, VectorKind};
 
-use crate::builtins::{type_info, type_named};
+use crate::builtins::{VECTOR, type_info, type_named};
 
 /// A PostgreSQL type with its modifier, such as `numeric(15, 2)`. The modifier of an array applies to its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,6 +40,7 @@ constants! {
     REGOPER 2203 REGOPERATOR 2204 REGCLASS 2205 REGTYPE 2206 RECORD 2249 CSTRING 2275 VOID 2278 TRIGGER 2279 INTERNAL 2281 UUID 2950
     TXID_SNAPSHOT 2970 PG_LSN 3220 TSVECTOR 3614 TSQUERY 3615 REGCONFIG 3734 REGDICTIONARY 3769 JSONB 3802 JSONPATH 4072
     REGNAMESPACE 4089 REGROLE 4096 REGCOLLATION 4191 PG_SNAPSHOT 5038 XID8 5069 CITEXT 13980 HSTORE 13982
+    VECTOR 14010 HALFVEC 14012 SPARSEVEC 14014
 
     ANY 2276 ANYARRAY 2277 ANYELEMENT 2283 ANYNONARRAY 2776 ANYENUM 3500 ANYRANGE 3831 ANYMULTIRANGE 4537 ANYCOMPATIBLE 5077
     ANYCOMPATIBLEARRAY 5078 ANYCOMPATIBLENONARRAY 5079 ANYCOMPATIBLERANGE 5080 ANYCOMPATIBLEMULTIRANGE 4538
@@ -105,12 +106,26 @@ impl Type {
             SqlType::Char(length) => Type::BPCHAR.with_length(length),
             SqlType::Bit(Some(length)) => Type::BIT.with_length(length),
             SqlType::Varbit(Some(length)) => Type::VARBIT.with_length(length),
+            SqlType::Vector(kind, dimensions) => Type::of_vectors(kind).with_modifier(dimensions.map_or(-1, |count| count as i32)),
             SqlType::Enum(id) | SqlType::Composite(id) | SqlType::Range(RangeOver::User { range: id, .. }) => Type::new(id.0),
             SqlType::Multirange(RangeOver::User { range, .. }) => Type::new(range.multirange().0),
             // Only `void` has no arrays, and its values are texts.
             SqlType::Array(element) => Type::of(element.ty()).array_of_scalar().unwrap_or(Type::TEXT_ARRAY),
             _ => STORAGE_TYPES.iter().find(|(_, known)| *known == held).expect("the table has all other types").0,
         }
+    }
+
+    fn of_vectors(kind: VectorKind) -> Type {
+        match kind {
+            VectorKind::Single => Type::VECTOR,
+            VectorKind::Half => Type::HALFVEC,
+            VectorKind::Sparse => Type::SPARSEVEC,
+        }
+    }
+
+    /// Returns which of `vector`, `halfvec` and `sparsevec` the type is, if any.
+    pub fn vector_kind(self) -> Option<VectorKind> {
+        VectorKind::ALL.into_iter().find(|kind| self.is(Type::of_vectors(*kind)))
     }
 
     /// Returns the declared type of a value: the domain if there is one, and otherwise the type for the storage type.
@@ -166,6 +181,7 @@ impl Type {
             Type::BPCHAR => self.length().map_or(SqlType::Text, SqlType::Char),
             Type::BIT => SqlType::Bit(self.length()),
             Type::VARBIT => SqlType::Varbit(self.length()),
+            _ if let Some(kind) = self.vector_kind() => SqlType::Vector(kind, self.dimensions()),
             Type::XID | Type::XID8 | Type::CID => SqlType::Int8,
             Type::REGOPER | Type::REGOPERATOR | Type::REGCOLLATION => SqlType::Oid,
             // Some columns of the system catalogs are of type `anyarray`.
@@ -287,6 +303,7 @@ impl Type {
         let name = type_info(self.oid).filter(|_| self.oid >= Type::CITEXT.oid)?.name;
         Some(match name.trim_start_matches('_') {
             "lquery" | "ltxtquery" => "ltree",
+            "halfvec" | "sparsevec" => VECTOR,
             own => own,
         })
     }

@@ -75,6 +75,11 @@ impl Type {
         }
     }
 
+    /// Returns the dimensions `n` of a `vector(n)`, `halfvec(n)` or `sparsevec(n)` type.
+    pub fn dimensions(self) -> Option<u32> {
+        self.vector_kind().and(u32::try_from(self.modifier).ok())
+    }
+
     /// Returns this time, timestamp or interval type with the given number of fractional digits of a second.
     pub fn with_second_digits(self, digits: u8) -> Type {
         let fields = if self.is(Type::INTERVAL) { self.modifier & ALL_FIELDS << 16 } else { 0 };
@@ -130,6 +135,15 @@ impl Type {
         };
         match (self.plain(), numbers) {
             (_, []) => Ok(self),
+            _ if let Some(kind) = self.vector_kind() => match (numbers, kind.dimensions_max()) {
+                (&[count], _) if i32::try_from(count).is_err() => {
+                    Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{count}\" is out of range for type integer")))
+                }
+                (&[count], _) if count < 1 => invalid(format!("dimensions for type {name} must be at least 1")),
+                (&[count], max) if count > i64::from(max) => invalid(format!("dimensions for type {name} cannot exceed {max}")),
+                (&[count], _) => Ok(self.with_modifier(count as i32)),
+                _ => invalid("invalid type modifier".into()),
+            },
             (Type::VARCHAR, &[length]) => with_length(name, length, CHARACTERS_MAX),
             (Type::BPCHAR, &[length]) => with_length("char", length, CHARACTERS_MAX),
             (Type::BIT | Type::VARBIT, &[length]) => with_length(name, length, 8 * CHARACTERS_MAX),

@@ -22,6 +22,11 @@ impl Type {
         self.spelled(catalog, Some(path), true)
     }
 
+    /// Returns the type's name with its modifier and without schema, such as `vector(3)[]`.
+    pub(crate) fn unqualified_name(self, catalog: &Catalog) -> String {
+        self.spelled(catalog, None, true)
+    }
+
     /// Returns the type's schema, unless that is `pg_catalog`, and its name as in `pg_type`.
     pub fn catalog_name(self, catalog: &Catalog) -> (Option<SchemaId>, String) {
         let element = self.element(catalog);
@@ -49,6 +54,9 @@ impl Type {
     fn spelled(self, catalog: &Catalog, path: Option<&[String]>, is_exact: bool) -> String {
         if let Some(element) = self.element(catalog).filter(|element| element.array(catalog) == Some(self)) {
             return element.spelled(catalog, path, is_exact) + "[]";
+        }
+        if let Some(dimensions) = self.dimensions() {
+            return format!("{}({dimensions})", self.plain().spelled(catalog, path, is_exact));
         }
         let Some((schema, name)) = self.schema_and_name(catalog) else { return self.builtin_name(is_exact) };
         let is_hidden = path.is_some_and(|path| Type::find(catalog, path, None, name) != Some(self));

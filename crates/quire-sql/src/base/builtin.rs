@@ -1,5 +1,6 @@
 //! Names and ids of the built-in database, owner, schemas and extensions.
 
+pub(crate) use quire_binder::builtins::VECTOR;
 pub(crate) use quire_binder::names::{TEMP_ALIAS, TEMP_SCHEMA};
 use quire_types::{RoleId, SchemaId};
 
@@ -52,7 +53,7 @@ pub(crate) struct Extension {
 }
 
 /// All built-in extensions. Add new ones at the end, since their oids follow from their positions.
-pub(crate) const EXTENSIONS: [Extension; 16] = [
+pub(crate) const EXTENSIONS: [Extension; 17] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
     Extension { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
@@ -73,6 +74,7 @@ pub(crate) const EXTENSIONS: [Extension; 16] = [
     Extension { name: "tablefunc", version: "1.0", comment: "functions that manipulate whole tables, including crosstab" },
     Extension { name: MODDATETIME, version: "1.0", comment: "functions for tracking last modification time" },
     Extension { name: PG_CRON, version: "1.6", comment: "Job scheduler for PostgreSQL" },
+    Extension { name: VECTOR, version: "0.8.1", comment: "vector data type and ivfflat and hnsw access methods" },
 ];
 
 pub(crate) fn extension(name: &str) -> Option<&'static Extension> {

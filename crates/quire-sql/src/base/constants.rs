@@ -87,8 +87,9 @@ pub(crate) fn of_value(value: &ArrayRef, held: SqlType, catalog: &Arc<Catalog>) 
         DataType::Int64 => Constant::Integer(value.as_primitive::<Int64Type>().value(0)),
         DataType::Utf8View => Constant::Text(value.as_string_view().value(0).into()),
         arrow => {
-            // Only the Arrow type tells which representation a numeric has.
-            let written = SqlType::of_arrow(arrow).filter(|ty| ty.element() != Some(SqlType::Text)).unwrap_or(held);
+            // Only the Arrow type tells which representation a numeric has. It does not tell a vector from a `bytea`.
+            let is_vector = matches!(held.element().unwrap_or(held), SqlType::Vector(..));
+            let written = SqlType::of_arrow(arrow).filter(|ty| !is_vector && ty.element() != Some(SqlType::Text)).unwrap_or(held);
             let mut text = vec![];
             quire_values::write_text(value, 0, written, &mut text);
             Constant::Text(String::from_utf8_lossy(&text).into())

@@ -3,11 +3,11 @@
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
-use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, TriggerChange, TypeId};
+use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, SchemaId, TriggerChange, TypeId};
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
-use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PG_CRON, PLPGSQL, extension};
+use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PG_CRON, PLPGSQL, VECTOR, extension};
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::UsedObject;
@@ -47,6 +47,7 @@ pub(crate) fn change_extension(
             let path = cx.search_path();
             let schema = cx.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
             cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
+            check_type_names(name, schema, transaction.catalog())?;
             transaction.change(ALTER, CatalogChange::Extension { database, name: name.clone(), was, now: Some(schema) })?;
         }
     }
@@ -88,8 +89,23 @@ fn create_extension(
     cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
     let path = cx.search_path();
     let schema = cx.resolver(transaction, &path).target_schema(schema.map(fold).as_deref())?;
+    check_type_names(&name, schema.id, transaction.catalog())?;
     transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(schema.id) })?;
     Ok(done)
+}
+
+/// Fails with 42710 if a type of the extension `vector` would hide a user's type or a relation's row type in a schema. Released versions
+/// accept that for the other extensions.
+fn check_type_names(extension: &str, schema: SchemaId, catalog: &Catalog) -> Result<(), SqlError> {
+    let is_taken = |name: &String| {
+        catalog.types.named(schema, name).is_some()
+            || catalog.table_by_name(schema, name).is_some()
+            || catalog.view_by_name(schema, name).is_some()
+    };
+    match extension_types::of_extension(extension).into_iter().map(|ty| ty.name()).find(is_taken) {
+        Some(name) if extension == VECTOR => Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))),
+        _ => Ok(()),
+    }
 }
 
 pub(crate) async fn drop_extensions(

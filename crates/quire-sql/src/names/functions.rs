@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field};
 use quire_binder::Type;
-use quire_binder::builtins::{Signature, functions_named, type_info};
+use quire_binder::builtins::{Signature, VECTOR, functions_named, type_info};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_syntax::identifiers::{fold, split};
@@ -220,7 +220,9 @@ pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) ->
     let is_builtin = |(schema, name): &(Option<String>, String)| {
         let takes =
             |known: &Signature| !known.is_later && routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len());
-        schema.as_deref().is_none_or(|schema| schema == "pg_catalog") && functions_named(name).iter().any(takes)
+        let exists = |known: &Signature| known.extension != Some(VECTOR) || resolver.catalog.extension(VECTOR).is_some();
+        schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
+            && functions_named(name).iter().any(|known| takes(known) && exists(known))
     };
     if split(&routine.name).as_ref().is_ok_and(is_builtin) {
         return SqlError::unsupported(format!("a {kind} that is built in, in this statement"));

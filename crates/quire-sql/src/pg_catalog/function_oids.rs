@@ -8,7 +8,7 @@ use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::postgres::fixed_rows;
 
 /// The I/O functions that `pg_type` names for the types of extensions. Some drivers choose their codecs by these names.
-const OF_EXTENSIONS: [&str; 20] = [
+const OF_EXTENSIONS: [&str; 35] = [
     "citextin",
     "citextout",
     "citextrecv",
@@ -29,6 +29,21 @@ const OF_EXTENSIONS: [&str; 20] = [
     "ltxtq_out",
     "ltxtq_recv",
     "ltxtq_send",
+    "vector_in",
+    "vector_out",
+    "vector_recv",
+    "vector_send",
+    "vector_typmod_in",
+    "halfvec_in",
+    "halfvec_out",
+    "halfvec_recv",
+    "halfvec_send",
+    "halfvec_typmod_in",
+    "sparsevec_in",
+    "sparsevec_out",
+    "sparsevec_recv",
+    "sparsevec_send",
+    "sparsevec_typmod_in",
 ];
 /// The oid of the first I/O function of the extensions' types. The others follow consecutively.
 const FIRST_OF_EXTENSIONS: i64 = 13_984;

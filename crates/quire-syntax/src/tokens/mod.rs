@@ -152,7 +152,30 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
         kept += 1;
     }
     tokens.truncate(kept);
-    Ok(tokens)
+    Ok(join_l1_distances(tokens))
+}
+
+/// Joins the characters of each operator `<+>`, which the tokenizer cuts apart.
+pub(crate) fn join_l1_distances(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let is_cut = |parts: &[TokenWithSpan]| {
+        matches!(parts, [.., less, plus, greater]
+            if matches!((&less.token, &plus.token, &greater.token), (Token::Lt, Token::Plus, Token::Gt))
+                && (less.span.end, plus.span.end) == (plus.span.start, greater.span.start))
+    };
+    if !tokens.windows(3).any(is_cut) {
+        return tokens;
+    }
+    let mut out = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        out.push(token);
+        if is_cut(&out) {
+            let first = out.len() - 3;
+            let span = out[first].span.union(&out[first + 2].span);
+            out.truncate(first);
+            out.push(at(span, Token::CustomBinaryOperator("<+>".into())));
+        }
+    }
+    out
 }
 
 /// Splits trailing `+` and `-` signs off custom operators, as PostgreSQL's lexer does.
@@ -216,6 +239,21 @@ pub(crate) fn check(sql: &str, expected: &str) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use sqlparser::ast::{BinaryOperator, Expr};
+    use sqlparser::parser::Parser;
+
+    use crate::dialect::PgDialect;
+
+    #[test]
+    fn distances_bind_tighter_than_comparisons() {
+        for symbol in ["<->", "<#>", "<=>", "<+>", "<~>", "<%>"] {
+            let tokens = super::tokens(&format!("1 > a{symbol}b + c")).unwrap();
+            let parsed = Parser::new(&PgDialect).with_tokens_with_locations(tokens).parse_expr().unwrap();
+            let Expr::BinaryOp { op: BinaryOperator::Gt, right, .. } = parsed else { panic!("{symbol} is outermost") };
+            assert!(matches!(*right, Expr::BinaryOp { ref op, .. } if op.to_string() == symbol), "{symbol}");
+        }
+    }
+
     #[test]
     fn strings_on_one_line_are_not_joined() {
         assert_eq!(super::tokens("SELECT 'a' 'b'").unwrap_err().code, quire_error::sqlstate::SYNTAX_ERROR);

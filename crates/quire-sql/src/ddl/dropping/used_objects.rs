@@ -166,14 +166,19 @@ fn casts_to(sql: &str, name: &str) -> bool {
         [keyword, ty, Token::RParen | Token::LBracket] => is_word(keyword, "as") && is_word(ty, name),
         _ => false,
     };
-    sql.contains(name) && tokens(sql).windows(3).any(is_cast)
+    let has_dimensions =
+        |tokens: &[Token]| matches!(tokens, [keyword, ty, Token::LParen, Token::Number(..)] if is_word(keyword, "as") && is_word(ty, name));
+    let tokens = if sql.contains(name) { tokens(sql) } else { vec![] };
+    tokens.windows(3).any(is_cast) || tokens.windows(4).any(has_dimensions)
 }
 
-/// Whether a stored text calls a function that only an extension has.
+/// Whether a stored text calls a function that only an extension has, or has one of the operators that `vector` adds to `bit`.
 fn calls_extension(sql: &str, extension: &str) -> bool {
     let is_its = |name: &str| {
         let overloads = builtins::functions_named(name);
-        !overloads.is_empty() && overloads.iter().all(|function| function.extension == Some(extension))
+        !overloads.is_empty()
+            && overloads.iter().all(|function| function.extension == Some(extension))
+            && !builtins::VECTOR_NAMES_FOR_ARRAYS.contains(&name)
     };
     let tokens = tokens(sql);
     // The name of a user's function follows the function's id and a period.
@@ -181,7 +186,8 @@ fn calls_extension(sql: &str, extension: &str) -> bool {
         matches!(&tokens[at..], [Token::Word(name), Token::LParen, ..] if is_its(&name.value))
             && tokens[..at].last() != Some(&Token::Period)
     };
-    (0..tokens.len()).any(is_call)
+    let is_distance = |token: &Token| matches!(token, Token::CustomBinaryOperator(symbol) if symbol == "<~>" || symbol == "<%>");
+    (0..tokens.len()).any(is_call) || extension == builtins::VECTOR && tokens.iter().any(is_distance)
 }
 
 /// Orders types for dropping: each type before the types that it uses, and multiranges, which are dropped with their ranges, last.

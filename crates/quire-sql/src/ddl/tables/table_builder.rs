@@ -688,6 +688,7 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Tid => 20,
         SqlType::Tsvector => 18,
         SqlType::Tsquery => 19,
+        SqlType::Vector(..) => quire_values::oid_of(ty).into(),
         SqlType::Oid | SqlType::Reg(_) => 1,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => 2,
         SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Figure(_) => {

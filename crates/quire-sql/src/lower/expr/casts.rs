@@ -79,8 +79,8 @@ impl Lowering<'_> {
 
     fn cast_call(&self, name: &str, value: Value, ty: Type) -> Result<Value> {
         let field = self.field_of(ty)?;
-        let is_immutable =
-            [value.ty, ty].iter().all(|ty| ty.is_number() || matches!(ty.plain(), Type::TEXT | Type::VARCHAR | Type::BPCHAR));
+        let is_immutable = [value.ty, ty].iter().any(|ty| ty.vector_kind().is_some())
+            || [value.ty, ty].iter().all(|ty| ty.is_number() || matches!(ty.plain(), Type::TEXT | Type::VARCHAR | Type::BPCHAR));
         let call = pinned(name, vec![value, Value::text(sql_type_of(&field).name())], ty, field);
         Ok(if is_immutable { self.folded(call) } else { call })
     }
@@ -109,6 +109,7 @@ fn has_same_values(from: SqlType, to: SqlType) -> bool {
         (SqlType::Oid | SqlType::Reg(_), SqlType::Oid | SqlType::Reg(_) | SqlType::Int8) => true,
         (_, SqlType::Text | SqlType::Varchar(None) | SqlType::Citext) if from.is_read_as_text() => true,
         (_, SqlType::Bit(None) | SqlType::Varbit(None)) => from.is_bits(),
+        (SqlType::Vector(from, _), SqlType::Vector(to, None)) => from == to,
         _ => from == to,
     }
 }

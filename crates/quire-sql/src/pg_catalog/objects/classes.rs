@@ -219,7 +219,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
         row.extend(Row::from([("attstorage", text("p")), ("attalign", text("i")), ("attbyval", truth(true))]));
     }
     if extension_types::extension_of(ty).is_some() {
-        row.extend(Row::from([("attstorage", text("x")), ("attalign", text("i")), ("attbyval", truth(false))]));
+        row.extend(Row::from([("attstorage", text(extension_types::storage(ty))), ("attalign", text("i")), ("attbyval", truth(false))]));
     }
     if let SqlType::Composite(_) = ty.element().unwrap_or(ty) {
         row.extend(Row::from([("attstorage", text("x")), ("attalign", text("d")), ("attbyval", truth(false))]));

@@ -7,6 +7,7 @@ use quire_binder::stored::Site;
 use quire_types::{Catalog, ColumnDef, DomainDef, SqlType, TypeDef};
 
 use crate::lower::shown_expressions::{self, Node};
+use crate::names::extension_types;
 use crate::names::user_types::domain_default;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -51,6 +52,9 @@ pub(super) fn type_row(seen: &VisibleCatalog<'_>, ty: &TypeDef, domain: &DomainD
         ("typtypmod", int(if domain.over.is_some() { -1 } else { quire_values::typmod(domain.ty) })),
         ("typnotnull", truth(domain.not_null)),
     ]);
+    if extension_types::extension_of(domain.ty).is_some() {
+        row.insert("typstorage", text(extension_types::storage(domain.ty)));
+    }
     if let Some(default) = &domain.default {
         row.insert("typdefault", text(shown_expressions::shown(seen.cell, Site::Default("", base_of(domain)), default, false)));
         row.insert("typdefaultbin", Node::DomainDefault.of(ty.id.0, 0));

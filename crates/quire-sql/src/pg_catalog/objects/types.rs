@@ -42,12 +42,15 @@ fn of_extension(seen: &VisibleCatalog<'_>, ty: SqlType, schema: SchemaId) -> [Ro
         ("typoutput", function("out")),
         ("typreceive", function("recv")),
         ("typsend", function("send")),
-        ("typstorage", text("x")),
+        ("typstorage", text(extension_types::storage(ty))),
         ("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 })),
     ]);
+    let reads_modifier = if matches!(ty, SqlType::Vector(..)) { function("typmod_in") } else { text("-") };
     let def = TypeDef { id: TypeId(quire_values::oid_of(ty)), schema, name, kind: TypeKind::Enum(vec![]) };
     let (mut row, mut arrays) = (row(seen, &def), array_row(seen.catalog, &def));
     row.extend(of_type);
+    row.insert("typmodin", reads_modifier.clone());
+    arrays.insert("typmodin", reads_modifier);
     arrays.insert("typcollation", oid(if is_text { DEFAULT_COLLATION } else { 0 }));
     [row, arrays]
 }
