@@ -140,6 +140,11 @@ const TABLE: &[(&str, &[Property])] = &[
     // Arrays and documents
     ("array_position array_remove json_extract_path_text jsonb_extract_path jsonb_extract_path_text jsonb_set", &[Cheap]),
     ("json_array_length jsonb_array_length", &[FailsOnAnyArgument]),
+    // Vectors. Most of these kernels fail if the dimensions differ.
+    ("quire_cosine_distance quire_hamming_distance quire_inner_product quire_jaccard_distance quire_l1_distance quire_l2_distance \
+      quire_l2_squared_distance quire_negative_inner_product quire_spherical_distance quire_subvector quire_vector_add \
+      quire_vector_multiply quire_vector_subtract quire_vector_with_modifier", &[FailsOnAnyArgument]),
+    ("binary_quantize l2_norm l2_normalize subvector vector_norm", &[Cheap]),
     // Aggregates
     ("count min max bool_and bool_or", &[IgnoresOrder]),
     // Casts, and the keys and bounds of comparisons

@@ -34,6 +34,7 @@ pub use aggregates::*;
 mod ranges;
 pub use ranges::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS, RANGE_CONTAINS, RANGE_OVERLAPS, range_constructor, range_edges, range_key};
 mod extensions;
+pub(crate) mod vectors;
 
 mod geometry;
 mod server_values;
@@ -60,6 +61,7 @@ impl Default for Functions {
                 .into_iter()
                 .chain(aggregates::regression::udafs())
                 .chain(aggregates::bits::aggregates())
+                .chain(vectors::udafs())
                 .chain([
                     every,
                     aggregates::array_agg::array_agg(),
@@ -117,6 +119,7 @@ fn scalar_functions() -> Vec<ScalarUDF> {
         geometry::udfs(),
         server_values::udfs(),
         extensions::udfs(),
+        vectors::udfs(),
     ]
     .concat();
     all.extend(ranges::operators());

@@ -3,7 +3,7 @@
 use quire_types::SqlType::{self, Bool, Char, Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
 use quire_types::TypeId;
 use quire_values::exact::{RoundingMode, nearest_float};
-use quire_values::{LazyTimeContext, RowValue, Style, characters, json};
+use quire_values::{LazyTimeContext, RowValue, Style, characters, json, vectors};
 
 use super::datetime;
 use super::form::{ScalarForm, unary};
@@ -46,6 +46,9 @@ pub(super) fn cast(from: SqlType, to: SqlType, time_context: LazyTimeContext<'_>
         (Bool, Int4) => unary(|value| Some(RowValue::Int(value.is_true().into()))),
         (Int4, Bool) => unary(|value| Some(RowValue::Bool(value.as_int()? != 0))),
         (Json, Jsonb) => from_text(to, time_context),
+        (SqlType::Vector(kind, _), SqlType::Vector(wanted, Some(declared))) if kind == wanted => {
+            unary(move |value| (vectors::dimensions(kind, value.as_bytes()?) == declared).then(|| value.clone()))
+        }
         _ => datetime::cast(from, to, time_context),
     }
 }

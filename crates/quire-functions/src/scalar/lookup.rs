@@ -4,12 +4,15 @@ use quire_types::SqlType;
 use quire_values::LazyTimeContext;
 
 use super::form::{MakeForm, ScalarForm};
-use super::{arrays, casts, datetime, documents, numbers, ranges, strings};
+use super::{arrays, casts, datetime, documents, numbers, ranges, strings, vectors};
 
 /// Returns the built-in functions that have single-row implementations: a blank-separated list of names, with the constructor of the
 /// implementation.
 pub fn function_forms() -> impl Iterator<Item = (&'static str, MakeForm)> {
-    [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS].into_iter().flatten().copied()
+    [numbers::FUNCTIONS, arrays::FUNCTIONS, strings::FUNCTIONS, datetime::FUNCTIONS, documents::FUNCTIONS, vectors::FUNCTIONS]
+        .into_iter()
+        .flatten()
+        .copied()
 }
 
 impl ScalarForm {
@@ -17,6 +20,7 @@ impl ScalarForm {
     /// instead.
     pub fn of_operator(name: &str, operands: &[SqlType], result: SqlType, time_context: LazyTimeContext<'_>) -> Option<ScalarForm> {
         numbers::operator(name, operands, result)
+            .or_else(|| vectors::operator(name, operands))
             .or_else(|| arrays::operator(name, operands, result))
             .or_else(|| ranges::operator(name, operands))
             .or_else(|| strings::operator(name, operands, result, time_context))

@@ -14,6 +14,7 @@ mod casts;
 mod datetime;
 mod numbers;
 mod ranges;
+mod vectors;
 
 mod strings;
 pub use strings::joined_texts;

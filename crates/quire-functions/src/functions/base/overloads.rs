@@ -77,6 +77,8 @@ pub(crate) enum Kind {
     /// A multirange over any type.
     Multirange,
     Macaddr8,
+    /// A `vector`, `halfvec` or `sparsevec` of any dimensions.
+    Vector,
     /// A parameter of any type, which the overload receives unchanged.
     Any,
     /// An array of any type.
@@ -116,7 +118,7 @@ impl Kind {
             Kind::Macaddr8 => SqlType::Macaddr8,
             Kind::Exact => SqlType::NUMERIC,
             Kind::Of(ty) => ty,
-            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Any | Kind::Array => return None,
+            Kind::Numeric | Kind::Range | Kind::Multirange | Kind::Vector | Kind::Any | Kind::Array => return None,
         })
     }
 
@@ -136,6 +138,7 @@ impl Kind {
             Kind::Bits | Kind::Varbits => given.is_bits(),
             Kind::Range => matches!(given, SqlType::Range(_)),
             Kind::Multirange => matches!(given, SqlType::Multirange(_)),
+            Kind::Vector => matches!(given, SqlType::Vector(..)),
             _ => self.sql() == Some(given),
         })
     }

@@ -36,6 +36,7 @@ pub(super) enum Aggregation {
     Count,
     Sum,
     IntervalSum,
+    VectorSum,
     Extreme,
     /// The aggregate is computed as `all(array_agg(each(arguments)))`, where the scalar functions `each` and `all` are optional.
     Gathered {
@@ -102,6 +103,7 @@ impl Lowering<'_> {
             Aggregation::Count => self.count_aggregate(input),
             Aggregation::Sum => self.sum_aggregate(input),
             Aggregation::IntervalSum => self.interval_sum(input),
+            Aggregation::VectorSum => self.vector_sum(input),
             Aggregation::Extreme if aggregate.call.args.len() > 1 => self.collated_extreme(input),
             Aggregation::Extreme => self.min_or_max(input),
             Aggregation::Gathered { each, all } => self.gathering_aggregate(input, each, all),
@@ -211,6 +213,18 @@ impl Lowering<'_> {
         }
         totals.push(total(count_udaf(), &addend)?);
         self.kernel(INTERVAL_AVERAGE, totals, aggregate.ty)
+    }
+
+    /// Lowers `sum` or `avg` of vectors. With DISTINCT or ORDER BY, the vectors are collected first and added up in their order.
+    fn vector_sum(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, distinct, order, .. } = input.aggregate;
+        let (name, value) = (call.function.name(), self.aggregated_value(input, &call.args[0])?);
+        if *distinct || !order.is_empty() {
+            let vectors = self.gathered(input, value)?;
+            return self.kernel(&format!("quire_{name}_of_vectors"), vec![vectors], *ty);
+        }
+        let kind = if ty.is(Type::HALFVEC) { "halfvec" } else { "vector" };
+        input.call(self.aggregate_named(&format!("quire_{name}_{kind}"))?, vec![value], false, vec![])
     }
 
     fn min_or_max(&mut self, input: &mut Input) -> Result<Value> {

@@ -10,14 +10,18 @@ use crate::lower::value::pinned;
 use crate::lower::{Lowering, Value};
 use crate::postgres::builtin_types;
 
-/// Lowers `pg_column_size` for the types whose size follows from the value: those of a fixed length, and strings with their header of four
-/// bytes. For other types it is refused when a row needs the size, because that would describe PostgreSQL's formats and not Quire's.
+/// Lowers `pg_column_size` for the types whose size follows from the value: those of a fixed length, and strings and vectors with their
+/// headers. For other types it is refused when a row needs the size, because that would describe PostgreSQL's formats and not Quire's.
 pub(super) fn column_size(lowering: &mut Lowering<'_>, _: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
     let value = args.remove(0);
     let base = value.ty.base(&lowering.catalog).plain();
     let length = if base.is_enum(&lowering.catalog) { 4 } else { builtin_types::by_oid(i64::from(base.oid)).map_or(-1, |info| info.len) };
     if length > 0 {
         return lowering.template(&format!("CASE WHEN $1 IS NOT NULL THEN {length} END"), vec![value], ty);
+    }
+    if [Type::VECTOR, Type::HALFVEC, Type::SPARSEVEC].into_iter().any(|vector| base.is(vector)) {
+        let sent = lowering.kernel("quire_vector_send", vec![value], Type::BYTEA)?;
+        return lowering.template("octet_length($1) + 4", vec![sent], ty);
     }
     if ![Type::TEXT, Type::VARCHAR, Type::BPCHAR, Type::BYTEA, Type::JSON].into_iter().any(|string| base.is(string)) {
         let refused = Value::text(format!("the function pg_column_size({})", base.name(&lowering.catalog)));

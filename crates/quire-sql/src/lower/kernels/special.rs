@@ -8,7 +8,7 @@ use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field};
 use datafusion::common::ScalarValue;
 use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::logical_expr::{Expr, when};
-use quire_binder::tree::Constant;
+use quire_binder::tree::{CastContext, Constant};
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, TypedCall, range_constructor};
@@ -103,6 +103,13 @@ pub(super) fn ignoring_case(this: &mut Lowering<'_>, name: &str, args: Vec<Value
         _ => "$3, 'i' || $4",
     };
     this.template(&format!("{name}($1::text, $2::text, {rest})"), args, ty)
+}
+
+/// Lowers a cast function that returns a vector. Its arguments are the value, a type modifier, and whether the cast is explicit.
+pub(super) fn vector_cast(this: &mut Lowering<'_>, _: &str, mut args: Vec<Value>, ty: Type) -> Result<Value> {
+    let vector = this.cast(args.remove(0), ty, CastContext::Explicit)?;
+    args.insert(0, vector);
+    this.kernel("quire_vector_with_modifier", args, ty)
 }
 
 /// Lowers `pg_collation_for` of a value that has the collation of its type. The binder has replaced all other calls.
