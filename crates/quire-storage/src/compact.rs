@@ -297,8 +297,11 @@ impl Compactor {
             let worker = attempts.next_worker().await;
             let (start, is_local, (def, deleted)) = (clock::now(), worker.is_local(), self.current(begun)?);
             let (inputs, is_recluster) = (begun.job.inputs().to_vec(), matches!(begun.job, Job::Recluster(_)));
-            let job = MergeJob { def, inputs, deleted, term: self.replica.term(), new: new.cloned(), is_recluster };
+            let job = MergeJob { def: def.clone(), inputs, deleted, term: self.replica.term(), new: new.cloned(), is_recluster };
             if let Some(stored) = attempts.run(worker, Work::Merge(job)).await? {
+                if let Job::Index(_) = begun.job {
+                    self.tables.lock().entry(begun.table).or_default().footers.note_indexed(&def, &stored.outputs);
+                }
                 return self.swap(begun, stored, start).await.map(|()| is_local);
             }
         }

@@ -107,6 +107,9 @@ fn of_index(method: IndexMethod, name: &str) -> Option<Values> {
         (IndexMethod::Brin, "pages_per_range") => Values::Integer(1, 131_072),
         (IndexMethod::Bloom, "length") => Values::Integer(1, 4096),
         (IndexMethod::Bloom, _) if is_column() => Values::Integer(1, 4095),
+        (IndexMethod::Hnsw, "m") => Values::Integer(2, 100),
+        (IndexMethod::Hnsw, "ef_construction") => Values::Integer(4, 1000),
+        (IndexMethod::Ivfflat, "lists") => Values::Integer(1, 32_768),
         _ => return None,
     })
 }

@@ -1,6 +1,9 @@
 //! Definitions of indexes: keys, predicate, method.
 
-use crate::{ColumnId, ConstraintKind, SqlType};
+use crate::{ColumnDef, ColumnId, ConstraintKind, Metric, SqlType, TableDef, VectorIndex, VectorKind};
+
+/// The fewest dimensions for which an index stores codes. With one bit for each dimension, shorter codes estimate distances badly.
+const CODE_DIMENSIONS_MIN: u32 = 64;
 
 /// The full definition of an index: keys, predicate, access method and options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,11 +81,41 @@ impl IndexMethod {
         match self {
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin => true,
             IndexMethod::Gin | IndexMethod::Gist | IndexMethod::Spgist | IndexMethod::Bloom => false,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat => false,
         }
+    }
+
+    /// Whether the index method belongs to the extension `vector`.
+    pub fn is_for_vectors(self) -> bool {
+        matches!(self, IndexMethod::Hnsw | IndexMethod::Ivfflat)
     }
 }
 
 impl IndexForm {
+    /// Returns what the index stores codes of, or `None` if it has no codes. The codes cover all rows, whatever the predicate.
+    pub fn vector_index(&self, table: &TableDef) -> Option<VectorIndex> {
+        self.vector_key(table).filter(|index| index.dimensions >= CODE_DIMENSIONS_MIN)
+    }
+
+    /// Returns the key of an index over a column of dense vectors, or over a cast of one, if codes can estimate the index's distance.
+    pub fn vector_key(&self, table: &TableDef) -> Option<VectorIndex> {
+        let key = self.keys.first().filter(|_| self.method.is_for_vectors())?;
+        let metric = match key.class.as_deref() {
+            // The only default class is `vector_l2_ops` of `ivfflat`.
+            None | Some("vector_l2_ops" | "halfvec_l2_ops") => Metric::L2,
+            Some("vector_ip_ops" | "halfvec_ip_ops") => Metric::InnerProduct,
+            Some("vector_cosine_ops" | "halfvec_cosine_ops") => Metric::Cosine,
+            Some(_) => return None,
+        };
+        let (column, ty) = match &key.part {
+            KeyPart::Column(id) => table.column(*id).map(|column| (column, column.ty))?,
+            KeyPart::Expression { sql, ty } => (column_under_cast(table, sql)?, *ty),
+        };
+        let (SqlType::Vector(kind, declared), SqlType::Vector(_, Some(dimensions))) = (column.ty, ty) else { return None };
+        let has_codes = kind != VectorKind::Sparse && !column.is_virtual && declared.is_none_or(|declared| declared == dimensions);
+        has_codes.then_some(VectorIndex { column: column.id, kind, dimensions, metric })
+    }
+
     /// Returns the index's key columns up to the first expression key.
     pub fn leading_columns(&self) -> Vec<ColumnId> {
         let column = |key: &IndexKey| match &key.part {
@@ -155,6 +188,20 @@ impl IndexForm {
     }
 }
 
+/// Returns the column of which a stored expression is a single cast.
+fn column_under_cast<'t>(table: &'t TableDef, sql: &str) -> Option<&'t ColumnDef> {
+    let name = name_under_cast(sql)?;
+    table.columns.iter().find(|column| column.name == name)
+}
+
+/// Returns the name in a stored expression of the form `"name"::type(n)`. The binder prints stored expressions, always with quotes around
+/// a name, and prints them again when a column is renamed.
+fn name_under_cast(sql: &str) -> Option<String> {
+    let (name, ty) = sql.strip_prefix('"')?.rsplit_once("\"::")?;
+    let is_type = ty.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"()".contains(&byte));
+    (is_type && !name.replace("\"\"", "").contains('"')).then(|| name.replace("\"\"", "\""))
+}
+
 impl IndexKey {
     /// Creates an ascending index key with default options.
     pub fn new(part: KeyPart) -> IndexKey {
@@ -167,5 +214,20 @@ impl ConstraintKind {
     pub fn index(unique: bool, form: IndexForm) -> ConstraintKind {
         let says_no_more = form == IndexForm::over(&form.leading_columns());
         ConstraintKind::Index { columns: form.leading_columns(), unique, form: (!says_no_more).then(|| Box::new(form)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::name_under_cast;
+
+    #[test]
+    fn only_a_single_cast_of_a_column_has_a_name() {
+        assert_eq!(name_under_cast(r#""v"::halfvec(1536)"#).as_deref(), Some("v"));
+        assert_eq!(name_under_cast(r#""a""::b"::vector(3)"#).as_deref(), Some(r#"a"::b"#));
+        assert_eq!(name_under_cast(r#""v"::vector(3)::halfvec(3)"#), None);
+        assert_eq!(name_under_cast(r#""v" + "w"::vector(3)"#), None);
+        assert_eq!(name_under_cast(r#""v"::vector(3) + "w""#), None);
+        assert_eq!(name_under_cast(r#"l2_normalize("v")::vector(3)"#), None);
     }
 }

@@ -46,6 +46,8 @@ pub(super) fn to_wire(unique: bool, form: &t::IndexForm) -> p::FormedIndex {
         t::IndexMethod::Gist => Method::Gist,
         t::IndexMethod::Spgist => Method::Spgist,
         t::IndexMethod::Bloom => Method::Bloom,
+        t::IndexMethod::Hnsw => Method::Hnsw,
+        t::IndexMethod::Ivfflat => Method::Ivfflat,
     };
     p::FormedIndex {
         keys: form.keys.iter().map(key_to_wire).collect(),
@@ -69,6 +71,8 @@ pub(super) fn from_wire(index: p::FormedIndex) -> Result<t::ConstraintKind> {
         Method::Gist => t::IndexMethod::Gist,
         Method::Spgist => t::IndexMethod::Spgist,
         Method::Bloom => t::IndexMethod::Bloom,
+        Method::Hnsw => t::IndexMethod::Hnsw,
+        Method::Ivfflat => t::IndexMethod::Ivfflat,
     };
     let form = t::IndexForm {
         keys: index.keys.into_iter().map(key_from_wire).collect::<Result<_>>()?,

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use quire_binder::{Type, builtins};
 use quire_types::{IndexMethod, SqlType};
 
-use crate::base::builtin::{BTREE_GIST, LTREE, PG_TRGM};
+use crate::base::builtin::{BLOOM, BTREE_GIST, LTREE, PG_TRGM, VECTOR};
 use crate::postgres::{fixed_rows, relations};
 
 const TEXT: i64 = 25;
@@ -20,10 +20,21 @@ const ANY_MULTIRANGE: i64 = 4537;
 const RECORD: i64 = 2249;
 /// The oid of the access method `bloom`, which as part of an extension has no fixed oid in PostgreSQL.
 const BLOOM_METHOD: i64 = 13_969;
+const IVFFLAT_METHOD: i64 = 13_798;
+const HNSW_METHOD: i64 = 13_799;
+const BIT: i64 = 1560;
 const TSVECTOR: i64 = 3614;
 /// The oid of the type `ltree`.
 const PATH: i64 = 14_000;
 const PATHS: i64 = 14_001;
+/// The oids of the types `vector`, `halfvec` and `sparsevec`.
+const SINGLES: i64 = 14_010;
+const HALVES: i64 = 14_012;
+const SPARSE: i64 = 14_014;
+
+/// The index access methods that extensions provide, with the names of these extensions.
+pub(crate) const METHODS_OF_EXTENSIONS: [(IndexMethod, &str); 3] =
+    [(IndexMethod::Bloom, BLOOM), (IndexMethod::Ivfflat, VECTOR), (IndexMethod::Hnsw, VECTOR)];
 
 pub(crate) struct OperatorClass {
     pub(crate) oid: i64,
@@ -37,7 +48,7 @@ static ALL: LazyLock<Vec<OperatorClass>> =
     LazyLock::new(|| read().unwrap_or_default().into_iter().chain(OF_EXTENSIONS.iter().flat_map(|(name, _)| of_extension(name))).collect());
 
 /// The operator classes of each extension: their names, access methods and input types.
-const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
+const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 4] = [
     (PG_TRGM, &[("gin_trgm_ops", IndexMethod::Gin, TEXT), ("gist_trgm_ops", IndexMethod::Gist, TEXT)]),
     (
         BTREE_GIST,
@@ -63,7 +74,7 @@ const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
             ("gist_timestamptz_ops", IndexMethod::Gist, 1184),
             ("gist_interval_ops", IndexMethod::Gist, 1186),
             ("gist_timetz_ops", IndexMethod::Gist, 1266),
-            ("gist_bit_ops", IndexMethod::Gist, 1560),
+            ("gist_bit_ops", IndexMethod::Gist, BIT),
             ("gist_vbit_ops", IndexMethod::Gist, 1562),
             ("gist_numeric_ops", IndexMethod::Gist, 1700),
             ("gist_uuid_ops", IndexMethod::Gist, 2950),
@@ -76,6 +87,35 @@ const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 3] = [
             ("ltree_ops", IndexMethod::Btree, PATH),
             ("gist_ltree_ops", IndexMethod::Gist, PATH),
             ("gist__ltree_ops", IndexMethod::Gist, PATHS),
+        ],
+    ),
+    (
+        VECTOR,
+        &[
+            ("vector_ops", IndexMethod::Btree, SINGLES),
+            ("vector_l2_ops", IndexMethod::Ivfflat, SINGLES),
+            ("vector_ip_ops", IndexMethod::Ivfflat, SINGLES),
+            ("vector_cosine_ops", IndexMethod::Ivfflat, SINGLES),
+            ("vector_l2_ops", IndexMethod::Hnsw, SINGLES),
+            ("vector_ip_ops", IndexMethod::Hnsw, SINGLES),
+            ("vector_cosine_ops", IndexMethod::Hnsw, SINGLES),
+            ("vector_l1_ops", IndexMethod::Hnsw, SINGLES),
+            ("halfvec_ops", IndexMethod::Btree, HALVES),
+            ("halfvec_l2_ops", IndexMethod::Ivfflat, HALVES),
+            ("halfvec_ip_ops", IndexMethod::Ivfflat, HALVES),
+            ("halfvec_cosine_ops", IndexMethod::Ivfflat, HALVES),
+            ("halfvec_l2_ops", IndexMethod::Hnsw, HALVES),
+            ("halfvec_ip_ops", IndexMethod::Hnsw, HALVES),
+            ("halfvec_cosine_ops", IndexMethod::Hnsw, HALVES),
+            ("halfvec_l1_ops", IndexMethod::Hnsw, HALVES),
+            ("bit_hamming_ops", IndexMethod::Ivfflat, BIT),
+            ("bit_hamming_ops", IndexMethod::Hnsw, BIT),
+            ("bit_jaccard_ops", IndexMethod::Hnsw, BIT),
+            ("sparsevec_ops", IndexMethod::Btree, SPARSE),
+            ("sparsevec_l2_ops", IndexMethod::Hnsw, SPARSE),
+            ("sparsevec_ip_ops", IndexMethod::Hnsw, SPARSE),
+            ("sparsevec_cosine_ops", IndexMethod::Hnsw, SPARSE),
+            ("sparsevec_l1_ops", IndexMethod::Hnsw, SPARSE),
         ],
     ),
 ];
@@ -99,14 +139,16 @@ pub(crate) fn of_extension(name: &str) -> Vec<OperatorClass> {
             method: method_oid(*method),
             input: *input,
             // For PostgreSQL's types, an index that names no class has PostgreSQL's own; see [`crate::ddl::indexes::index_forms::has_class`].
-            is_default: name == LTREE,
+            is_default: name == LTREE || *method == IndexMethod::Btree || (*method, *class) == (IndexMethod::Ivfflat, "vector_l2_ops"),
         })
         .collect()
 }
 
 impl OperatorClass {
     fn takes(&self, ty: SqlType) -> bool {
-        self.input == compared_as(ty) || self.input == PATHS && ty.element() == Some(SqlType::Ltree)
+        self.input == compared_as(ty)
+            || self.input == PATHS && ty.element() == Some(SqlType::Ltree)
+            || matches!(ty, SqlType::Varbit(_)) && self.input == BIT && self.extension() == Some(VECTOR)
     }
 
     /// Returns the extension that provides this operator class, if any.
@@ -176,6 +218,8 @@ pub(crate) fn method_oid(method: IndexMethod) -> i64 {
         IndexMethod::Gist => 783,
         IndexMethod::Spgist => 4000,
         IndexMethod::Bloom => BLOOM_METHOD,
+        IndexMethod::Hnsw => HNSW_METHOD,
+        IndexMethod::Ivfflat => IVFFLAT_METHOD,
     }
 }
 
@@ -189,6 +233,8 @@ pub(crate) fn method_name(method: IndexMethod) -> &'static str {
         IndexMethod::Gist => "gist",
         IndexMethod::Spgist => "spgist",
         IndexMethod::Bloom => "bloom",
+        IndexMethod::Hnsw => "hnsw",
+        IndexMethod::Ivfflat => "ivfflat",
     }
 }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quire_kit::clock;
-use quire_segment::{Footer, KeySpan, RUN_ROWS_MIN};
+use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, KeySpan, RUN_ROWS_MIN};
 use quire_types::{SegmentId, SegmentMeta, TableDef, TableId, TableView};
 
 use super::choose::{Job, is_small};
-use super::runs::{NewRuns, lacks_filters, lacks_plain_run};
+use super::runs::{NewRuns, lacks_codes, lacks_filters, lacks_plain_run};
 use super::{CompactError, Compactor, overlap};
 
 /// How long one builder has the exclusive right to build a segment's index data. A builder that takes longer only risks wasted work.
@@ -25,6 +25,9 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct SeenFooters {
     version: u64,
     segments: HashMap<SegmentId, Seen>,
+    /// The outputs of indexing jobs whose footers have not been seen yet. Codes that such a segment lacks did not fit, so another rewrite
+    /// would not add them.
+    indexed: HashSet<SegmentId>,
 }
 
 enum Seen {
@@ -37,12 +40,26 @@ impl SeenFooters {
     /// Parses some footers of the table's own segments that are new. Segments shared from another table are skipped, since a rewrite would
     /// copy them; they get their index data when a compute node asks.
     pub(super) fn look(&mut self, def: &TableDef, rows: &TableView) {
-        if self.version != def.version || self.segments.len() > 2 * rows.segments.len() {
-            *self = SeenFooters { version: def.version, segments: HashMap::new() };
+        if self.version != def.version {
+            *self = SeenFooters { version: def.version, ..SeenFooters::default() };
+        } else if self.segments.len() > 2 * rows.segments.len() {
+            let live: HashSet<SegmentId> = rows.segments.iter().map(|segment| segment.id).collect();
+            self.segments.retain(|id, _| live.contains(id));
         }
-        let own = rows.segments.iter().filter(|segment| segment.table == def.id && segment.rows >= RUN_ROWS_MIN);
+        let rows_min = if CodeRun::wanted(def, CODE_ROWS_MIN).is_empty() { RUN_ROWS_MIN } else { CODE_ROWS_MIN };
+        let own = rows.segments.iter().filter(|segment| segment.table == def.id && segment.rows >= rows_min);
         let unseen: Vec<_> = own.filter(|segment| !self.segments.contains_key(&segment.id)).take(FOOTERS_MAX).collect();
-        self.segments.extend(unseen.into_iter().map(|segment| (segment.id, Seen::of(def, segment))));
+        for segment in unseen {
+            let is_indexed = self.indexed.remove(&segment.id);
+            self.segments.insert(segment.id, Seen::of(def, segment, is_indexed));
+        }
+    }
+
+    /// Notes the segments that an indexing job has written under a definition of the table.
+    pub(super) fn note_indexed(&mut self, def: &TableDef, outputs: &[SegmentMeta]) {
+        if self.version == def.version {
+            self.indexed.extend(outputs.iter().filter(|output| !CodeRun::wanted(def, output.rows).is_empty()).map(|output| output.id));
+        }
     }
 
     /// Returns the segments that a rewrite would complete.
@@ -62,7 +79,7 @@ impl SeenFooters {
 }
 
 impl Seen {
-    fn of(def: &TableDef, segment: &SegmentMeta) -> Seen {
+    fn of(def: &TableDef, segment: &SegmentMeta, is_indexed: bool) -> Seen {
         let footer = match Footer::parse(segment) {
             Ok(footer) => footer,
             Err(error) => {
@@ -73,7 +90,9 @@ impl Seen {
         let order: Vec<_> =
             def.clustering.iter().copied().filter(|id| def.is_clustered() && segment.column_ordinal(*id).is_some()).collect();
         let span = footer.key_span().filter(|span| span.columns == order);
-        match !order.is_empty() && span.is_none() || lacks_plain_run(def, segment, &footer) || lacks_filters(def, segment, &footer) {
+        let lacks_keys = segment.rows >= RUN_ROWS_MIN
+            && (!order.is_empty() && span.is_none() || lacks_plain_run(def, segment, &footer) || lacks_filters(def, segment, &footer));
+        match lacks_keys || !is_indexed && lacks_codes(def, segment, &footer) {
             true => Seen::Incomplete,
             false => Seen::Complete(span.cloned()),
         }

@@ -4,7 +4,7 @@
 
 use arrow::array::ArrayRef;
 use bytes::Bytes;
-use quire_segment::{EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError, are_dense};
+use quire_segment::{CodeRun, EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError, are_dense};
 use quire_types::{ColumnId, Datum, ROW_ID_COLUMN, SegmentMeta, SqlType, TableDef};
 
 /// The index runs (an index's sorted keys) that a compute node has built for a segment, because they need SQL evaluation.
@@ -18,6 +18,12 @@ pub(crate) struct NewRuns {
 /// Whether a segment lacks the sorted keys of an index over bare columns, which a storage node can build itself.
 pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
     PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none())
+}
+
+/// Whether a segment lacks the codes of a vector index. A segment from before the index's column was added needs none.
+pub(super) fn lacks_codes(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+    let is_lacking = |run: &CodeRun| segment.column_ordinal(run.index.column).is_some() && footer.run(segment, run.id).is_none();
+    CodeRun::wanted(def, segment.rows).iter().any(is_lacking)
 }
 
 /// Whether a segment was written without Bloom filters, and has an index whose bounds cannot stand in for one.
@@ -62,7 +68,9 @@ pub(super) fn computed_runs(
 /// Whether the keys of one of the table's indexes may need SQL evaluation on a compute node. A text may get a collation from its domain or
 /// its database.
 fn may_compute(def: &TableDef) -> bool {
-    PlainRun::of_indexes(def).any(|run| run.is_none_or(|run| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text())))
+    let has_keys = |ordinal: u32| def.constraints[ordinal as usize].kind.index_form().is_none_or(|form| !form.method.is_for_vectors());
+    let has_text = |run: PlainRun| run.columns.iter().any(|(column, _)| column.ty.is_read_as_text());
+    def.indexes().zip(PlainRun::of_indexes(def)).any(|((ordinal, ..), run)| has_keys(ordinal) && run.is_none_or(has_text))
 }
 
 /// Builds the runs that have a key column which was added after the rows were written, and which the encoder therefore does not know.

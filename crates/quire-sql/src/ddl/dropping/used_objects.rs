@@ -10,7 +10,7 @@ use quire_types::{
 };
 use sqlparser::tokenizer::{Token, Tokenizer};
 
-use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST};
+use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST, VECTOR};
 use crate::ddl::indexes::index_forms::type_of;
 use crate::names::function_calls::calls;
 use crate::names::functions::makes_ranges;
@@ -89,6 +89,7 @@ impl UsedObject<'_> {
         let UsedObject::Extension(name) = self else { return false };
         match (&key.class, method) {
             (_, IndexMethod::Bloom) => name == BLOOM,
+            (_, IndexMethod::Hnsw | IndexMethod::Ivfflat) => name == VECTOR,
             (Some(class), _) => class_named(method_oid(method), class, ty).is_some_and(|(class, _)| class.extension() == Some(name)),
             (None, IndexMethod::Gin) => name == BTREE_GIN && default_class(method_oid(method), ty).is_none(),
             (None, IndexMethod::Gist) => name == BTREE_GIST && default_class(method_oid(method), ty).is_none(),

@@ -1,7 +1,7 @@
-//! Checks that the keys of an index have operator classes.
+//! Checks that the keys of an index have operator classes, and that vectors have dimensions.
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_types::{Catalog, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, VectorKind};
 
 use crate::SqlError;
 use crate::base::builtin::{BTREE_GIN, BTREE_GIST};
@@ -28,7 +28,28 @@ fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &
             Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("operator class \"{class}\" does not accept data type {}", ty.name())))
         }
         None if !has_class(method, ty, catalog) => Err(no_class(&ty.name(), method_name(method))),
-        _ => Ok(()),
+        _ => check_dimensions(method, ty),
+    }
+}
+
+/// Checks that the key of an `hnsw` or `ivfflat` index declares its dimensions, and has no more than pgvector allows.
+pub(super) fn check_dimensions(method: IndexMethod, ty: SqlType) -> Result<(), SqlError> {
+    let name = method_name(method);
+    let (dimensions, most) = match ty {
+        _ if !method.is_for_vectors() => return Ok(()),
+        SqlType::Vector(VectorKind::Single, dimensions) => (dimensions, 2000),
+        SqlType::Vector(VectorKind::Half, dimensions) => (dimensions, 4000),
+        SqlType::Vector(VectorKind::Sparse, dimensions) => (dimensions, VectorKind::Sparse.dimensions_max()),
+        SqlType::Bit(length) => (length, 64_000),
+        _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("type not supported for {name} index"))),
+    };
+    match dimensions {
+        None => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "column does not have dimensions")),
+        Some(dimensions) if dimensions > most => {
+            let message = format!("column cannot have more than {most} dimensions for {name} index");
+            Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
+        }
+        Some(_) => Ok(()),
     }
 }
 
@@ -43,6 +64,7 @@ pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> 
             IndexMethod::Gist => is_there(BTREE_GIST) && has_default(IndexMethod::Btree),
             IndexMethod::Bloom => matches!(ty, SqlType::Int4 | SqlType::Text | SqlType::Varchar(_)),
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin | IndexMethod::Spgist => false,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat => false,
         }
 }
 

@@ -1,5 +1,6 @@
 //! The WITH (…) clause of an index: PostgreSQL's storage parameters. They have no effect in Quire, but the system catalogs report them.
 
+use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
@@ -7,6 +8,10 @@ use quire_types::IndexMethod;
 use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
+
+/// pgvector's defaults of the parameters `m` and `ef_construction` of an `hnsw` index.
+const M_DEFAULT: f64 = 16.0;
+const EF_CONSTRUCTION_DEFAULT: f64 = 64.0;
 
 /// Validates the storage parameters of CREATE INDEX, and returns their names and values as written.
 pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(String, String)>, SqlError> {
@@ -21,7 +26,14 @@ pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(S
         })
     };
     let options = with.iter().map(option).collect::<Result<Vec<_>, SqlError>>()?;
-    storage_parameters::check(Owner::Index(method), &options).map(|()| options)
+    storage_parameters::check(Owner::Index(method), &options)?;
+    let number = |name: &str| options.iter().find(|(given, _)| given == name)?.1.trim().parse().ok().map(f64::round_ties_even);
+    // pgvector checks this when it builds an index, and so not in ALTER INDEX.
+    if method == IndexMethod::Hnsw && number("ef_construction").unwrap_or(EF_CONSTRUCTION_DEFAULT) < 2.0 * number("m").unwrap_or(M_DEFAULT)
+    {
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ef_construction must be greater than or equal to 2 * m"));
+    }
+    Ok(options)
 }
 
 /// Converts the parameters of ALTER … SET (…) to names and values. A parameter without a value is `true`.

@@ -17,11 +17,10 @@ use quire_values::terms::Scheme;
 use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
 
 use crate::SqlError;
-use crate::base::builtin::BLOOM;
 use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_keys, foreign_keys_onto, remove_constraint};
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::indexes::concurrent_index::catch_up_with_writers;
-use crate::ddl::indexes::index_forms::{has_class, no_class, type_of};
+use crate::ddl::indexes::index_forms::{check_dimensions, has_class, no_class, type_of};
 use crate::ddl::indexes::index_options::{index_options, named_values};
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::altered_definition::Alteration;
@@ -37,7 +36,7 @@ use crate::names::dependencies;
 use crate::names::inherited::constraint_below;
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
-use crate::postgres::operator_classes::{OperatorClass, class_named, default_class, method_name, method_oid};
+use crate::postgres::operator_classes::{METHODS_OF_EXTENSIONS, OperatorClass, class_named, default_class, method_name, method_oid};
 use crate::transaction::state::Transaction;
 
 /// The most columns that an index may have, as in PostgreSQL.
@@ -91,12 +90,13 @@ pub(crate) async fn create_index(
         let message = format!("access method \"{method}\" makes no search of this kind faster yet: the index is only a definition");
         cx.notice("NOTICE", sqlstate::FEATURE_NOT_SUPPORTED, message);
     }
+    let rows_min = if form.method.is_for_vectors() { quire_segment::CODE_ROWS_MIN } else { quire_segment::RUN_ROWS_MIN };
     alteration.builder.index(name, create.unique, form);
     let work = if create.concurrently { Work::CreateIndexConcurrently } else { Work::CreateIndex };
     let rows = cx.cell.get().view.tables.get(&table.id).map_or(0, |rows| rows.row_count());
     let _shown = cx.cell.show_progress(Progress::new(work, Some(table.id), rows));
     finish_alteration(cx, alteration, transaction).await?;
-    if rows >= quire_segment::RUN_ROWS_MIN {
+    if rows >= rows_min {
         cx.engine.source.runs.missed(table.id);
     }
     if create.concurrently && create.unique {
@@ -272,6 +272,12 @@ fn bare(name: &ObjectName) -> Result<String, SqlError> {
 pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusion) -> Result<(), SqlError> {
     let form = declared_index_form(&exclusion.index, builder)?;
     let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
+    if let (true, [key], [operator]) = (form.method.is_for_vectors(), form.keys.as_slice(), form.excluded.as_slice()) {
+        let (ty, family) = (type_of(&builder.def, key).name(), key.class.as_deref().unwrap_or("vector_l2_ops"));
+        let message = format!("operator {operator}({ty},{ty}) is not a member of operator family \"{family}\"");
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message)
+            .with_detail("The exclusion operator must be related to the index operator class for the constraint."));
+    }
     check_operators(&builder.def, &form)?;
     builder.constraint_index(exclusion.name.as_ref().map(fold), false, exclusion.deferrable, form);
     Ok(())
@@ -280,7 +286,9 @@ pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusio
 /// Whether queries can use an index to find rows. Any other index is only a definition.
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
     let is_searched = |key: &IndexKey| Scheme::of(quire_table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
-    form.method.is_ordered() || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
+    form.method.is_ordered()
+        || form.vector_key(table).is_some()
+        || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
 }
 
 /// Validates a CREATE INDEX statement and builds the definition of its index.
@@ -297,8 +305,10 @@ fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Resu
         "gin" => IndexMethod::Gin,
         "gist" => IndexMethod::Gist,
         "spgist" => IndexMethod::Spgist,
-        BLOOM if builder.resolver.catalog.extension(BLOOM).is_some() => IndexMethod::Bloom,
-        _ => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{method}\" does not exist"))),
+        other => match METHODS_OF_EXTENSIONS.into_iter().find(|(known, _)| method_name(*known) == other) {
+            Some((known, extension)) if builder.resolver.catalog.extension(extension).is_some() => known,
+            _ => return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("access method \"{method}\" does not exist"))),
+        },
     };
     let lacks = |what: &str| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("access method \"{method}\" does not support {what}"));
     if known != IndexMethod::Btree {
@@ -309,7 +319,7 @@ fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Resu
             return Err(lacks("included columns"));
         }
     }
-    if matches!(known, IndexMethod::Hash | IndexMethod::Spgist) && create.columns.len() > 1 {
+    if matches!(known, IndexMethod::Hash | IndexMethod::Spgist | IndexMethod::Hnsw | IndexMethod::Ivfflat) && create.columns.len() > 1 {
         return Err(lacks("multicolumn indexes"));
     }
     if create.columns.len() + create.include.len() > INDEX_COLUMNS_MAX {
@@ -331,6 +341,7 @@ fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Resu
         if known != IndexMethod::Btree && options.nulls_first.is_some() {
             return Err(lacks("NULLS FIRST/LAST options"));
         }
+        check_dimensions(known, type_of(&builder.def, &key))?;
         keys.push(key);
     }
     let included = create.include.iter().map(|ident| column_named(ident, &builder.def).map(|c| c.id)).collect::<Result<Vec<_>, _>>()?;

@@ -7,7 +7,7 @@ use arrow::datatypes::Int64Type;
 use datafusion::common::DataFusionError;
 use quire_client::View;
 use quire_error::sqlstate;
-use quire_segment::{Footer, RUN_ROWS_MIN, RunId};
+use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, RunId};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_table::permits::Permit;
@@ -18,7 +18,7 @@ use crate::pg_catalog::functions::udf::{argument, text_of};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::server::may_read_all_stats;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
-use crate::planner::indexes::index_forms::run_forms;
+use crate::planner::indexes::index_forms::{lacks_codes, run_forms};
 use crate::postgres::oids::database_of_oid;
 use crate::transaction::scope::ScopeCell;
 
@@ -33,7 +33,10 @@ pub(super) fn total_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<
         Some(RelationRef::Index(id, ordinal)) => {
             let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
             let forms = forms_of(seen, table)?;
-            run_bytes(seen, table, &|run| forms.iter().any(|form| form.id == run && form.ordinal as usize == ordinal)).map(Some)
+            let codes = table.constraints.get(ordinal).and_then(|index| CodeRun::of(table, index.kind.index_form()?));
+            let own = forms.iter().filter(|form| form.ordinal as usize == ordinal).map(|form| form.id);
+            let runs: Vec<RunId> = own.chain(codes.map(|codes| codes.id)).collect();
+            run_bytes(seen, table, &|run| runs.contains(&run)).map(Some)
         }
         Some(_) => Ok(Some(0)),
         None => Ok(system_relation(oid).map(|_| 0)),
@@ -69,7 +72,7 @@ pub(super) fn unindexed_rows(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Opti
     let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
     let (forms, mut waiting) = (forms_of(seen, table)?, 0);
     each_footer(seen, table, &mut |segment, footer| {
-        if !lacking(&forms, segment, footer).is_empty() {
+        if !lacking(&forms, segment, footer).is_empty() || lacks_codes(table, segment, footer) {
             seen.cell.source().runs.missed(id);
             waiting += segment.rows.cast_signed();
         }
@@ -84,7 +87,7 @@ fn forms_of(seen: &VisibleCatalog<'_>, table: &TableDef) -> Result<Forms, SqlErr
 
 /// Visits the footer of each of a table's segments, unless the table is too small to have index data.
 fn each_footer(seen: &VisibleCatalog<'_>, table: &TableDef, visit: &mut dyn FnMut(&SegmentMeta, &Footer)) -> Result<(), SqlError> {
-    if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < RUN_ROWS_MIN) {
+    if seen.view.tables.get(&table.id).is_none_or(|rows| rows.segments.rows() < CODE_ROWS_MIN) {
         return Ok(());
     }
     let source = seen.cell.source();

@@ -7,11 +7,11 @@ use quire_binder::tree::{Body, HiddenColumn, Query, Relation, Source, walk};
 use quire_settings::postgres_version::PostgresVersion;
 use quire_types::text_search::{Template, UNACCENT};
 use quire_types::{
-    AttributeDef, Catalog, Collation, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, IndexMethod, SqlType, TableDef,
-    TableId, TextObjectKind, TypeId, TypeKind, ViewDef,
+    AttributeDef, Catalog, Collation, ColumnId, ConstraintKind, FunctionBody, FunctionType, Generated, SqlType, TableDef, TableId,
+    TextObjectKind, TypeId, TypeKind, ViewDef,
 };
 
-use crate::base::builtin::{BLOOM, CRON_DUMPED, CRON_OTHERS, EXTENSIONS as EXTENSIONS_BUILT_IN, PG_CRON};
+use crate::base::builtin::{CRON_DUMPED, CRON_OTHERS, EXTENSIONS as EXTENSIONS_BUILT_IN, PG_CRON};
 use crate::names::dependencies::relations_named;
 use crate::names::extension_types;
 use crate::names::functions::{makes_ranges, value_type};
@@ -27,7 +27,7 @@ use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::postgres::oids::{
     composite_class_oid, constraint_oid, default_oid, domain_not_null_oid, extension_oid, index_oid, not_null_oid, rule_oid,
 };
-use crate::postgres::operator_classes::method_oid;
+use crate::postgres::operator_classes::{METHODS_OF_EXTENSIONS, method_oid};
 
 /// The oid of `pg_class`, which marks an object as a relation in `pg_depend`.
 const CLASSES: i64 = 1259;
@@ -224,8 +224,8 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         rows.extend(needed.into_iter().map(|thing| row(text_object(object.kind(), object.oid), thing, "n")));
     }
     rows.extend(members_of_pg_cron(catalog).into_iter().map(|thing| row(thing, extension(PG_CRON), "e")));
-    if catalog.extension(BLOOM).is_some() {
-        rows.push(row((ACCESS_METHODS, method_oid(IndexMethod::Bloom), 0), extension(BLOOM), "e"));
+    for (method, name) in METHODS_OF_EXTENSIONS.into_iter().filter(|(_, name)| catalog.extension(name).is_some()) {
+        rows.push(row((ACCESS_METHODS, method_oid(method), 0), extension(name), "e"));
     }
     rows
 }

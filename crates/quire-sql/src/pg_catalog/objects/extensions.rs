@@ -3,10 +3,10 @@
 use datafusion::common::ScalarValue;
 use quire_types::{Catalog, IndexMethod, SchemaId};
 
-use crate::base::builtin::{BLOOM, CRON_DUMPED, EXTENSIONS, Extension, OWNER, PG_CATALOG, PG_CRON, PLPGSQL};
+use crate::base::builtin::{CRON_DUMPED, EXTENSIONS, Extension, OWNER, PG_CATALOG, PG_CRON, PLPGSQL};
 use crate::pg_catalog::rows::{Row, count, oid, oids, text, texts, truth};
 use crate::postgres::oids::extension_oid;
-use crate::postgres::operator_classes::{OperatorClass, method_name, method_oid, of_extension};
+use crate::postgres::operator_classes::{METHODS_OF_EXTENSIONS, OperatorClass, method_name, method_oid, of_extension};
 
 /// The oid of the catalog `pg_extension`.
 const PG_EXTENSION: i64 = 3079;
@@ -53,11 +53,10 @@ pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
 
 /// Returns the `pg_am` rows that installed extensions add.
 pub(crate) fn access_methods(catalog: &Catalog) -> Vec<Row> {
-    let bloom = IndexMethod::Bloom;
-    let row = || {
-        Row::from([("oid", oid(method_oid(bloom))), ("amhandler", text("-")), ("amname", text(method_name(bloom))), ("amtype", text("i"))])
+    let row = |(own, _): (IndexMethod, &str)| {
+        Row::from([("oid", oid(method_oid(own))), ("amhandler", text("-")), ("amname", text(method_name(own))), ("amtype", text("i"))])
     };
-    catalog.extension(BLOOM).map(|_| row()).into_iter().collect()
+    METHODS_OF_EXTENSIONS.into_iter().filter(|(_, name)| catalog.extension(name).is_some()).map(row).collect()
 }
 
 /// Returns the `pg_opclass` rows that installed extensions add.

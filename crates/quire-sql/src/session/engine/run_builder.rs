@@ -15,7 +15,7 @@ use quire_client::{StorageClient, View};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
-use quire_segment::{PlainRun, RUN_ROWS_MIN};
+use quire_segment::{CODE_ROWS_MIN, PlainRun, RUN_ROWS_MIN};
 use quire_settings::named_role::NamedRole;
 use quire_settings::settings::Settings;
 use quire_table::indexes::index_settings::SettingValues;
@@ -25,7 +25,7 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 
 use crate::base::errors::client_error;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
-use crate::planner::indexes::index_forms::{IndexScopes, OpenIndexScope, all_indexes};
+use crate::planner::indexes::index_forms::{IndexScopes, OpenIndexScope, all_indexes, lacks_codes};
 use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
@@ -82,7 +82,8 @@ async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
     let view = if missed.is_empty() { engine.client.known_view() } else { engine.newest_view().await.ok() };
     let Some(view) = view else { return };
     tables.retain(|table, _| view.tables.contains_key(table));
-    let large: Vec<TableId> = view.tables.iter().filter(|(_, rows)| rows.segments.rows() >= RUN_ROWS_MIN).map(|(id, _)| *id).collect();
+    let rows_min = |id: &TableId| if missed.contains(id) { CODE_ROWS_MIN } else { RUN_ROWS_MIN };
+    let large: Vec<TableId> = view.tables.iter().filter(|(id, rows)| rows.segments.rows() >= rows_min(id)).map(|(id, _)| *id).collect();
     for id in large {
         let (Some(table), Some(rows), is_missed) = (view.catalog.tables.get(&id), view.tables.get(&id), missed.contains(&id)) else {
             continue;
@@ -106,7 +107,7 @@ async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
 }
 
 fn has_computed_index(catalog: &Catalog, table: &TableDef) -> bool {
-    all_indexes(catalog, table).iter().any(|(_, index)| PlainRun::of(table, index).is_none())
+    all_indexes(catalog, table).iter().any(|(_, index)| !index.method.is_for_vectors() && PlainRun::of(table, index).is_none())
 }
 
 fn failed(table: &TableDef, error: &SqlError, before: Option<Progress>) -> Progress {
@@ -147,8 +148,9 @@ impl Job {
         let (start, count) = (clock::now(), rows.segments.len());
         for segment in rows.segments.iter().cycle().skip(random::u64() as usize % count.max(1)).take(count) {
             let is_own = segment.table == table.id;
-            let mut lacking = lacking(&forms, segment, &*self.engine.source.footer(segment).map_err(read_error)?);
-            let lacks_plain = lacking.extract_if(.., |form| !form.id.is_computed()).count() > 0;
+            let footer = self.engine.source.footer(segment).map_err(read_error)?;
+            let mut lacking = lacking(&forms, segment, &footer);
+            let lacks_plain = lacking.extract_if(.., |form| !form.id.is_computed()).count() > 0 || lacks_codes(table, segment, &footer);
             let is_wanted = if is_own { !lacking.is_empty() } else { self.is_missed && (lacks_plain || !lacking.is_empty()) };
             is_done &= !is_wanted;
             if is_wanted && client.claim_segment(table.id, segment.id).await.map_err(client_error)? {
