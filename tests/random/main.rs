@@ -10,7 +10,7 @@
 //! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
 //! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables. `other_settings`, `function_indexes`,
 //! `create_index` and `aggregate_order` draw their statements from `templates`. `serializable` runs concurrent transactions, and counts
-//! their commits.
+//! their commits. `vectors` compares with pgvector, which it installs, and is left out of the short run.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -48,6 +48,7 @@ mod text;
 mod tree;
 mod type_matrix;
 mod unevaluated;
+mod vectors;
 
 use std::time::Duration;
 
@@ -144,6 +145,17 @@ async fn create_index() -> Result<()> {
 #[tokio::test]
 async fn aggregate_order() -> Result<()> {
     aggregate_order::run(Length::of(60)?).await
+}
+
+#[tokio::test]
+async fn vectors() -> Result<()> {
+    if Length::of(vectors::CASES)?.is_short {
+        println!("skipped: pgvector is installed only for `make random-queries FAMILY=vectors`");
+        return Ok(());
+    }
+    let directory = tempfile::Builder::new().prefix("quire-pgvector-").tempdir()?;
+    let programs = postgres::install_pgvector(directory.path())?;
+    with_each_engine(async |engine| vectors::run(Length::of(vectors::CASES)?, engine, &programs).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

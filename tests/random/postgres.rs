@@ -11,6 +11,9 @@ use tempfile::TempDir;
 /// The PostgreSQL version that Quire is compared with; see `docs/guide/coming-from-postgresql.md`.
 const VERSION: &str = "15";
 
+/// The packages of conda-forge that vectors are compared with, because Debian 12 has no pgvector.
+const WITH_PGVECTOR: [&str; 2] = ["postgresql==18.6", "pgvector==0.8.1"];
+
 const PORTS_TRIED: u8 = 3;
 
 pub(crate) struct Postgres {
@@ -23,7 +26,11 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// Starts a temporary PostgreSQL server with an empty database.
     pub(crate) fn start() -> Result<Postgres> {
-        let programs = programs()?;
+        Postgres::start_from(programs()?)
+    }
+
+    /// Starts a temporary server from the programs in this directory.
+    pub(crate) fn start_from(programs: PathBuf) -> Result<Postgres> {
         let dir = tempfile::Builder::new().prefix("quire-random-").tempdir()?;
         // As root it runs as the user postgres, who has to get in.
         std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o777))?;
@@ -71,6 +78,18 @@ fn programs() -> Result<PathBuf> {
     let path = Path::new("/usr/lib/postgresql").join(VERSION).join("bin");
     ensure!(path.join("initdb").is_file(), "there is no PostgreSQL {VERSION}: scripts/setup.sh tests");
     Ok(path)
+}
+
+/// Installs PostgreSQL with pgvector into `directory`, and returns the directory of its programs. micromamba keeps the downloads.
+pub(crate) fn install_pgvector(directory: &Path) -> Result<PathBuf> {
+    // The server may run as the user postgres, who has to read the programs.
+    std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o755))?;
+    let prefix = directory.join("pgvector");
+    let mut command = Command::new("micromamba");
+    command.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+    let status = command.arg(&prefix).args(WITH_PGVECTOR).status().context("pgvector comes from conda-forge: install micromamba")?;
+    ensure!(status.success(), "micromamba ended with {status}");
+    Ok(prefix.join("bin"))
 }
 
 /// Builds the command for a PostgreSQL program. PostgreSQL refuses to run as root, so it runs as `postgres` if root owns the test's

@@ -70,8 +70,12 @@ pub(crate) struct Servers {
 
 impl Servers {
     pub(crate) async fn start(quire: Quire, engine: Engine) -> Result<Servers> {
+        Servers::beside(Postgres::start()?, quire, engine).await
+    }
+
+    /// Opens the sessions on a PostgreSQL that the caller has started, and on Quire.
+    pub(crate) async fn beside(postgres: Postgres, quire: Quire, engine: Engine) -> Result<Servers> {
         println!("-- {engine:?}");
-        let postgres = Postgres::start()?;
         let ours = our_session(&quire, engine).await?;
         let theirs = their_session(&postgres, "").await?;
         let otherwise = their_session(&postgres, OTHERWISE).await?;

@@ -9,7 +9,8 @@ Without --url it starts a server of its own in a temporary directory and needs P
 `apt-get install postgresql python3-psycopg`, or psycopg from PyPI. As root the server runs as the user postgres.
 
 Files named pg18_* need PostgreSQL 18, and all others 15. A file is skipped if the server has the other version, so run the script once
-with each; `--bin DIRECTORY` names the programs of the server that it starts.
+with each; `--bin DIRECTORY` names the programs of the server that it starts. Files that create the extension `vector` need a server of
+either version that has pgvector 0.8.1, such as `micromamba create --prefix DIRECTORY --channel conda-forge postgresql=18 pgvector=0.8.1`.
 
 With --write a block need not have a header: bare SQL between empty lines becomes a `query`, a `statement ok` or a
 `statement error (SQLSTATE)`, whichever PostgreSQL answers with. Read what it wrote before you commit it.
@@ -81,14 +82,20 @@ def connect(url):
         time.sleep(0.1)
 
 
+def needs_pgvector(path: str) -> bool:
+    with open(path, encoding="utf-8") as f:
+        return any(line.startswith("CREATE EXTENSION vector") for line in f)
+
+
 def fitting(files, url):
-    """The files that are meant for the server's version."""
+    """The files that are meant for the server's version and extensions."""
     admin = connect(url.rsplit("/", 1)[0] + "/postgres")
     version = admin.server_version // 10000
+    has_pgvector = admin.exec_(b"SELECT FROM pg_available_extensions WHERE name = 'vector'").ntuples > 0
     admin.finish()
-    kept = [path for path in files if os.path.basename(path).startswith("pg18_") == (version >= 18)]
+    kept = [path for path in files if (has_pgvector if needs_pgvector(path) else os.path.basename(path).startswith("pg18_") == (version >= 18))]
     if len(kept) < len(files):
-        print(f"{len(files) - len(kept)} files skipped: they are not for PostgreSQL {version}")
+        print(f"{len(files) - len(kept)} files skipped: they are not for PostgreSQL {version} {'with' if has_pgvector else 'without'} pgvector")
     return kept
 
 

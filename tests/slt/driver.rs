@@ -78,7 +78,8 @@ impl Driver {
                 let columns = self.session.describe(sql).await?;
                 let mut rows = vec![];
                 for column in &columns {
-                    let ty = if column.oid < FIRST_USER_OID { type_name(column) } else { self.user_type(column).await? };
+                    let is_listed = column.oid < FIRST_USER_OID && !VECTOR_OIDS.contains(&column.oid);
+                    let ty = if is_listed { type_name(column) } else { self.user_type(column).await? };
                     rows.push(vec![column.name.clone(), ty]);
                 }
                 table(rows, 2)
@@ -127,6 +128,9 @@ fn shown(value: &Option<String>) -> String {
 
 /// The lowest oid of user-defined objects.
 const FIRST_USER_OID: u32 = 16_384;
+
+/// The oids of the vector types and their arrays, whose names are asked of the server as those of user-defined types are.
+const VECTOR_OIDS: std::ops::RangeInclusive<u32> = 14_010..=14_015;
 /// The oids of array types, each with the oid of its element type.
 const ARRAYS: [(u32, u32); 36] = [
     (199, 114),
