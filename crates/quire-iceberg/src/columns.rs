@@ -1,7 +1,7 @@
 //! Which tables and columns are published, and with which of Iceberg's types.
 
 use quire_segment::field_ids;
-use quire_types::{Catalog, ColumnDef, SqlType, TableDef};
+use quire_types::{Catalog, ColumnDef, ColumnId, SqlType, TableDef, VectorKind};
 use serde_json::{Value, json};
 
 /// Returns the reason why a table is not published as Iceberg; `None` if it is published.
@@ -20,14 +20,27 @@ pub fn table_omission(table: &TableDef, catalog: &Catalog) -> Option<&'static st
 
 /// A column's type in Iceberg's JSON; `None` if only Quire can read the stored values.
 pub fn iceberg_type(column: &ColumnDef) -> Option<Value> {
-    let Some(element) = column.ty.element() else { return primitive(column.ty) };
-    Some(
-        json!({ "type": "list", "element-id": field_ids::of_element(column.id), "element": primitive(element)?, "element-required": false }),
-    )
+    field_type(column.ty, column.id.0)
 }
 
-/// Whether values of this type must be converted for Iceberg. An arbitrary-precision numeric is published as a decimal or as text.
+fn field_type(ty: SqlType, field_id: u32) -> Option<Value> {
+    let Some((element, id)) = list_element(ty, field_id) else { return primitive(ty) };
+    Some(json!({ "type": "list", "element-id": id, "element": field_type(element, id)?, "element-required": false }))
+}
+
+/// Returns the type and the field id of a field's elements, if the field is published as a list. Arrays and dense vectors are.
+pub(crate) fn list_element(ty: SqlType, field_id: u32) -> Option<(SqlType, u32)> {
+    let element = if matches!(ty, SqlType::Vector(VectorKind::Single | VectorKind::Half, _)) { SqlType::Float4 } else { ty.element()? };
+    Some((element, field_ids::of_element(ColumnId(field_id))))
+}
+
+/// Whether values of this type must be converted for Iceberg, so that a segment with them is published as a copy.
 pub fn is_converted(ty: SqlType) -> bool {
+    matches!(ty.element().unwrap_or(ty), SqlType::Exact(_) | SqlType::Vector(..))
+}
+
+/// Whether a column's values decide its published type. An arbitrary-precision numeric is published as a decimal or as text.
+pub fn is_measured(ty: SqlType) -> bool {
     matches!(ty.element().unwrap_or(ty), SqlType::Exact(_))
 }
 
@@ -49,10 +62,13 @@ fn primitive(ty: SqlType) -> Option<Value> {
         SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => "string",
         SqlType::Uuid | SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Enum(_) => "string",
         SqlType::Tsvector | SqlType::Tsquery | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Figure(_) | SqlType::Exact(_) => "string",
+        SqlType::Vector(VectorKind::Sparse, _) => "string",
         SqlType::Interval | SqlType::Timetz | SqlType::Money | SqlType::Range(_) | SqlType::Multirange(_) => return None,
         SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Tid | SqlType::Reg(_) | SqlType::Void =>
             return None,
         // The stored text of a composite value keeps dropped attributes and lacks added ones.
-        SqlType::Composite(_) | SqlType::Array(_) => return None,
+        SqlType::Composite(_) => return None,
+        // These are lists.
+        SqlType::Array(_) | SqlType::Vector(..) => return None,
     }))
 }

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
-use quire_segment::field_ids::{self, with_field_id};
+use quire_segment::field_ids::with_field_id;
 use quire_types::{ColumnDef, Datum, PageMeta, SegmentMeta, SqlType};
 
+use crate::columns::list_element;
 use crate::numerics::{numeric_decimal, numeric_text};
+use crate::vectors::{float_lists, sparse_text};
 use crate::{IcebergError, is_converted};
 
 /// The field id that Iceberg reserves for the file path in a position delete file.
@@ -41,7 +43,7 @@ impl DataFile {
 
     /// Adds the null counts and bounds of the segment that the file's rows come from, so that readers can skip the file.
     pub fn with_statistics(mut self, segment: &SegmentMeta, columns: &[ColumnDef]) -> DataFile {
-        for column in columns.iter().filter(|column| column.ty.element().is_none()) {
+        for column in columns.iter().filter(|column| list_element(column.ty, column.id.0).is_none()) {
             let Some(ordinal) = segment.column_ordinal(column.id) else { continue };
             let pages = || segment.row_groups.iter().filter_map(|group| Some((group.rows, group.pages.get(ordinal)?)));
             self.nulls.push((column.id.0, pages().map(|(_, page)| u64::from(page.nulls)).sum()));
@@ -79,33 +81,28 @@ fn bounds<'a>(ty: SqlType, pages: impl Iterator<Item = &'a PageMeta>) -> Option<
 /// Writes a table's rows as a Parquet file with the types that Iceberg readers expect.
 pub struct DataWriter {
     schema: SchemaRef,
+    types: Vec<SqlType>,
     writer: ArrowWriter<Vec<u8>>,
 }
 
 impl DataWriter {
     /// A writer of these columns, each of which has an Iceberg type and is [`crate::as_published`].
     pub fn new(columns: &[ColumnDef]) -> Result<DataWriter, IcebergError> {
-        let field = |column: &ColumnDef| {
-            let scalar = if is_converted(column.ty) { DataType::Utf8View } else { column.ty.element().unwrap_or(column.ty).arrow() };
-            let data_type = match column.ty.element() {
-                Some(_) => DataType::List(Arc::new(with_field_id(Field::new("element", scalar, true), field_ids::of_element(column.id)))),
-                None => scalar,
-            };
-            with_field_id(Field::new(&column.name, data_type, true), column.id.0)
-        };
-        DataWriter::of(columns.iter().map(field).collect())
+        let fields = columns.iter().map(|column| published_field(&column.name, column.ty, column.id.0));
+        DataWriter::of(fields.collect(), columns.iter().map(|column| column.ty).collect())
     }
 
-    fn of(fields: Vec<Field>) -> Result<DataWriter, IcebergError> {
+    fn of(fields: Vec<Field>, types: Vec<SqlType>) -> Result<DataWriter, IcebergError> {
         let schema = Arc::new(Schema::new(fields));
         let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
         let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-        Ok(DataWriter { writer: ArrowWriter::try_new_with_options(vec![], schema.clone(), options)?, schema })
+        Ok(DataWriter { writer: ArrowWriter::try_new_with_options(vec![], schema.clone(), options)?, schema, types })
     }
 
     /// Writes one row group of stored values.
     pub fn write(&mut self, columns: &[ArrayRef]) -> Result<(), IcebergError> {
-        let columns = columns.iter().zip(self.schema.fields()).map(|(values, field)| published(values, field)).collect::<Result<_, _>>()?;
+        let typed = columns.iter().zip(&self.types).zip(self.schema.fields());
+        let columns = typed.map(|((values, ty), field)| published(values, *ty, field)).collect::<Result<_, _>>()?;
         self.writer.write(&RecordBatch::try_new(self.schema.clone(), columns)?)?;
         Ok(self.writer.flush()?)
     }
@@ -116,12 +113,27 @@ impl DataWriter {
     }
 }
 
-fn published(values: &ArrayRef, field: &Field) -> Result<ArrayRef, IcebergError> {
+fn published_field(name: &str, ty: SqlType, id: u32) -> Field {
+    let data_type = match list_element(ty, id) {
+        Some((element, id)) => DataType::List(Arc::new(published_field("element", element, id))),
+        None if is_converted(ty) => DataType::Utf8View,
+        None => ty.arrow(),
+    };
+    with_field_id(Field::new(name, data_type, true), id)
+}
+
+fn published(values: &ArrayRef, ty: SqlType, field: &Field) -> Result<ArrayRef, IcebergError> {
+    if let (SqlType::Vector(kind, _), Some(vectors)) = (ty, values.as_binary_view_opt()) {
+        return match field.data_type() {
+            DataType::List(element) => float_lists(vectors, kind, element),
+            _ => Ok(Arc::new(vectors.iter().map(|stored| sparse_text(stored?)).collect::<StringViewArray>())),
+        };
+    }
     Ok(match (values.as_list_opt::<i32>(), field.data_type(), values.as_binary_opt::<i64>()) {
         (Some(lists), DataType::List(element), _) => Arc::new(ListArray::try_new(
             element.clone(),
             lists.offsets().clone(),
-            published(lists.values(), element)?,
+            published(lists.values(), ty.element().unwrap_or(ty), element)?,
             lists.nulls().cloned(),
         )?),
         // A value that does not fit becomes NULL. Only a deleted row has one, because the scale is chosen by all live rows.
@@ -137,7 +149,8 @@ fn published(values: &ArrayRef, field: &Field) -> Result<ArrayRef, IcebergError>
 /// Builds the position delete file at `path` for ascending row positions of a data file.
 pub fn position_deletes(path: String, of: &DataFile, positions: &[i64]) -> Result<(DataFile, Bytes), IcebergError> {
     let field = |name, data_type, id| with_field_id(Field::new(name, data_type, false), id);
-    let mut writer = DataWriter::of(vec![field("file_path", DataType::Utf8View, FILE_PATH), field("pos", DataType::Int64, POSITION)])?;
+    let fields = vec![field("file_path", DataType::Utf8View, FILE_PATH), field("pos", DataType::Int64, POSITION)];
+    let mut writer = DataWriter::of(fields, vec![SqlType::Text, SqlType::Int8])?;
     let one = StringViewArray::from(vec![of.path.as_str()]);
     let paths = arrow::compute::take(&one, &Int64Array::from(vec![0; positions.len()]), None)?;
     writer.write(&[paths, Arc::new(Int64Array::from(positions.to_vec()))])?;
