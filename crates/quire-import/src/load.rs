@@ -34,6 +34,7 @@ mod survey;
 mod tests;
 mod text_file;
 mod value;
+mod vectors;
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;
@@ -62,12 +63,17 @@ fn load(args: &LoadArgs) -> Result<()> {
     let progress = Progress::new();
     let sources = source::find(&args.files, &progress)?;
     let table = table_name(args.table.as_deref(), &sources)?;
-    let mut existing = None;
+    let (mut existing, mut has_vectors) = (None, false);
     if let Some(client) = &client {
         check_types(client, args)?;
         existing = existing_columns(client, &table)?;
+        let extension = wait(client.query_opt("SELECT 1 FROM pg_catalog.pg_extension WHERE extname = 'vector'", &[]));
+        has_vectors = extension.map_err(explained)?.is_some();
     }
-    let plan = Plan::new(table, existing, sources, args, &progress)?;
+    let mut plan = Plan::new(table, existing, sources, args, &progress)?;
+    if has_vectors {
+        plan.convert_vectors();
+    }
     progress.clear();
     for note in &plan.notes {
         eprintln!("note: {note}");

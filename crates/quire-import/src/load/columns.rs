@@ -172,11 +172,8 @@ impl Column {
             }
         }
         let sql_type = self.declared.clone().map_or_else(|| self.profile.sql_type(mark), Ok)?;
-        Ok(Target {
-            name,
-            conversion: Conversion { family: Family::of(&sql_type), mark, order, first_year: args.first_year.unwrap_or(FIRST_YEAR) },
-            sql_type,
-        })
+        let first_year = args.first_year.unwrap_or(FIRST_YEAR);
+        Ok(Target { name, conversion: Conversion { family: Family::of(&sql_type), mark, order, first_year, vectors: None }, sql_type })
     }
 
     /// Returns notes for the user about how `quire load` has named, typed or converted this column, where that may be surprising.

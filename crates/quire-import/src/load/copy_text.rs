@@ -9,6 +9,7 @@ use super::dates::{self, DateOrder, Timestamp};
 use super::json_lines;
 use super::numbers::{DecimalMark, Number, are_digits};
 use super::value::{Cell, Class, excerpt, is_missing};
+use super::vectors::VectorFormat;
 
 /// PostgreSQL's limit on the dimensions of an array.
 const DIMENSIONS_MAX: usize = 6;
@@ -68,6 +69,8 @@ pub(super) struct Conversion {
     pub(super) mark: DecimalMark,
     pub(super) order: DateOrder,
     pub(super) first_year: i32,
+    /// The format to which lists of numbers are converted, if the column has vectors or arrays of vectors.
+    pub(super) vectors: Option<VectorFormat>,
 }
 
 impl Conversion {
@@ -84,9 +87,14 @@ impl Conversion {
             (Family::Time, _) => escape(&dates::time(text).map_or_else(|| text.to_string(), |time| time.to_string()), out),
             (Family::BooleanOrUuid, _) => escape(text, out),
             (Family::Array | Family::JsonArray, Cell::Json(_)) if text.starts_with('[') => escape(&self.array(text, 1)?, out),
+            (Family::Other, _) => escape(self.vector(text).as_deref().unwrap_or(cell.text()), out),
             _ => escape(cell.text(), out),
         }
         Ok(())
+    }
+
+    fn vector(&self, list: &str) -> Option<String> {
+        self.vectors?.text(list)
     }
 
     /// Converts a cell to the text that the server parses, without COPY's escapes. Returns `None` for NULL.
@@ -131,7 +139,10 @@ impl Conversion {
             elements.push(match json_lines::cell(element)? {
                 Cell::Null => "NULL".to_string(),
                 _ if self.family == Family::JsonArray => quoted(element.get()),
-                Cell::Json(inner) if inner.starts_with('[') => self.array(inner, dimension + 1)?,
+                Cell::Json(inner) if inner.starts_with('[') => match self.vector(inner) {
+                    Some(vector) => quoted(&vector),
+                    None => self.array(inner, dimension + 1)?,
+                },
                 cell => quoted(cell.text()),
             });
         }

@@ -12,6 +12,7 @@ use super::source::{Extent, Source};
 use super::survey::survey;
 use super::text_file::TextFile;
 use super::value::{Cell, Row};
+use super::vectors::VectorFormat;
 use crate::connect::quoted;
 
 pub(super) struct Plan<'a> {
@@ -91,6 +92,14 @@ impl<'a> Plan<'a> {
         let targets = columns.decide(args, &mut notes)?;
         let create = (!columns.table_exists).then(|| create_table(&table, &targets, &key));
         Ok(Plan { table, create, inputs, notes, targets })
+    }
+
+    /// Makes the load convert lists of numbers for vector columns. This is right only in a database with the extension `vector`, because a
+    /// user's own type may have the name of a vector type.
+    pub(super) fn convert_vectors(&mut self) {
+        for target in &mut self.targets {
+            target.conversion.vectors = VectorFormat::of(&target.sql_type);
+        }
     }
 
     pub(super) fn copy_statement(&self, input: &Input) -> String {

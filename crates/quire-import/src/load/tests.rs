@@ -28,7 +28,8 @@ fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
         let args = Command::try_parse_from(["load", &format!("{prefix}*")].into_iter().chain(options.split_whitespace()))?.args;
         let columns = table.iter().map(|(name, sql_type)| Column::new(name.to_string(), Some(sql_type.to_string())));
         let (existing, progress) = ((!table.is_empty()).then(|| columns.collect()), Progress::hidden());
-        let plan = Plan::new("t".into(), existing, source::find(&args.files, &progress)?, &args, &progress)?;
+        let mut plan = Plan::new("t".into(), existing, source::find(&args.files, &progress)?, &args, &progress)?;
+        plan.convert_vectors();
         let mut out = plan.create.clone().unwrap_or_default().replace("CREATE TABLE t (\n    ", "").replace("\n   ", "");
         out = out.replace("\n)", "\n").replace('"', "");
         for input in &plan.inputs {
@@ -366,6 +367,22 @@ fn parquet_types_come_from_the_footer() -> Result<()> {
     assert_eq!(outcome(&[&wide, &bytes], "", &[]), "f1: column \"a\" is bytea here and bigint in an earlier file: give --type");
     assert_eq!(outcome(&[&wide, &bytes], "--type a=text", &[]), "a text");
     Ok(())
+}
+
+#[test]
+fn lists_of_numbers_become_vectors() {
+    check(
+        &[("id", "integer"), ("v", "vector(2)"), ("h", "extensions.halfvec"), ("s", "sparsevec(3)")],
+        &[
+            ("id;v;h;s\n1;[1.0, 2.0];{1,-2e3};{0,1.5,0}\n", "--separator ;", "1|[1.0,2.0]|[1,-2e3]|{2:1.5}/3"),
+            ("id,v,h,s\n1,\"[1,2]\",[1. 2.],{1:2}/3\n2,,,[0 0 0]\n", "", r"1|[1,2]|[1.,2.]|{1:2}/3 / 2|\N|\N|{}/3"),
+            (r#"{"id":1,"v":[1, 2],"h":"[3]","s":[1,0.0,2]}"#, "", "1|[1,2]|[3]|{1:1,3:2}/3"),
+            // The server rejects these.
+            (r#"{"id":1,"v":[1,null],"h":"[1 ... 2]","s":[]}"#, "", "1|[1,null]|[1 ... 2]|[]"),
+        ],
+    );
+    check(&[("a", "vector(2)[]")], &[(r#"{"a":[[1, 2],null,"[3,4]"]}"#, "", r#"{"[1,2]",NULL,"[3,4]"}"#)]);
+    check(&[], &[(r#"{"v":[1, 2]}"#, "", "v jsonb / [1, 2]"), (r#"{"v":[1, 0]}"#, "--type v=sparsevec", "v sparsevec / {1:1}/2")]);
 }
 
 #[test]
