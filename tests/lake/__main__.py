@@ -6,8 +6,9 @@ import parts
 from .files import files
 from .numerics import numerics
 from .tables import freshness, released, tpch, types
+from .vectors import vectors
 
 if __name__ == "__main__":
     parser = parts.parser("lake", __doc__)
     harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
-    parts.run(parser, types, numerics, tpch, released, freshness, files)
+    parts.run(parser, types, numerics, vectors, tpch, released, freshness, files)

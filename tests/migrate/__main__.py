@@ -17,10 +17,11 @@ from .changes import kinds, large, schema_changes
 from .faults import connections, kills, steps
 from .guards import check, differences, logins, slots
 from .stage import Stage
+from .vectors import vectors
 
 PARTS: dict[str, Callable[[Stage], None]] = {
     part.__name__: part
-    for part in (check, kinds, schema_changes, differences, slots, logins, large, steps, connections, kills)
+    for part in (check, kinds, vectors, schema_changes, differences, slots, logins, large, steps, connections, kills)
 }
 # A part that fails leaves its slot behind.
 SETTINGS = {"wal_level": "logical", "fsync": "off", "max_replication_slots": 20}

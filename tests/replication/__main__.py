@@ -12,6 +12,7 @@ from .limits import large, lost
 from .moves import migrate, way_back
 from .shuffled import shuffled
 from .subscribers import subscribers, version_18
+from .vectors import vectors
 
 
 def path(text: str) -> pathlib.Path:
@@ -33,7 +34,7 @@ def main() -> None:
     harness.option(parser, "stops", 5, type=int, help="of Debezium, each inside a transaction")
     harness.option(parser, "rows", 10_000_000, type=int, help="of the UPDATE of the part `large`")
     harness.option(parser, "timeout", 300.0, type=float, help="seconds after which a wait has failed")
-    parts.run(parser, subscribers, version_18, shuffled, debezium, migrate, way_back, large, lost)
+    parts.run(parser, subscribers, version_18, vectors, shuffled, debezium, migrate, way_back, large, lost)
 
 
 if __name__ == "__main__":
