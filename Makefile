@@ -285,7 +285,7 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch transaction versions
+BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch transaction vectors versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
