@@ -14,8 +14,8 @@ use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
 use quire_error::{SqlError, sqlstate};
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ROW_GROUP_ROWS, SqlType, list_items};
-use quire_values::{Arrays, write_binary, write_text};
+use quire_types::{ROW_GROUP_ROWS, SqlType, VectorKind, list_items};
+use quire_values::{Arrays, TimeContext, cast_to, write_binary, write_text};
 
 /// The memory at which the Parquet writer flushes a row group, which it buffers until then.
 const ROW_GROUP_BYTES: usize = 64 << 20;
@@ -73,6 +73,9 @@ fn file_type(ty: SqlType) -> DataType {
         SqlType::Bytea | SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz => ty.arrow(),
         SqlType::Numeric { precision, scale } if (0..=precision as i8).contains(&scale) => ty.arrow(),
         SqlType::Uuid => DataType::FixedSizeBinary(16),
+        SqlType::Vector(VectorKind::Single | VectorKind::Half, _) => file_type(SqlType::Float4.array()),
+        // A list of lists would be read back as an array with two dimensions.
+        SqlType::Array(element) if matches!(element.ty(), SqlType::Vector(..)) => DataType::Utf8View,
         SqlType::Array(element) => DataType::List(Arc::new(Field::new("element", file_type(element.ty()), true))),
         _ => DataType::Utf8View,
     }
@@ -114,6 +117,10 @@ fn in_file(values: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
             let (offsets, items) =
                 (OffsetBuffer::from_lengths(arrays.lists.offsets().lengths()), in_file(&list_items(&arrays.lists), element.ty())?);
             Arc::new(ListArray::try_new(field, offsets, items, values.nulls().cloned()).map_err(arrow_error)?)
+        }
+        (DataType::List(_), SqlType::Vector(..)) => {
+            let floats = SqlType::Float4.array();
+            in_file(&cast_to(values, &ty.field("", true), floats, &TimeContext::unknown())?, floats)?
         }
         (DataType::FixedSizeBinary(bytes), _) => {
             Arc::new(FixedSizeBinaryArray::try_from_sparse_iter_with_size(written(write_binary), bytes).map_err(arrow_error)?)

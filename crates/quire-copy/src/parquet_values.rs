@@ -33,8 +33,8 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
     cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() }).map_err(unfit)
 }
 
-/// Converts Parquet values to a column's type as an assignment does. Nested values other than lists for an array column are converted
-/// through JSON.
+/// Converts Parquet values to a column's type as an assignment does. Nested values other than lists for an array or vector column are
+/// converted through JSON.
 pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
         // A dictionary entry that the column rejects is an error only if a row uses it, which the conversion of all rows finds out.
@@ -53,6 +53,14 @@ pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeCon
         let field = Arc::new(Field::new_list_field(element.arrow(), true));
         let lists = ListArray::try_new(field, OffsetBuffer::from_lengths(lists.offsets().lengths()), items, lists.nulls().cloned());
         return Ok(Arc::new(Arrays::new(lists.map_err(unfit)?, None).into_stored()));
+    }
+    if let (SqlType::Vector(..), DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _)) =
+        (to.ty, values.data_type())
+        && item.data_type().is_numeric()
+    {
+        let ty = SqlType::Float4.array();
+        let lists = Arrays::new(strict(values, &ty.arrow())?.as_list::<i32>().clone(), None).into_stored();
+        return coerce(Arc::new(lists), &ty.field("", true), to, "", time_context);
     }
     let values = if values.data_type().is_nested() { by_json(values, to.ty, time_context)? } else { values.clone() };
     let values = scalars(&values, to.ty)?;

@@ -49,6 +49,7 @@ impl Level {
     /// Adds the privilege MAINTAIN, the role `pg_maintain`, the options INHERIT and SET of memberships, and the collation provider
     /// `builtin`. A column may have a table's row type. A CHECK may be NO INHERIT or read the whole row, a view's column may have a
     /// default, and a range may be over a domain. Adds logical replication, and materialized views that refresh themselves.
+    /// Adds the types of the extension `vector`, and its index methods `hnsw` and `ivfflat`.
     pub const TENTH: Level = Level(10);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::TENTH;
@@ -85,6 +86,7 @@ impl Level {
             _ if constraint.is_clustered || constraint.not_enforced || constraint.no_inherit || constraint.kind.reads_whole_row() => {
                 Level::TENTH
             }
+            kind if kind.index_form().is_some_and(|form| matches!(form.method, IndexMethod::Hnsw | IndexMethod::Ivfflat)) => Level::TENTH,
             _ if constraint.has_disabled_triggers || !constraint.set_on_delete.is_empty() => Level::NINTH,
             ConstraintKind::ForeignKey { full: true, .. } => Level::FOURTH,
             _ if constraint.not_valid => Level::FOURTH,
@@ -205,7 +207,7 @@ impl Level {
 
     fn needed_by_type(ty: SqlType) -> Level {
         match ty {
-            SqlType::Xml => Level::TENTH,
+            SqlType::Xml | SqlType::Vector(..) => Level::TENTH,
             SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => Level::NINTH,
             SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) => Level::FOURTH,
             SqlType::Timetz | SqlType::Money | SqlType::Macaddr8 | SqlType::Tsvector | SqlType::Tsquery => Level::FOURTH,

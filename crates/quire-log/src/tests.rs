@@ -892,6 +892,12 @@ fn an_index_over_an_expression_needs_the_third_level() {
     let mut def = table(T, "t");
     let key = IndexKey::new(KeyPart::Expression { sql: "a + 1".into(), ty: SqlType::Int8 });
     let form = IndexForm { keys: vec![key], ..IndexForm::over(&[]) };
+    for method in [quire_types::IndexMethod::Hnsw, quire_types::IndexMethod::Ivfflat] {
+        let (mut def, mut form) = (def.clone(), form.clone());
+        form.method = method;
+        def.constraints.push(ConstraintDef::new("t_vector_idx", ConstraintKind::index(false, form)));
+        assert_eq!(Level::needed_by(&commit(1, 0, vec![CatalogChange::CreateTable(def)], vec![])), Level::TENTH);
+    }
     def.constraints.push(ConstraintDef::new("t_expr_idx", ConstraintKind::index(false, form)));
     for change in [CatalogChange::CreateTable(def.clone()), CatalogChange::ReplaceTable(def)] {
         assert_eq!(Level::needed_by(&commit(1, 0, vec![change], vec![])), Level::THIRD);
@@ -921,7 +927,9 @@ fn tables_with_new_types_wait_for_their_level() {
     let fifth = [point, point.array(), SqlType::Oid, SqlType::Name, SqlType::QuotedChar, of_user].map(|ty| (ty, Level::FIFTH));
     let class = SqlType::Reg(quire_types::Reg::Class);
     let sixth = [class, class.array()].map(|ty| (ty, Level::SIXTH));
-    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth).chain([(SqlType::Xml, Level::TENTH)]) {
+    let vector = SqlType::Vector(quire_types::VectorKind::Single, Some(3));
+    let tenth = [SqlType::Xml, vector, vector.array()].map(|ty| (ty, Level::TENTH));
+    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth).chain(tenth) {
         let mut new = table(T, "t");
         new.columns.push(ColumnDef::new(ColumnId(2), "b", ty));
         for change in [CatalogChange::CreateTable(new.clone()), CatalogChange::ReplaceTable(new)] {

@@ -55,7 +55,7 @@ impl SqlType {
             Interval => KeyRule::Interval,
             Enum(_) if kind == KeyKind::Equality => KeyRule::Value,
             Enum(id) => KeyRule::Label(id),
-            Jsonb | Citext | Hstore | Tsvector | Tsquery => KeyRule::Derived,
+            Jsonb | Citext | Hstore | Tsvector | Tsquery | Vector(..) => KeyRule::Derived,
             Range(_) | Multirange(_) => KeyRule::Bounds,
             Array(element) => KeyRule::Elements(element.ty()),
             Composite(id) => KeyRule::Fields(id),
@@ -68,8 +68,8 @@ impl SqlType {
         matches!(self.key_rule(KeyKind::Order), KeyRule::Derived)
     }
 
-    /// Whether values are stored as text but not compared as that text: they are compared by bytes derived from the text, or have no order
-    /// at all.
+    /// Whether values are not compared as their stored text or bytes: they are compared by bytes derived from these, or have no order at
+    /// all.
     pub fn has_own_order(self) -> bool {
         matches!(self.key_rule(KeyKind::Order), KeyRule::Derived | KeyRule::Incomparable)
     }

@@ -180,7 +180,7 @@ impl SqlType {
             SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Citext | SqlType::Hstore => DataType::Utf8View,
             SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => DataType::Utf8View,
             SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => DataType::Utf8View,
-            SqlType::Bytea => DataType::BinaryView,
+            SqlType::Bytea | SqlType::Vector(..) => DataType::BinaryView,
             SqlType::Date => DataType::Date32,
             SqlType::Time => DataType::Time64(TimeUnit::Microsecond),
             SqlType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
@@ -268,6 +268,8 @@ impl SqlType {
             SqlType::Name => "name".into(),
             SqlType::QuotedChar => "\"char\"".into(),
             SqlType::Void => "void".into(),
+            SqlType::Vector(kind, None) => kind.name().into(),
+            SqlType::Vector(kind, Some(n)) => format!("{}({n})", kind.name()),
         }
     }
 
@@ -331,6 +333,8 @@ impl SqlType {
             ("name", None) => SqlType::Name,
             ("void", None) => SqlType::Void,
             ("\"char\"", None) => SqlType::QuotedChar,
+            (name, None) if let Some(kind) = VectorKind::named(name) => SqlType::Vector(kind, None),
+            (name, Some(n)) => SqlType::Vector(VectorKind::named(name)?, Some(number(n)?)),
             (name, None) => match (name.strip_prefix(ENUM), name.strip_prefix(COMPOSITE)) {
                 (Some(id), _) => SqlType::Enum(TypeId(id.parse().ok()?)),
                 (_, Some(id)) => SqlType::Composite(TypeId(id.parse().ok()?)),
@@ -338,7 +342,6 @@ impl SqlType {
                     .or_else(|| Reg::named(name).map(SqlType::Reg))
                     .or_else(|| SqlType::range_named(name))?,
             },
-            _ => return None,
         })
     }
 
@@ -442,10 +445,13 @@ impl SqlType {
         self.is_document() || self == SqlType::Citext
     }
 
-    /// Whether an array of this type looks like an array of text or bigint in Arrow, so that field metadata must name the element type.
+    /// Whether an array of this type looks like an array of text, bigint or bytea in Arrow, so that field metadata must name its elements.
     pub fn is_noted_in_arrays(self) -> bool {
         self.is_text_with_own_operators()
-            || matches!(self, SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_))
+            || matches!(
+                self,
+                SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Oid | SqlType::Reg(_) | SqlType::Vector(..)
+            )
     }
 
     /// Whether the type is a character type that accepts any text as input, possibly after truncation or padding.
@@ -473,7 +479,7 @@ impl SqlType {
 #[cfg(test)]
 mod tests {
     use super::SqlType;
-    use crate::{Element, Figure, RangeOver, Reg, TypeId};
+    use crate::{Element, Figure, RangeOver, Reg, TypeId, VectorKind};
 
     #[test]
     fn every_name_parses_back() {
@@ -529,6 +535,9 @@ mod tests {
             SqlType::Name,
             SqlType::QuotedChar,
             SqlType::Void,
+            SqlType::Vector(VectorKind::Single, Some(3)),
+            SqlType::Vector(VectorKind::Half, None),
+            SqlType::Vector(VectorKind::Sparse, Some(1_000_000_000)),
             SqlType::Range(RangeOver::User { range: TypeId(16_388), element: Element::kept(SqlType::Text) }),
             SqlType::Multirange(RangeOver::User { range: TypeId(16_388), element: Element::kept(SqlType::Int4.array()) }),
         ];

@@ -12,7 +12,7 @@ use quire_types::interval::{INFINITY, NEGATIVE_INFINITY};
 use crate::arrays::write_binary_array;
 use crate::network::write_network_binary;
 use crate::records::write_binary_record;
-use crate::{DAY_MICROS, ValueError, bits, exact, geometry, hstore, money, ranges, text_search, tid, timetz, write_text};
+use crate::{DAY_MICROS, ValueError, bits, exact, geometry, hstore, money, ranges, text_search, tid, timetz, vectors, write_text};
 
 /// The days from 1970-01-01 to 2000-01-01, the epoch of PostgreSQL's binary dates.
 const EPOCH_DAYS: i32 = 10_957;
@@ -52,6 +52,7 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
         SqlType::Tsvector | SqlType::Tsquery => text_search::write_binary(array.as_string_view().value(row), ty, out),
         SqlType::Bit(_) | SqlType::Varbit(_) => bits::write_binary(array.as_string_view().value(row), out),
         SqlType::Bytea => out.extend_from_slice(array.as_binary_view().value(row)),
+        SqlType::Vector(kind, _) => vectors::send(kind, array.as_binary_view().value(row), out),
         SqlType::Date => out.extend_from_slice(&days_bytes(array.as_primitive::<Date32Type>().value(row))),
         SqlType::Time => out.extend_from_slice(&array.as_primitive::<Time64MicrosecondType>().value(row).to_be_bytes()),
         SqlType::Timestamp | SqlType::Timestamptz => {

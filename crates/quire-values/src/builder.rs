@@ -20,7 +20,7 @@ use crate::interval::parse_interval;
 use crate::numeral_forms::in_plain_digits;
 use crate::numeric::{IntegerOverflow, parse_decimal, parse_float, parse_int};
 use crate::ranges::{self, Span};
-use crate::{ValueError, bits, exact, geometry, hstore, json, ltree, money, network, records, text_search, tid, timetz, trimmed};
+use crate::{ValueError, bits, exact, geometry, hstore, json, ltree, money, network, records, text_search, tid, timetz, trimmed, vectors};
 
 mod fields;
 pub use fields::FieldRange;
@@ -48,6 +48,7 @@ enum Inner {
     Float8(Float64Builder),
     Numeric(Decimal128Builder),
     Text(StringViewBuilder),
+    /// A builder for `bytea` and the vector types.
     Bytea(BinaryViewBuilder),
     Date(Date32Builder),
     Time(Time64MicrosecondBuilder),
@@ -105,7 +106,7 @@ impl ColumnBuilder {
             | SqlType::Void
             | SqlType::Enum(_)
             | SqlType::Composite(_) => Inner::Text(StringViewBuilder::with_capacity(rows).with_fixed_block_size(block)),
-            SqlType::Bytea => Inner::Bytea(BinaryViewBuilder::with_capacity(rows).with_fixed_block_size(block)),
+            SqlType::Bytea | SqlType::Vector(..) => Inner::Bytea(BinaryViewBuilder::with_capacity(rows).with_fixed_block_size(block)),
             SqlType::Date => Inner::Date(Date32Builder::with_capacity(rows)),
             SqlType::Time => Inner::Time(Time64MicrosecondBuilder::with_capacity(rows)),
             SqlType::Timestamp => Inner::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows)),
@@ -175,7 +176,10 @@ impl ColumnBuilder {
                 b.append_value(kept);
             }
             Inner::Bytea(b) => {
-                let bytes = parse_bytea(text)?;
+                let bytes = match ty {
+                    SqlType::Vector(kind, declared) => vectors::parse(kind, text, declared)?,
+                    _ => parse_bytea(text)?,
+                };
                 self.long_bytes += bytes.len();
                 b.append_value(bytes);
             }
@@ -238,6 +242,11 @@ impl ColumnBuilder {
                 let kept = text_of_binary(ty, bytes, time_context)?;
                 self.long_bytes += kept.len();
                 b.append_value(kept);
+            }
+            Inner::Bytea(b) if let SqlType::Vector(kind, declared) = ty => {
+                let stored = vectors::receive(kind, bytes, declared)?;
+                self.long_bytes += stored.len();
+                b.append_value(stored);
             }
             Inner::Bytea(b) => {
                 self.long_bytes += bytes.len();

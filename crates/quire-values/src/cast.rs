@@ -22,7 +22,7 @@ use crate::numeric::parse_decimal;
 use crate::ranges::in_zone;
 use crate::{
     Arrays, BytesForm, CastKind, ColumnBuilder, VALUE_BYTES_MAX, ValueError, bits, composed, exact, geometry, hstore, json, macaddr, money,
-    nested_text, network, timetz, write_styled,
+    nested_text, network, timetz, vectors, write_styled,
 };
 
 /// A group of types that are cast by the same rules.
@@ -57,6 +57,7 @@ enum Family {
     Array,
     Range(RangeOver),
     Figure(Figure),
+    Vector,
 }
 
 fn family(ty: SqlType) -> Family {
@@ -92,6 +93,7 @@ fn family(ty: SqlType) -> Family {
         SqlType::Inet | SqlType::Cidr => Family::Network,
         SqlType::Macaddr | SqlType::Macaddr8 => Family::Macaddr,
         SqlType::Array(_) => Family::Array,
+        SqlType::Vector(..) => Family::Vector,
         SqlType::Range(over) | SqlType::Multirange(over) => Family::Range(over),
     }
 }
@@ -106,6 +108,7 @@ pub(crate) fn can_cast(from: SqlType, to: SqlType) -> bool {
     a == b && !matches!((from, to), (SqlType::Multirange(_), SqlType::Range(_)))
         || a == Family::Text
         || b == Family::Text
+        || vectors::has_cast(from, to)
         || matches!((a, b), (Family::Figure(a), Family::Figure(b)) if geometry::has_cast(a, b))
         || matches!((a, b), (Family::Composite(one), Family::Composite(other)) if one == TypeId::RECORD || other == TypeId::RECORD)
         || matches!(
@@ -164,6 +167,7 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
             let texts = array.as_string_view().iter().map(|value| value.map(|value| geometry::converted(value, a, b)).transpose());
             Ok(Arc::new(texts.collect::<Result<StringViewArray, ValueError>>()?))
         }
+        (Family::Vector, _) | (_, Family::Vector) => vectors::cast(array, ty, to),
         (Family::Array, _) => cast_items(array, ty, to, time_context),
         (Family::Bits, Family::Bits) => bits::from_texts(array, to),
         _ if *array.data_type() == wanted && !matches!(to, SqlType::Exact(Some(_)) | SqlType::Oid | SqlType::Reg(_)) => Ok(array.clone()),

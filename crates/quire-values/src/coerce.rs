@@ -12,7 +12,8 @@ use crate::arrays::with_items;
 use crate::cast::{to_float4, to_oid};
 use crate::numeric::nearest_floats;
 use crate::{
-    CastKind, ColumnBuilder, TimeContext, ValueError, can_cast, cast_to, composed, exact, nested_text, text_of, with_digits, with_one_nan,
+    CastKind, ColumnBuilder, TimeContext, ValueError, can_cast, cast_to, composed, exact, nested_text, text_of, vectors, with_digits,
+    with_one_nan,
 };
 
 /// Converts values to a column's type by PostgreSQL's assignment casts. Text is parsed with the type's input function.
@@ -55,6 +56,15 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
             return cast(&array, &wanted).map_err(|_| mismatch(from, to, table));
         }
         return from_text(&array, to, from, table, time_context);
+    }
+    match (SqlType::of_field(from), to.ty) {
+        (Some(given), _) if vectors::has_cast(given, to.ty) => return vectors::cast(&array, given, to.ty),
+        // A computed vector may have lost its field's annotation.
+        (Some(SqlType::Bytea), SqlType::Vector(kind, _)) => {
+            let are_vectors = array.as_binary_view_opt().is_some_and(|all| all.iter().flatten().all(|one| vectors::is_stored(kind, one)));
+            return if are_vectors { vectors::cast(&array, to.ty, to.ty) } else { Err(mismatch(from, to, table)) };
+        }
+        _ => {}
     }
     if let SqlType::Array(item) = to.ty {
         return items(&array, from, to, item.ty(), table, time_context);

@@ -67,6 +67,7 @@ impl ValueError {
             SqlType::Name | SqlType::QuotedChar | SqlType::Void => (sqlstate::INVALID_TEXT_REPRESENTATION, "text"),
             SqlType::Oid | SqlType::Reg(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "oid"),
             SqlType::Tid => (sqlstate::INVALID_TEXT_REPRESENTATION, "tid"),
+            SqlType::Vector(kind, _) => (sqlstate::INVALID_TEXT_REPRESENTATION, kind.name()),
             SqlType::Figure(figure) => (sqlstate::INVALID_TEXT_REPRESENTATION, figure.name()),
         };
         ValueError::new(code, format!("invalid input syntax for type {name}: \"{text}\""))

@@ -122,6 +122,7 @@ pub mod keys;
 pub mod regexp;
 pub mod terms;
 pub mod text_search;
+pub mod vectors;
 pub mod xml;
 
 mod sqlstates;

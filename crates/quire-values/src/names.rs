@@ -1,6 +1,6 @@
 //! PostgreSQL's OIDs, names, lengths and modifiers of types, as in `pg_type`.
 
-use quire_types::{Digits, Figure, RangeOver, Reg, SqlType};
+use quire_types::{Digits, Figure, RangeOver, Reg, SqlType, VectorKind};
 
 /// Returns PostgreSQL's OID for a type.
 pub fn oid_of(ty: SqlType) -> u32 {
@@ -40,6 +40,9 @@ pub fn oid_of(ty: SqlType) -> u32 {
         SqlType::Ltree => 14_000,
         SqlType::Lquery => 14_002,
         SqlType::Ltxtquery => 14_004,
+        SqlType::Vector(VectorKind::Single, _) => 14_010,
+        SqlType::Vector(VectorKind::Half, _) => 14_012,
+        SqlType::Vector(VectorKind::Sparse, _) => 14_014,
         SqlType::Tsvector => 3614,
         SqlType::Tsquery => 3615,
         SqlType::Bit(_) => 1560,
@@ -67,7 +70,7 @@ pub fn oid_of(ty: SqlType) -> u32 {
 }
 
 /// The built-in array types as (element OID, array OID, array type name).
-const ARRAYS: [(u32, u32, &str); 67] = [
+const ARRAYS: [(u32, u32, &str); 70] = [
     (16, 1000, "_bool"),
     (17, 1001, "_bytea"),
     (18, 1002, "_char"),
@@ -135,6 +138,9 @@ const ARRAYS: [(u32, u32, &str); 67] = [
     (14_000, 14_001, "_ltree"),
     (14_002, 14_003, "_lquery"),
     (14_004, 14_005, "_ltxtquery"),
+    (14_010, 14_011, "_vector"),
+    (14_012, 14_013, "_halfvec"),
+    (14_014, 14_015, "_sparsevec"),
 ];
 
 /// The built-in range types as (subtype, range OID, multirange OID).
@@ -203,6 +209,9 @@ pub fn sql_type_of_oid(oid: u32) -> Option<SqlType> {
         14_000 => SqlType::Ltree,
         14_002 => SqlType::Lquery,
         14_004 => SqlType::Ltxtquery,
+        14_010 => SqlType::Vector(VectorKind::Single, None),
+        14_012 => SqlType::Vector(VectorKind::Half, None),
+        14_014 => SqlType::Vector(VectorKind::Sparse, None),
         3614 => SqlType::Tsvector,
         3615 => SqlType::Tsquery,
         1560 => SqlType::Bit(None),
@@ -264,6 +273,7 @@ pub fn type_name(ty: SqlType) -> &'static str {
         SqlType::Ltree => "ltree",
         SqlType::Lquery => "lquery",
         SqlType::Ltxtquery => "ltxtquery",
+        SqlType::Vector(kind, _) => kind.name(),
         SqlType::Tsvector => "tsvector",
         SqlType::Tsquery => "tsquery",
         SqlType::Bit(_) => "bit",
@@ -303,7 +313,7 @@ pub fn typlen(ty: SqlType) -> i16 {
         SqlType::Numeric { .. } | SqlType::Exact(_) | SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bytea => -1,
         SqlType::Range(_) | SqlType::Multirange(_) | SqlType::Composite(_) => -1,
         SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Inet | SqlType::Cidr | SqlType::Array(_) => -1,
-        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => -1,
+        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml | SqlType::Vector(..) => -1,
         SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => -1,
         SqlType::QuotedChar => 1,
         SqlType::Oid | SqlType::Reg(_) | SqlType::Void => 4,
@@ -321,7 +331,7 @@ pub fn typmod(ty: SqlType) -> i32 {
         // The scale may be negative and has 11 bits.
         SqlType::Exact(Some(Digits { precision, scale })) => ((i32::from(precision) << 16) | (i32::from(scale) & 0x7FF)) + 4,
         SqlType::Varchar(Some(n)) | SqlType::Char(n) => n as i32 + 4,
-        SqlType::Bit(Some(n)) | SqlType::Varbit(Some(n)) => n as i32,
+        SqlType::Bit(Some(n)) | SqlType::Varbit(Some(n)) | SqlType::Vector(_, Some(n)) => n as i32,
         SqlType::Array(element) => typmod(element.ty()),
         _ => -1,
     }

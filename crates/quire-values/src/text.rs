@@ -17,7 +17,7 @@ use crate::network::write_network;
 use crate::numeric::{write_decimal, write_float};
 use crate::style::{BytesForm, Style};
 use crate::timetz::ZonedTime;
-use crate::{exact, money, ranges, tid};
+use crate::{exact, money, ranges, tid, vectors};
 
 /// Appends a non-NULL value as PostgreSQL prints it with default settings, for storage or later parsing.
 ///
@@ -82,6 +82,7 @@ impl Style {
                 out.resize(out.len() + padding, b' ');
             }
             SqlType::Bytea => self.write_bytes(array.as_binary_view().value(row), out),
+            SqlType::Vector(kind, _) => vectors::write_text(kind, array.as_binary_view().value(row), out),
             SqlType::Date => write_date(array.as_primitive::<Date32Type>().value(row), self, out),
             SqlType::Time => write_time(array.as_primitive::<Time64MicrosecondType>().value(row), out),
             SqlType::Timestamp => write_timestamp(array.as_primitive::<TimestampMicrosecondType>().value(row), None, self, out),

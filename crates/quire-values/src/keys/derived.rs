@@ -10,7 +10,7 @@ use super::canonical::{canonical_array, has_equal_variants};
 use crate::interval::justified;
 use crate::json::{self, with_fewest_digits};
 use crate::text_search::{Query, Vector};
-use crate::{Arrays, hstore, without_case};
+use crate::{Arrays, hstore, vectors, without_case};
 
 /// Computes the comparison keys of a column. The keys of intervals, arrays and composite values give equality only, not order.
 pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
@@ -19,6 +19,9 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
     if ty.element().is_some() {
         return canonical_values(column, ty);
+    }
+    if let SqlType::Vector(kind, _) = ty {
+        return rewritten(column, |stored, key| vectors::sort_key(kind, stored, key));
     }
     let column = column.as_string_view();
     match ty {
@@ -38,7 +41,7 @@ pub fn has_equal_keys(ty: SqlType) -> bool {
 
 /// Returns an array type's element type, if equal elements may have different stored forms.
 fn respelled_item(ty: SqlType) -> Option<SqlType> {
-    ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb))
+    ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb | SqlType::Vector(..)))
 }
 
 /// Returns the Arrow type of the comparison keys of an SQL type.
@@ -56,6 +59,7 @@ pub fn canonical_values(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
         SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
+        SqlType::Vector(kind, _) => rewritten(column, |stored, out| vectors::with_one_zero(kind, stored, out)),
         _ if let Some(item) = respelled_item(ty) => {
             let arrays = Arrays::of(column.as_list());
             let (field, offsets, items, nulls) = arrays.lists.clone().into_parts();
@@ -101,6 +105,18 @@ fn tsquery_keys(column: &StringViewArray) -> ArrayRef {
         key.extend_from_slice(&(nodes as u32).to_be_bytes());
         key.extend_from_slice(query.as_bytes());
     })
+}
+
+/// Replaces each value of a column of bytes with the bytes that `write` appends for it.
+fn rewritten(column: &ArrayRef, write: impl Fn(&[u8], &mut Vec<u8>)) -> ArrayRef {
+    let mut out = BinaryViewBuilder::with_capacity(column.len());
+    let mut bytes = vec![];
+    for value in column.as_binary_view() {
+        bytes.clear();
+        value.iter().for_each(|value| write(value, &mut bytes));
+        out.append_option(value.map(|_| &bytes));
+    }
+    Arc::new(out.finish())
 }
 
 fn binary_keys(column: &StringViewArray, write: impl Fn(&str, &mut Vec<u8>)) -> ArrayRef {
