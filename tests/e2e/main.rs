@@ -102,6 +102,7 @@ mod transactions;
 mod undo;
 mod unique_indexes;
 mod upgrades;
+mod vectors;
 mod window_spills;
 mod wire;
 mod wrong_clock;

@@ -203,3 +203,22 @@ async fn a_snapshot_that_was_exported_is_read_by_others() -> Result<()> {
     assert!(script.contains("\nearly\n") && !script.contains("\nlate\n"), "{script}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_dump_has_vectors_and_their_indexes() -> Result<()> {
+    let database = "
+        CREATE EXTENSION vector;
+        CREATE TABLE doc (id int PRIMARY KEY, v vector(64), h halfvec(3) DEFAULT '[1,2.5,3]', s sparsevec(9), many vector[]);
+        CREATE INDEX ON doc USING hnsw (v vector_cosine_ops) WITH (m = 8, ef_construction = 32);
+        CREATE INDEX ON doc USING ivfflat ((v::halfvec(64)) halfvec_l2_ops) WITH (lists = 5) WHERE id > 0;
+        CREATE VIEW nearby AS SELECT id FROM doc ORDER BY h <-> '[1,2,3]', id LIMIT 2;
+        INSERT INTO doc (id, v, s, many)
+            SELECT g, array_fill(g / 7.0, ARRAY[64])::vector, '{2:1e-9,9:4}/9', ARRAY['[1]'::vector, NULL] FROM generate_series(1, 5) g;
+        INSERT INTO doc VALUES (0, NULL, '[1,2,3]')";
+    let look = "
+        SELECT * FROM doc ORDER BY id;
+        SELECT * FROM nearby;
+        SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'doc'::regclass AND attnum > 0 ORDER BY attnum;
+        SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
+    check(database, look).await
+}

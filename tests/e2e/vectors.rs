@@ -1,0 +1,378 @@
+//! Searches for the nearest vectors by an index: how many of the right rows they find, and that no filter shortens their results.
+
+use std::error::Error;
+use std::pin::pin;
+
+use anyhow::{Result, ensure};
+use bytes::{Bytes, BytesMut};
+use futures::{SinkExt, TryStreamExt};
+use quire_tests::{Quire, Random, lines, sqlstate, until_lines};
+use tokio_postgres::Client;
+use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+
+const ROWS: u64 = 20_000;
+const DIMENSIONS: usize = 128;
+const CLUSTERS: u64 = 200;
+const SEED: u64 = 83;
+/// The number of query vectors over which a recall is measured.
+const QUERIES: u64 = 20;
+/// The least share of the exact answer that searches must find.
+const RECALL_MIN: f64 = 0.95;
+
+const INDEX: &str = "CREATE INDEX nearby ON doc USING hnsw (embedding vector_l2_ops)";
+const UNINDEXED: &str = "SELECT quire_unindexed_rows('doc')";
+/// The plain search. In this and all other queries, `$q` stands for the query vector.
+const NEAREST: &str = "SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 10";
+
+/// Returns the vector with this number: the center of its cluster with noise, at a length of its own so that the three distances differ.
+/// Its elements are small whole numbers, which a `halfvec` holds exactly. Numbers above `ROWS` are not loaded.
+fn point(number: u64) -> Vec<i16> {
+    let (mut center, mut own) = (Random::new(SEED, number % CLUSTERS), Random::new(SEED, CLUSTERS + number));
+    let (spread, tenths) = (own.between(20, 100), own.between(7, 13) as i16);
+    let element = |_| {
+        let noise = own.between(0, 2 * spread) as i16 - spread as i16;
+        (center.between(0, 200) as i16 - 100 + noise) * tenths / 10
+    };
+    (0..DIMENSIONS).map(element).collect()
+}
+
+fn text(elements: &[i16]) -> String {
+    format!("[{}]", elements.iter().map(i16::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// Puts the vector with this number in the place of `$q`.
+fn at(number: u64, sql: &str) -> String {
+    sql.replace("$q", &format!("'{}'", text(&point(number))))
+}
+
+async fn copy_in(client: &Client, sql: &str, data: Vec<u8>) -> Result<u64> {
+    let mut sink = pin!(client.copy_in::<_, Bytes>(sql).await?);
+    sink.send(Bytes::from(data)).await?;
+    Ok(sink.as_mut().finish().await?)
+}
+
+/// Starts a server with the table `doc`, whose column `embedding` has this type, and loads it after the statements `indexes`.
+/// Each of the 97 tenants has about 1 % of the rows, from all clusters.
+async fn loaded(column: &str, indexes: &str) -> Result<(Quire, Client)> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE EXTENSION vector").await?;
+    client.batch_execute(&format!("CREATE TABLE doc (id int PRIMARY KEY, tenant int, embedding {column}); {indexes}")).await?;
+    let rows: Vec<String> = (1..=ROWS).map(|id| format!("{id}\t{}\t{}\n", id % 97, text(&point(id)))).collect();
+    ensure!(copy_in(&client, "COPY doc FROM STDIN", rows.concat().into_bytes()).await? == ROWS);
+    Ok((quire, client))
+}
+
+async fn exact(client: &Client, sql: &str) -> Result<Vec<String>> {
+    client.batch_execute("SET quire.row_programs = off").await?;
+    let rows = lines(client, sql).await?;
+    client.batch_execute("RESET quire.row_programs").await?;
+    Ok(rows)
+}
+
+async fn plan(client: &Client, sql: &str) -> Result<String> {
+    Ok(lines(client, &format!("EXPLAIN {}", at(1, sql))).await?.join("\n"))
+}
+
+/// Checks that a query searches by an index, always returns `count` different rows, and finds nearly all of the exact answer.
+async fn finds(client: &Client, sql: &str, count: usize) -> Result<()> {
+    let shown = plan(client, sql).await?;
+    ensure!(shown.contains("Nearest Rows"), "{sql}:\n{shown}");
+    let mut hits = 0;
+    for number in ROWS + 1..=ROWS + QUERIES {
+        let query = at(number, sql);
+        let (mut found, right) = (lines(client, &query).await?, exact(client, &query).await?);
+        ensure!(found.len() == count && right.len() == count, "{sql} gives {found:?}; the exact answer is {right:?}");
+        found.sort();
+        found.dedup();
+        ensure!(found.len() == count, "{sql} repeats a row");
+        hits += found.iter().filter(|row| right.contains(row)).count();
+    }
+    let recall = hits as f64 / (QUERIES as f64 * count as f64);
+    ensure!(recall >= RECALL_MIN, "{sql} has a recall of {recall}");
+    Ok(())
+}
+
+async fn each_distance_finds_its_rows(kind: &str, method: &str) -> Result<()> {
+    let indexes = ["l2", "ip", "cosine"].map(|class| format!("CREATE INDEX ON doc USING {method} (embedding {kind}_{class}_ops);"));
+    let (_quire, client) = loaded(&format!("{kind}({DIMENSIONS})"), &indexes.concat()).await?;
+    ensure!(lines(&client, UNINDEXED).await? == ["0"]);
+    for operator in ["<->", "<#>", "<=>"] {
+        finds(&client, &NEAREST.replace("<->", operator), 10).await?;
+        let sql = format!("SELECT embedding {operator} $q FROM doc ORDER BY 1 LIMIT 30");
+        let distances = lines(&client, &at(ROWS + 1, &sql)).await?.iter().map(|line| line.parse()).collect::<Result<Vec<f64>, _>>()?;
+        ensure!(distances.len() == 30 && distances.is_sorted(), "{operator}: {distances:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_distance_finds_the_nearest_vectors() -> Result<()> {
+    each_distance_finds_its_rows("vector", "hnsw").await
+}
+
+#[tokio::test]
+async fn each_distance_finds_the_nearest_halfvecs() -> Result<()> {
+    each_distance_finds_its_rows("halfvec", "ivfflat").await
+}
+
+#[tokio::test]
+async fn a_filter_never_shortens_the_result() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    finds(&client, "SELECT id FROM doc WHERE tenant = 7 ORDER BY embedding <-> $q LIMIT 10", 10).await?;
+    // All rows that pass this filter are far from the query vector.
+    finds(&client, "SELECT id FROM doc WHERE id % 200 = 150 ORDER BY embedding <-> $q LIMIT 10", 10).await?;
+    finds(&client, "SELECT id FROM doc WHERE id % 5000 = 1 ORDER BY embedding <-> $q LIMIT 10", 4).await?;
+    ensure!(lines(&client, &at(1, "SELECT id FROM doc WHERE tenant % 97 = 97 ORDER BY embedding <-> $q LIMIT 10")).await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_policy_never_shortens_the_result() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let policy = "CREATE ROLE reader; GRANT SELECT ON doc TO reader;
+        ALTER TABLE doc ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON doc USING (tenant = 7)";
+    client.batch_execute(policy).await?;
+    client.batch_execute("SET ROLE reader").await?;
+    finds(&client, NEAREST, 10).await?;
+    ensure!(lines(&client, &at(1, "SELECT tenant FROM doc ORDER BY embedding <-> $q LIMIT 10")).await? == ["7"; 10]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn deletes_never_shorten_the_result() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    // This leaves three rows of the query vector's cluster, of which 401 is the nearest by far.
+    client.batch_execute("BEGIN; DELETE FROM doc WHERE id % 200 = 1 AND id > 600").await?;
+    for end in ["COMMIT", "DELETE FROM doc WHERE tenant > 9"] {
+        let found = lines(&client, &at(ROWS + 1, NEAREST)).await?;
+        ensure!(found.len() == 10 && found[0] == "401", "{found:?}");
+        let live = format!("SELECT count(*) FROM doc WHERE id IN ({})", found.join(", "));
+        ensure!(lines(&client, &live).await? == ["10"], "{found:?}");
+        client.batch_execute(end).await?;
+    }
+    ensure!(lines(&client, &at(1, "SELECT tenant <= 9 FROM doc ORDER BY embedding <-> $q LIMIT 10")).await? == ["t"; 10]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_join_that_drops_rows_never_shortens_the_result() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let tenants = "CREATE TABLE tenant (id int PRIMARY KEY, is_active bool);
+        INSERT INTO tenant SELECT g, g = 7 FROM generate_series(0, 50) g";
+    client.batch_execute(tenants).await?;
+    let join = "SELECT d.id FROM doc d JOIN tenant t ON t.id = d.tenant WHERE t.is_active ORDER BY d.embedding <-> $q LIMIT 10";
+    finds(&client, join, 10).await?;
+    let exists = "SELECT id FROM doc WHERE EXISTS (SELECT FROM tenant t WHERE t.id = doc.tenant AND t.is_active)
+        ORDER BY embedding <-> $q LIMIT 10";
+    finds(&client, exists, 10).await
+}
+
+#[tokio::test]
+async fn fresh_rows_and_own_rows_are_found() -> Result<()> {
+    let (quire, client) = loaded("vector(128)", INDEX).await?;
+    let other = quire.connect().await?;
+    let first = at(ROWS + 1, "SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 1");
+    let before = lines(&other, &first).await?;
+    client.batch_execute(&at(ROWS + 1, "BEGIN; INSERT INTO doc VALUES (0, 0, $q)")).await?;
+    ensure!(lines(&client, &first).await? == ["0"]);
+    ensure!(lines(&other, &first).await? == before);
+    client.batch_execute("COMMIT").await?;
+    ensure!(lines(&other, &first).await? == ["0"]);
+
+    let moved = "BEGIN; DELETE FROM doc WHERE id = 0; UPDATE doc SET embedding = $q WHERE id = 77";
+    client.batch_execute(&at(ROWS + 1, moved)).await?;
+    ensure!(lines(&client, &first).await? == ["77"]);
+    ensure!(lines(&other, &first).await? == ["0"]);
+    client.batch_execute("COMMIT").await?;
+    ensure!(lines(&other, &first).await? == ["77"]);
+    ensure!(!lines(&other, &at(77, NEAREST)).await?.iter().any(|id| id == "77"), "the row's old version is found");
+
+    client.batch_execute("UPDATE doc SET tenant = tenant + 1 WHERE id % 7 = 0").await?;
+    finds(&other, NEAREST, 10).await
+}
+
+#[tokio::test]
+async fn a_search_may_be_written_in_many_ways() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    client.batch_execute("CREATE VIEW shown AS SELECT id, embedding AS place FROM doc WHERE tenant <> 3").await?;
+    for sql in [
+        "SELECT id, embedding <-> $q AS distance FROM doc ORDER BY distance LIMIT 10",
+        "SELECT id FROM doc ORDER BY $q <-> embedding LIMIT 10",
+        "SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 10 OFFSET 5",
+        "SELECT id FROM (SELECT id, embedding <-> $q AS distance FROM doc) d ORDER BY distance LIMIT 10",
+        "SELECT id + 1 FROM (SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 10) d",
+        "SELECT id FROM shown ORDER BY place <-> $q LIMIT 10",
+    ] {
+        finds(&client, sql, 10).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_query_vector_may_come_from_a_row() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let lateral = "SELECT d.id, n.id FROM doc d, LATERAL (SELECT id FROM doc ORDER BY embedding <-> d.embedding LIMIT 1) n
+        WHERE d.id IN (5, 600, 7000) ORDER BY 1";
+    let scalar = "SELECT id FROM doc ORDER BY embedding <-> (SELECT embedding FROM doc WHERE id = 600) LIMIT 1";
+    ensure!(lines(&client, lateral).await? == ["5|5", "600|600", "7000|7000"]);
+    ensure!(lines(&client, scalar).await? == ["600"]);
+    for sql in [lateral, scalar] {
+        let shown = plan(&client, sql).await?;
+        ensure!(shown.contains("Nearest Rows"), "{shown}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_index_over_a_cast_serves_that_cast() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", "CREATE INDEX ON doc USING hnsw ((embedding::halfvec(128)) halfvec_cosine_ops)").await?;
+    finds(&client, "SELECT id FROM doc ORDER BY embedding::halfvec(128) <=> $q LIMIT 10", 10).await
+}
+
+#[tokio::test]
+async fn a_partial_index_serves_the_rows_of_one_length() -> Result<()> {
+    let index = "CREATE INDEX ON doc USING hnsw ((embedding::vector(128)) vector_l2_ops) WHERE tenant >= 0";
+    let (_quire, client) = loaded("vector", index).await?;
+    client.batch_execute("INSERT INTO doc SELECT -g, -1, '[1,2,3]' FROM generate_series(1, 17000) g").await?;
+    client.batch_execute("INSERT INTO doc VALUES (0, -1, '[1,2]')").await?;
+    finds(&client, "SELECT id FROM doc WHERE tenant >= 0 ORDER BY embedding::vector(128) <-> $q LIMIT 10", 10).await
+}
+
+#[tokio::test]
+async fn null_and_zero_vectors_come_last() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", "CREATE INDEX ON doc USING hnsw (embedding vector_cosine_ops)").await?;
+    let odd = "INSERT INTO doc SELECT -g, -g, CASE WHEN g % 2 = 0 THEN array_fill(0, ARRAY[128])::vector END FROM generate_series";
+    // The first rows go into a segment, and the other two stay fresh.
+    client.batch_execute(&format!("{odd}(3, 17000) g")).await?;
+    client.batch_execute(&format!("{odd}(1, 2) g")).await?;
+    finds(&client, "SELECT id FROM doc ORDER BY embedding <=> $q LIMIT 10", 10).await?;
+    let few = "SELECT embedding <=> $q FROM doc WHERE tenant BETWEEN -4 AND -1 OR id % 20000 = 7 AND tenant > 0 ORDER BY 1 LIMIT 10";
+    let found = lines(&client, &at(1, few)).await?;
+    ensure!(found.len() == 5 && found[1..] == ["NaN", "NaN", "NULL", "NULL"], "{found:?}");
+    for query in ["NULL", "array_fill(0, ARRAY[128])::vector"] {
+        let found = lines(&client, &format!("SELECT id FROM doc ORDER BY embedding <=> {query} LIMIT 10")).await?;
+        ensure!(found.len() == 10, "{query}: {found:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn equal_vectors_are_all_found() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    client.batch_execute(&at(ROWS + 1, "INSERT INTO doc SELECT -g, 0, $q::vector FROM generate_series(1, 17000) g")).await?;
+    let sql = "SELECT count(DISTINCT id), max(distance) FROM (SELECT id, embedding <-> $q AS distance FROM doc ORDER BY 2 LIMIT 300) d";
+    ensure!(lines(&client, &at(ROWS + 1, sql)).await? == ["300|0"]);
+    ensure!(lines(&client, &at(77, NEAREST)).await?.first().is_some_and(|id| id == "77"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_query_of_other_dimensions_is_an_error() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    for dimensions in [3, DIMENSIONS - 1, DIMENSIONS + 1] {
+        let sql = NEAREST.replace("$q", &format!("'{}'", text(&vec![1; dimensions])));
+        ensure!(sqlstate(&client, &sql).await? == "22000", "{dimensions} dimensions");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn existing_rows_get_their_codes_in_the_background_and_keep_them() -> Result<()> {
+    let (mut quire, client) = loaded("vector(128)", "").await?;
+    client.batch_execute(&format!("BEGIN; {INDEX}")).await?;
+    ensure!(lines(&client, UNINDEXED).await? == [ROWS.to_string()]);
+    ensure!(lines(&client, &at(77, "SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 1")).await? == ["77"]);
+    client.batch_execute("COMMIT").await?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    finds(&client, NEAREST, 10).await?;
+    // A code has 24 bytes, and a vector 512.
+    let size = format!("SELECT pg_relation_size('nearby') / {ROWS} BETWEEN 16 AND 32");
+    ensure!(lines(&client, &size).await? == ["t"]);
+    drop(client);
+    quire.stop().await?;
+    quire.restart().await?;
+    let client = quire.connect().await?;
+    ensure!(lines(&client, UNINDEXED).await? == ["0"]);
+    finds(&client, NEAREST, 10).await
+}
+
+#[tokio::test]
+async fn explain_tells_a_search_from_an_exact_answer() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let shown = plan(&client, NEAREST).await?;
+    ensure!(["Nearest Rows", "Index Scan using nearby on doc", "Order By:"].iter().all(|part| shown.contains(part)), "{shown}");
+    for sql in [
+        "SELECT id FROM doc ORDER BY embedding <-> $q",
+        "SELECT id FROM doc ORDER BY embedding <-> $q DESC LIMIT 10",
+        "SELECT id FROM doc ORDER BY embedding <=> $q LIMIT 10",
+        "SELECT id FROM doc ORDER BY embedding <+> $q LIMIT 10",
+        "SELECT id FROM doc WHERE id IN (1, 2, 3) ORDER BY embedding <-> $q LIMIT 10",
+    ] {
+        let shown = plan(&client, sql).await?;
+        ensure!(!shown.contains("Nearest Rows"), "{sql}:\n{shown}");
+    }
+    Ok(())
+}
+
+/// A value in its binary form, as a parameter or a result.
+#[derive(Debug, PartialEq)]
+struct Binary(Vec<u8>);
+
+impl Binary {
+    /// Returns the binary form of a `vector`: its dimensions, two unused bytes, and its elements, all big-endian.
+    fn of(elements: &[i16]) -> Binary {
+        let header = (elements.len() as u16).to_be_bytes().into_iter().chain([0, 0]);
+        Binary(header.chain(elements.iter().flat_map(|element| f32::from(*element).to_be_bytes())).collect())
+    }
+}
+
+impl ToSql for Binary {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        out.extend_from_slice(&self.0);
+        Ok(IsNull::No)
+    }
+
+    fn accepts(sql_type: &Type) -> bool {
+        sql_type.name() == "vector"
+    }
+
+    to_sql_checked!();
+}
+
+impl<'a> FromSql<'a> for Binary {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Binary, Box<dyn Error + Sync + Send>> {
+        Ok(Binary(raw.to_vec()))
+    }
+
+    fn accepts(sql_type: &Type) -> bool {
+        sql_type.name() == "vector"
+    }
+}
+
+#[tokio::test]
+async fn a_prepared_search_takes_and_returns_binary_vectors() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let new = Binary::of(&point(ROWS + 1));
+    client.execute("INSERT INTO doc VALUES (20001, 0, $1)", &[&new]).await?;
+    let search = client.prepare("SELECT id, embedding FROM doc ORDER BY embedding <-> $1 LIMIT $2").await?;
+    for (id, limit) in [(5, 1_i64), (600, 100), (ROWS + 1, 10)] {
+        let vector = Binary::of(&point(id));
+        let rows = client.query(&search, &[&vector, &limit]).await?;
+        ensure!(rows.len() == limit as usize);
+        ensure!(rows[0].try_get::<_, i32>(0)? == id as i32 && rows[0].try_get::<_, Binary>(1)? == vector, "row {id}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn binary_copy_carries_vectors_both_ways() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let pieces: Vec<Bytes> = client.copy_out("COPY doc TO STDOUT (FORMAT binary)").await?.try_collect().await?;
+    let (data, one) = (pieces.iter().flat_map(|piece| piece.iter().copied()).collect::<Vec<u8>>(), Binary::of(&point(1)).0);
+    ensure!(data.windows(one.len()).any(|window| window == one.as_slice()));
+    client.batch_execute("TRUNCATE doc").await?;
+    ensure!(copy_in(&client, "COPY doc FROM STDIN (FORMAT binary)", data).await? == ROWS);
+    ensure!(lines(&client, "SELECT embedding FROM doc WHERE id = 77").await? == [text(&point(77))]);
+    finds(&client, NEAREST, 10).await
+}
