@@ -1,10 +1,14 @@
 """The program: `python -m clients --quire PROGRAM`, with tests/ and benches/ in PYTHONPATH."""
 
 import argparse
+import contextlib
 import dataclasses
 import json
 import pathlib
 import sys
+
+import pgvector_server  # benches/pgvector_server.py
+from cluster import Unfit
 
 from . import isolation, report, versions
 from .packages import Shelf
@@ -83,16 +87,24 @@ def compare(name: str, run: Run, args: argparse.Namespace, kinds: tuple[Kind, Ki
     return Comparison.of(before, outcomes(suite, run, quire, out / quire.name))
 
 
-def compare_all(args: argparse.Namespace, postgres: Postgres) -> None:
+def compare_all(args: argparse.Namespace, postgres: Postgres, stack: contextlib.ExitStack) -> None:
     shelf = Shelf(args.packages.resolve(), dict(args.source))
-    kinds = (postgres, Quire(args.quire.resolve(), "--postgres-version", str(args.postgres_version)))
+    quire = Quire(args.quire.resolve(), "--postgres-version", str(args.postgres_version))
     results: dict[str, Comparison | str] = {}
     runs = installed(args.suites or list(SUITES), shelf, results)
+    peers = dict.fromkeys(runs, postgres)
+    if with_vectors := [name for name in runs if SUITES[name].needs_pgvector]:
+        try:
+            programs = stack.enter_context(pgvector_server.programs())
+            peers |= dict.fromkeys(with_vectors, Postgres(programs))
+        except (Failed, Unfit) as error:
+            results |= dict.fromkeys(with_vectors, str(error))
+            runs = {name: run for name, run in runs.items() if name not in with_vectors}
     # From here on nothing but loopback can be reached.
     isolation.enter()
     for name, run in runs.items():
         try:
-            results[name] = compare(name, run, args, kinds)
+            results[name] = compare(name, run, args, (peers[name], quire))
         except Failed as error:
             results[name] = str(error)
         report.write(results, args.out)
@@ -105,8 +117,8 @@ def main() -> None:
     args = arguments()
     # Outcomes of one version must not be taken for those of the other.
     args.out = args.out.resolve() / str(args.postgres_version)
-    with versions.programs(args.postgres_version) as programs:
-        compare_all(args, Postgres(programs))
+    with versions.programs(args.postgres_version) as programs, contextlib.ExitStack() as stack:
+        compare_all(args, Postgres(programs), stack)
 
 
 if __name__ == "__main__":

@@ -35,6 +35,8 @@ class Suite:
     is_guarded: bool = False
     # Quire runs with two compute nodes; where there is one server, everybody goes there.
     has_second_node: bool = False
+    # Quire is compared with a PostgreSQL that has the extension vector.
+    needs_pgvector: bool = False
 
 
 def program(log: pathlib.Path, command: Sequence[str | pathlib.Path], cwd: pathlib.Path, env: dict[str, str], seconds_max: float) -> int | None:
@@ -334,6 +336,7 @@ def logins(shelf: Shelf) -> Run:
 
 # An extension of DuckDB's fits one version of it.
 READERS = ["polars", "connectorx", "adbc-driver-postgresql", "pyarrow", "duckdb==1.4.4", "duckdb-ext-postgres==1.4.4.20260205", "pytz"]
+PGVECTOR = ["pgvector", "asyncpg", "sqlalchemy", "numpy"]
 
 SUITES = {
     "logins": Suite("psycopg, pgjdbc, node-postgres: passwords over TLS", logins, is_guarded=True),
@@ -350,6 +353,8 @@ SUITES = {
     "dbt": Suite("dbt build", tool("dbt", "dbt_build.py", ["dbt-core>=1.9,<1.11", "dbt-postgres<2"])),
     "dumps": Suite("pg_dump, restored and dumped again", tool("dumps", "dumps.py", [])),
     "readers": Suite("Polars, ADBC, connectorx, DuckDB", tool("readers", "readers.py", READERS)),
+    "pgvector": Suite("pgvector for Python", tool("pgvector", "pgvector_drivers.py", PGVECTOR), needs_pgvector=True),
+    "langchain": Suite("langchain-postgres", tool("langchain", "langchain_stores.py", ["langchain-postgres"]), needs_pgvector=True),
     "introspection": Suite("Queries of Metabase, Superset, Grafana, DBeaver", tool("introspection", "introspection.py", [])),
     "migrations": Suite("Migrations on two compute nodes at once", orm("migrations", ["kysely", "pg"]), has_second_node=True),
     "knex": Suite("Knex", orm("knex", ["knex", "pg"])),
