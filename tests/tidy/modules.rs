@@ -40,6 +40,7 @@ const KERNEL_MODULES: &[&str] = &[
     "rows",
     "ranges",
     "extensions",
+    "vectors",
     "aggregates",
     "sets",
     "term_conditions",

@@ -47,7 +47,7 @@ pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeCon
         return assigned(&take(coded.values(), coded.keys(), None).map_err(unfit)?, to, time_context);
     }
     if let Some((lists, element)) = values.as_list_opt::<i32>().zip(to.ty.element())
-        && !matches!(lists.value_type(), DataType::List(_))
+        && (matches!(element, SqlType::Vector(..)) || !matches!(lists.value_type(), DataType::List(_)))
     {
         let items = assigned(&list_items(lists), &ColumnDef { ty: element, ..to.clone() }, time_context)?;
         let field = Arc::new(Field::new_list_field(element.arrow(), true));

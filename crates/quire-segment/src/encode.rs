@@ -15,7 +15,7 @@ use crate::assemble::write_file;
 use crate::encode_column::{EncodedColumn, encode_column};
 use crate::field_ids::{self, with_field_id};
 use crate::filter::{EncodedFilter, is_dense};
-use crate::run::{EncodedRun, KeyOrder, PlainRun, RUN_ROWS_MIN};
+use crate::run::{CodeRun, EncodedRun, KeyOrder, PlainRun, RUN_ROWS_MIN};
 use crate::sort::{clustering, sorted_prefix};
 use crate::strips::StripSize;
 use crate::{KeySpan, SegmentError, interval, lists};
@@ -75,6 +75,8 @@ enum IndexWork {
     FilterOfRun(EncodedRun),
     /// The rows are sorted in the index's order, and the encoder builds their Bloom filter.
     FilterOfOrder(PlainRun),
+    /// The encoder builds the codes of a vector index.
+    Codes(CodeRun),
 }
 
 /// Encodes a segment in steps, so that several threads can each encode some of its columns.
@@ -121,6 +123,7 @@ impl Encoder {
         sorted_ids.truncate(sorted_by.len());
         let runs = PlainRun::wanted(table, rows.count as u64, &sorted_ids);
         let order = PlainRun::of_order(table, &sorted_ids).filter(|_| rows.count as u64 >= RUN_ROWS_MIN);
+        let codes = CodeRun::wanted(table, rows.count as u64).into_iter();
         Ok(Encoder {
             table: table.clone(),
             group_rows: row_group_rows(table, &rows),
@@ -128,7 +131,12 @@ impl Encoder {
             encoded: Mutex::new(columns.iter().map(|_| None).collect()),
             waiting: Mutex::new(waiting),
             waiting_indexes: Mutex::new(
-                order.map(IndexWork::FilterOfOrder).into_iter().chain(runs.into_iter().map(IndexWork::Run)).collect(),
+                order
+                    .map(IndexWork::FilterOfOrder)
+                    .into_iter()
+                    .chain(runs.into_iter().map(IndexWork::Run))
+                    .chain(codes.map(IndexWork::Codes))
+                    .collect(),
             ),
             runs: Mutex::default(),
             filters: Mutex::default(),
@@ -170,6 +178,11 @@ impl Encoder {
         let checks_whole_keys = |index: &PlainRun| index.columns.len() > 1 && index.is_unique(&self.table);
         match work {
             IndexWork::FilterOfRun(run) => EncodedFilter::of_run(&run, None),
+            IndexWork::Codes(codes) => {
+                let run = codes.encode(&self.column(codes.index.column)?)?;
+                self.runs.lock().push(run);
+                Ok(None)
+            }
             IndexWork::FilterOfOrder(order) => {
                 let parts = self.key_columns(&order)?;
                 let is_useful = !is_dense(&parts[0].0) || self.options.is_scattered && checks_whole_keys(&order);
@@ -186,8 +199,11 @@ impl Encoder {
     }
 
     fn key_columns(&self, index: &PlainRun) -> Result<Vec<(ArrayRef, KeyOrder)>, SegmentError> {
-        let position = |id: ColumnId| self.columns.iter().position(|column| column.id == id).expect("an index has columns of its table");
-        index.columns.iter().map(|(column, order)| Ok(((self.rows.load)(position(column.id))?, *order))).collect()
+        index.columns.iter().map(|(column, order)| Ok((self.column(column.id)?, *order))).collect()
+    }
+
+    fn column(&self, id: ColumnId) -> Result<ArrayRef, SegmentError> {
+        (self.rows.load)(self.columns.iter().position(|column| column.id == id).expect("an index has columns of its table"))
     }
 
     /// Assembles the segment file. All calls of [`Encoder::encode_columns`] must have returned.

@@ -85,8 +85,8 @@ pub use key_span::KeySpan;
 
 mod run;
 pub use run::{
-    Block, EncodedRun, KEY_BYTES_MAX, KeyOrder, Keys, Leaf, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId, StoredRun, has_direct_keys,
-    key_successor, stored_as,
+    Block, CODE_ROWS_MIN, CodeRun, EncodedRun, KEY_BYTES_MAX, KeyOrder, Keys, Leaf, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId,
+    StoredRun, has_direct_keys, key_successor, stored_as,
 };
 
 #[cfg(test)]

@@ -99,6 +99,8 @@ pub struct EffectiveSettings {
     pub row_programs: bool,
     /// The fewest rows whose exact distances a search of a vector index computes (`hnsw.ef_search`).
     pub ef_search: u32,
+    /// Whether searches may use vector indexes (`enable_indexscan`).
+    pub vector_indexes: bool,
     /// The value of `row_security`. If false, a statement fails where a policy would filter its rows.
     pub row_security: bool,
     /// Whether sequences return values in order across compute nodes (`quire.ordered_sequences`).
@@ -326,6 +328,7 @@ impl Settings {
                 keeps_plans: self.get("plan_cache_mode").is_ok_and(|mode| mode != "force_custom_plan"),
                 row_programs: self.get("quire.row_programs").is_ok_and(|value| value == "on"),
                 ef_search: self.get("hnsw.ef_search").ok().and_then(|rows| rows.parse().ok()).unwrap_or_default(),
+                vector_indexes: self.get("enable_indexscan").is_ok_and(|value| value == "on"),
                 row_security: self.get("row_security").is_ok_and(|v| v == "on"),
                 is_replica: self.get("session_replication_role").is_ok_and(|value| value == "replica"),
                 ordered_sequences: self.get("quire.ordered_sequences").is_ok_and(|value| value == "on"),

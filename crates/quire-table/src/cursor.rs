@@ -8,7 +8,6 @@ mod chunks;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
@@ -179,12 +178,7 @@ impl Cursor {
         async move {
             let fetched = ScanCounters::default();
             reader.fetch(index, columns, &fetched).await?;
-            let counts = &mut reader.counts;
-            counts.pages_memory += fetched.pages_memory.load(Ordering::Relaxed);
-            counts.pages_disk += fetched.pages_disk.load(Ordering::Relaxed);
-            counts.pages_remote += fetched.pages_remote.load(Ordering::Relaxed);
-            counts.bytes_disk += fetched.bytes_disk.load(Ordering::Relaxed);
-            counts.bytes_remote += fetched.bytes_remote.load(Ordering::Relaxed);
+            reader.counts.add_fetched(&fetched);
             Ok(())
         }
         .boxed()

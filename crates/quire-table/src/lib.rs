@@ -18,6 +18,7 @@ pub mod join_keys;
 mod kept_parts;
 mod long_batches;
 pub mod marks;
+pub mod nearest;
 mod page_looks;
 pub mod page_reader;
 pub mod partition_pruning;

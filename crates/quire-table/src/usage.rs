@@ -22,6 +22,18 @@ pub struct CursorCounts {
     pub bytes_remote: u64,
 }
 
+impl CursorCounts {
+    /// Adds the pages and bytes that a fetch has read.
+    pub(crate) fn add_fetched(&mut self, fetched: &quire_scan::ScanCounters) {
+        use std::sync::atomic::Ordering::Relaxed;
+        self.pages_memory += fetched.pages_memory.load(Relaxed);
+        self.pages_disk += fetched.pages_disk.load(Relaxed);
+        self.pages_remote += fetched.pages_remote.load(Relaxed);
+        self.bytes_disk += fetched.bytes_disk.load(Relaxed);
+        self.bytes_remote += fetched.bytes_remote.load(Relaxed);
+    }
+}
+
 /// The number of a table's sequential scans, or of its scans by one index, and their rows.
 #[derive(Clone, Copy, Default)]
 pub struct Scans {

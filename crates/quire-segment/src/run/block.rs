@@ -14,6 +14,8 @@ use crate::SegmentError;
 pub(super) const ROOT: u8 = 1;
 /// The flag of an inverted index's blocks, whose leaf values are lists of row positions instead of single positions.
 pub(super) const TERMS: u8 = 2;
+/// The flag of a vector index's blocks. Such a leaf has one entry, without a key.
+pub(super) const CODES: u8 = 4;
 /// The size of an index block's header: the flags, the prefix length and the number of entries.
 const HEADER_BYTES: usize = 7;
 pub(super) const POSITION_BYTES: usize = 3;
@@ -157,7 +159,7 @@ impl Block {
     pub fn check(bytes: &Buffer, rows: u64) -> Result<(), SegmentError> {
         let block = Block::new(bytes.clone())?;
         let lengths = if block.keys.width < LONG_ENDS { block.len().min(1) } else { block.len() };
-        let is_sound = block.flags <= ROOT | TERMS
+        let is_sound = block.flags <= ROOT | CODES
             && [block.keys, block.values].iter().all(|list| list.ascends(bytes, block.len()))
             && (0..lengths).all(|at| block.prefix().len() + block.key(at).1.len() <= KEY_BYTES_MAX)
             && block.has_sound_values(rows);
@@ -170,6 +172,8 @@ impl Block {
             let ascend = |one: &Boundary, next: &Boundary| one.offset < next.offset && one.positions <= next.positions;
             let (values, _) = self.bytes[self.values.items as usize..].as_chunks();
             self.is_empty() || width == size_of::<u128>() && values.iter().map(Boundary::from_bytes).is_sorted_by(ascend)
+        } else if self.flags == CODES {
+            self.len() == 1
         } else if self.flags & TERMS != 0 {
             all.all(|at| postings::read(self.value(at)).all(|position| u64::from(position) < rows))
         } else {
@@ -192,6 +196,11 @@ impl Block {
     #[inline]
     pub fn has_terms(&self) -> bool {
         self.flags & TERMS != 0
+    }
+
+    /// Returns the contents of a vector index's leaf.
+    pub fn codes(&self) -> Result<Buffer, SegmentError> {
+        if self.flags == CODES { Ok(self.bytes.slice(self.values.items as usize)) } else { Err(malformed("leaf")) }
     }
 
     /// Encodes some entries of a leaf as a leaf of their own.

@@ -25,6 +25,9 @@ mod postings;
 
 mod writer;
 
+mod codes;
+pub use codes::{CODE_ROWS_MIN, CodeRun};
+
 mod plain;
 pub use plain::{PlainRun, stored_as};
 

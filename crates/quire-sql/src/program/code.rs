@@ -7,8 +7,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quire_binder::tree::{Id, SortKey};
+use quire_segment::CodeRun;
 use quire_table::partitions::Partitions;
-use quire_types::{SqlType, TableId};
+use quire_types::{SqlType, TableId, VectorKind};
 
 use super::aggregates::RowAggregate;
 use super::expr::{RowExpr, RowFunction, ValueKey};
@@ -20,6 +21,9 @@ pub(super) type Slot = usize;
 /// A jump target in a query compiled to run without DataFusion: an index into [`Program::labels`].
 pub(super) type Label = usize;
 
+/// The number of rows whose exact distances a vector search computes, for each row that its limit needs.
+pub(super) const SHORTLIST_FACTOR: usize = 8;
+
 #[derive(Default)]
 pub(super) struct Program {
     pub(super) code: Vec<Instruction>,
@@ -30,6 +34,7 @@ pub(super) struct Program {
     /// For each row buffer of a compiled query, the slots (registers) that its rows are saved from and loaded into.
     pub(super) buffers: Vec<Vec<Slot>>,
     pub(super) scans: Vec<ScanCode>,
+    pub(super) searches: Vec<NearestCode>,
     pub(super) subqueries: Vec<SubqueryCode>,
     /// The number of counters that a compiled query updates for EXPLAIN ANALYZE.
     pub(super) counters: usize,
@@ -81,6 +86,13 @@ pub(super) enum Instruction {
     },
     Seek(usize, Label),
     Step(usize, Label),
+    /// A step of the vector search with this number.
+    Nearest(usize, NearestStep),
+    /// Sets the OFFSET and LIMIT counters of a vector search's shortlist from those of the query's limit.
+    Shortlist {
+        limit: [Slot; 2],
+        counters: [Slot; 2],
+    },
     Route {
         partitions: Arc<Partitions>,
         key: Range<Slot>,
@@ -175,6 +187,33 @@ pub(super) struct ScanCode {
     pub(super) strict: Vec<Slot>,
     pub(super) demand: Demand,
     pub(super) is_single: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum NearestStep {
+    /// Ranks the table's rows.
+    Seek,
+    /// Sets the slots of the next candidate, or jumps if there is none.
+    Candidate(Label),
+    /// Chooses the candidate, and jumps while more are to be chosen.
+    Choose(Label),
+    /// Sets the slots of the next chosen row, or jumps if there is none.
+    Chosen(Label),
+}
+
+/// The operands of a vector search. They mirror the plan's `Candidates` and `Nearest`.
+pub(super) struct NearestCode {
+    pub(super) source: ScanSource,
+    pub(super) name: String,
+    pub(super) run: CodeRun,
+    pub(super) target: Slot,
+    pub(super) kind: VectorKind,
+    /// The table positions and the slots of the columns of each candidate.
+    pub(super) tested: (Arc<[usize]>, Vec<Slot>),
+    /// The table positions and the slots of the columns of each chosen row.
+    pub(super) read: (Arc<[usize]>, Vec<Slot>),
+    pub(super) row_id: Option<Slot>,
+    pub(super) demand: Demand,
 }
 
 /// The operands of the instruction that fills a buffer with rows of a system catalog. They mirror the plan's `CatalogRead`.

@@ -7,7 +7,7 @@ use quire_binder::deparse::Printer;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Query, SortKey};
 use quire_error::quoted;
-use quire_table::cursor::Direction;
+use quire_table::cursor::{CursorCounts, Direction};
 
 use super::code::Program;
 use super::compiler::{self, Probes};
@@ -51,7 +51,7 @@ impl ExplainedProgram {
             }
             true
         });
-        let has_index = program.scans.iter().any(|scan| scan.source.path.is_some());
+        let has_index = program.scans.iter().any(|scan| scan.source.path.is_some()) || !program.searches.is_empty();
         has_index.then(|| ExplainedProgram { plan, program, probes, columns, result: query.columns.clone() })
     }
 
@@ -130,6 +130,18 @@ impl Writer<'_> {
         Ok(match &plan.operator {
             Operator::Row | Operator::Keys { .. } | Operator::Iterations(_) => PlanNode::new("Result", below),
             Operator::Scan(scan) => self.scan(scan, plan)?,
+            Operator::Candidates(search) => {
+                let mut node = PlanNode::scan(&search.source.access.def.name, Some(&search.name));
+                let counts = self.of.probes.of(plan).and_then(|probe| self.figures.searches.get(probe.search));
+                node.counted = counts.map(|counts| counted(counts, true)).unwrap_or_default();
+                node.with("Order By", Some(self.text(&search.distance)?))
+            }
+            Operator::Nearest { columns, .. } => {
+                let mut node = below.remove(0);
+                self.set_output(&mut node, columns.iter().filter_map(|(_, id)| self.columns.get(id)));
+                node
+            }
+            Operator::Shortlist { .. } => PlanNode::over("Nearest Rows", below.remove(0)),
             Operator::Functions(..) => PlanNode::new("Function Scan", below),
             Operator::Catalog(read) => PlanNode::scan(read.name[1], None),
             Operator::Ephemeral(..) => PlanNode::new("Named Tuplestore Scan", below),
@@ -191,17 +203,7 @@ impl Writer<'_> {
         }
         self.set_output(&mut node, scan.columns.iter().filter_map(|(_, id)| self.columns.get(id)));
         if let Some(counts) = self.of.probes.of(plan).and_then(|probe| self.figures.scans.get(probe.scan)) {
-            node.counted = vec![
-                ("rows_scanned", counts.rows),
-                ("rows_filtered", 0),
-                ("rows_by_index", if index.is_some() { counts.rows } else { 0 }),
-                ("searches", counts.seeks),
-                ("pages_memory", counts.pages_memory),
-                ("pages_disk", counts.pages_disk),
-                ("pages_remote", counts.pages_remote),
-                ("bytes_disk", counts.bytes_disk),
-                ("bytes_remote", counts.bytes_remote),
-            ];
+            node.counted = counted(counts, index.is_some());
         }
         Ok(node)
     }
@@ -258,6 +260,20 @@ impl Writer<'_> {
     fn sort_keys(&self, keys: &[SortKey<Expr>]) -> Result<Vec<String>, SqlError> {
         keys.iter().map(|order| Ok(self.text(&order.key)? + order_words(order.descending, order.nulls_first))).collect()
     }
+}
+
+fn counted(counts: &CursorCounts, has_index: bool) -> Vec<(&'static str, u64)> {
+    vec![
+        ("rows_scanned", counts.rows),
+        ("rows_filtered", 0),
+        ("rows_by_index", if has_index { counts.rows } else { 0 }),
+        ("searches", counts.seeks),
+        ("pages_memory", counts.pages_memory),
+        ("pages_disk", counts.pages_disk),
+        ("pages_remote", counts.pages_remote),
+        ("bytes_disk", counts.bytes_disk),
+        ("bytes_remote", counts.bytes_remote),
+    ]
 }
 
 fn blocking(kind: &str, mut below: Vec<PlanNode>) -> PlanNode {

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use foldhash::HashMap;
 use quire_binder::Type;
 use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
+use quire_segment::CodeRun;
 use quire_table::access::{AccessPath, TableAccess};
 use quire_table::cursor::Direction;
 use quire_table::partitions::Partitions;
-use quire_types::{TableDef, TableId};
+use quire_types::{TableDef, TableId, VectorKind};
 use quire_values::terms::Scheme;
 
 use crate::transaction::row_keys::RowKey;
@@ -51,6 +52,8 @@ pub(super) struct Estimate {
     pub(super) once: f64,
     /// The number of leading keys of the requested order by which the rows are sorted.
     pub(super) sorted: usize,
+    /// Whether the rows are sorted by an estimate of the first key. Only a goal that allows estimates gets such a plan.
+    pub(super) is_nearly_sorted: bool,
     /// Whether the plan is guaranteed to return at most one row.
     pub(super) is_single: bool,
     /// Whether the plan locks rows, or calls a volatile or user-defined function.
@@ -61,6 +64,18 @@ pub(super) enum Operator {
     /// Yields one row without columns.
     Row,
     Scan(Box<Scan>),
+    /// Yields all rows of a table by ascending estimates of a distance, with the columns that the filters below `Nearest` test.
+    Candidates(Box<Candidates>),
+    /// Reads these columns of the candidates that its input yields. Each has its position in the table and its id.
+    Nearest {
+        columns: Vec<(usize, Id)>,
+        row_id: Option<Id>,
+    },
+    /// Passes on several times the rows that the limit with the counters `limit` needs, and counts them down in `counters`.
+    Shortlist {
+        limit: [Id; 2],
+        counters: [Id; 2],
+    },
     /// Yields the distinct elements of an array in sorted order, as search keys for an index scan.
     Keys {
         id: Id,
@@ -139,6 +154,20 @@ pub(super) struct Scan {
     pub(super) search: Search,
     /// The conditions that the index search was derived from, for EXPLAIN.
     pub(super) conditions: Vec<Expr>,
+}
+
+/// A search by a vector index.
+pub(super) struct Candidates {
+    pub(super) source: ScanSource,
+    /// The index's name.
+    pub(super) name: String,
+    pub(super) run: CodeRun,
+    pub(super) columns: Vec<(usize, Id)>,
+    /// The vector whose nearest rows are sought, and its type.
+    pub(super) target: Expr,
+    pub(super) kind: VectorKind,
+    /// The sort key that is estimated, for EXPLAIN.
+    pub(super) distance: Expr,
 }
 
 #[derive(Clone)]
@@ -241,6 +270,7 @@ impl Estimate {
             cost: self.cost + self.rows.max(1.0) * inner.cost,
             once: self.once + inner.once,
             sorted: if self.is_single { inner.sorted } else { self.sorted },
+            is_nearly_sorted: self.is_nearly_sorted || inner.is_nearly_sorted,
             is_single: self.is_single && inner.is_single,
             has_effects: self.has_effects || inner.has_effects,
         }
@@ -298,6 +328,7 @@ impl Operator {
     pub(super) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
         match self {
             Operator::Scan(scan) => scan.search.values().flatten().for_each(visit),
+            Operator::Candidates(search) => visit(&search.target),
             Operator::Compute(values) => values.iter().for_each(|(_, value)| visit(value)),
             Operator::Keys { array, .. } => visit(array),
             Operator::Catalog(read) => read.key.iter().for_each(|(_, value)| visit(value)),
@@ -319,7 +350,7 @@ impl Operator {
             Operator::Sort { keys, .. } => keys.iter().for_each(|order| visit(&order.key)),
             Operator::Limit(counts, _) => counts.iter().flatten().for_each(visit),
             Operator::Row | Operator::Ephemeral(..) | Operator::With { .. } | Operator::Iterations(_) | Operator::Reset(_) => {}
-            Operator::Join { .. } | Operator::Append | Operator::Lock(..) => {}
+            Operator::Join { .. } | Operator::Append | Operator::Lock(..) | Operator::Nearest { .. } | Operator::Shortlist { .. } => {}
         }
     }
 }

@@ -51,6 +51,10 @@ impl Pass {
                 scan.columns.retain(|(_, id)| self.needed.contains(id));
                 scan.row_id.take_if(|id| !self.needed.contains(id));
             }
+            Operator::Nearest { columns, row_id } => {
+                columns.retain(|(_, id)| self.needed.contains(id));
+                row_id.take_if(|id| !self.needed.contains(id));
+            }
             Operator::Catalog(read) => read.columns.retain(|(_, (id, _))| self.needed.contains(id)),
             Operator::Compute(values) => values.retain(|(id, value)| self.needed.contains(id) || value.is_volatile()),
             Operator::Group(grouping) => grouping.aggregates.retain(|(id, _)| self.needed.contains(id)),
@@ -79,6 +83,7 @@ impl Pass {
 fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
     match &plan.operator {
         Operator::Scan(scan) => ids.extend(scan.columns.iter().map(|(_, id)| *id).chain(scan.row_id)),
+        Operator::Nearest { columns, row_id } => ids.extend(columns.iter().map(|(_, id)| *id).chain(*row_id)),
         Operator::Functions(_, own) | Operator::With { ids: own, .. } => ids.extend(own),
         Operator::Ephemeral(_, columns) => ids.extend(columns.iter().map(|column| column.id)),
         Operator::Catalog(read) => ids.extend(read.columns.iter().map(|(_, (id, _))| *id)),

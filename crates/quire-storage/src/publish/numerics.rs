@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quire_iceberg::{NumericSize, is_converted};
+use quire_iceberg::{NumericSize, is_measured};
 use quire_kit::task;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentMeta};
 
@@ -26,7 +26,7 @@ impl Measurement {
         columns: &[ColumnDef],
         deleted: &RowSet,
     ) -> Result<Measurement, PublishError> {
-        let numerics: Vec<ColumnDef> = with_values(segment, columns).filter(|column| is_converted(column.ty)).cloned().collect();
+        let numerics: Vec<ColumnDef> = with_values(segment, columns).filter(|column| is_measured(column.ty)).cloned().collect();
         let mut measurement = Measurement::default();
         if numerics.is_empty() {
             return Ok(measurement);
@@ -60,7 +60,7 @@ impl Measurement {
 
     /// Whether measuring a segment's numeric columns again would give the same digit counts.
     pub(super) fn is_current(&self, segment: &SegmentMeta, columns: &[ColumnDef], deleted: &RowSet) -> bool {
-        with_values(segment, columns).all(|column| !is_converted(column.ty) || self.sizes.contains_key(&column.id))
+        with_values(segment, columns).all(|column| !is_measured(column.ty) || self.sizes.contains_key(&column.id))
             && !self.widest.iter().any(|row| deleted.contains(row))
     }
 }

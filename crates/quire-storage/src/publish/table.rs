@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use quire_iceberg::{
-    Content, DataFile, DataWriter, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_converted, manifest,
+    Content, DataFile, DataWriter, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_measured, manifest,
     manifest_list, misread_rows, table_metadata, table_omission,
 };
 use quire_kit::task;
@@ -151,7 +151,7 @@ impl Table {
         if columns.is_empty() {
             return Ok(Contents { omissions, ..Contents::default() });
         }
-        let strings = columns.iter().filter(|column| is_converted(column.ty) && !self.scales.contains_key(&column.id));
+        let strings = columns.iter().filter(|column| is_measured(column.ty) && !self.scales.contains_key(&column.id));
         let why = "a value is NaN or infinite, or the values need more than 38 digits: readers get strings";
         omissions.extend(strings.map(|column| format!("the decimal type of column \"{}\", because {why}", column.name)));
         let published: Vec<ColumnDef> = columns.iter().map(|column| as_published(column, &self.scales)).collect();
@@ -170,7 +170,7 @@ impl Table {
     /// Measures the digits that each numeric column needs over the live rows of all segments. Finished measurements are kept on failure.
     async fn measure_segments(&mut self, round: &Round<'_>, rows: &TableView, columns: &[ColumnDef]) -> Result<Sizes, PublishError> {
         let mut sizes: Sizes =
-            columns.iter().filter(|column| is_converted(column.ty)).map(|column| (column.id, NumericSize::default())).collect();
+            columns.iter().filter(|column| is_measured(column.ty)).map(|column| (column.id, NumericSize::default())).collect();
         let ids: HashSet<SegmentId> = rows.segments.iter().map(|segment| segment.id).collect();
         self.measurements.retain(|id, _| ids.contains(id));
         for segment in rows.segments.iter() {

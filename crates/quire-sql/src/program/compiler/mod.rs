@@ -1,6 +1,7 @@
 //! Compiles a plan to instructions. A function returns `None` if it meets an expression that only DataFusion can compute.
 
 mod blocking;
+mod nearest;
 mod operators;
 mod subprograms;
 
@@ -34,6 +35,8 @@ pub(super) struct Probe {
     pub(super) counter: usize,
     /// The index of an operator's first table scan among all scans of the compiled query, for EXPLAIN ANALYZE.
     pub(super) scan: usize,
+    /// The index of an operator's first vector search among all searches.
+    pub(super) search: usize,
 }
 
 impl Probes {
@@ -108,7 +111,10 @@ impl Compiler<'_> {
     fn rows(&mut self, plan: &Plan, done: Label, demand: Demand) -> Option<Label> {
         let Some(probes) = &mut self.probes else { return self.operator(plan, done, demand) };
         let counter = self.program.counters;
-        probes.0.insert(std::ptr::from_ref(plan).addr(), Probe { counter, scan: self.program.scans.len() });
+        probes.0.insert(
+            std::ptr::from_ref(plan).addr(),
+            Probe { counter, scan: self.program.scans.len(), search: self.program.searches.len() },
+        );
         self.program.counters += 2;
         self.push(Instruction::Count(counter));
         let next = self.operator(plan, done, demand)?;

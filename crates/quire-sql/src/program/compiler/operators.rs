@@ -5,7 +5,7 @@ use quire_types::KeyKind;
 
 use super::Compiler;
 use crate::base::row_value::RowValue;
-use crate::program::code::{CatalogCode, Demand, Instruction, Label, ScanCode};
+use crate::program::code::{CatalogCode, Demand, Instruction, Label, ScanCode, Slot};
 use crate::program::expr::{RowFunction, ValueKey};
 use crate::program::plan::{CatalogRead, Operator, Plan, Scan};
 
@@ -14,6 +14,9 @@ impl Compiler<'_> {
         match &plan.operator {
             Operator::Row => Some(done),
             Operator::Scan(scan) => self.scan(scan, plan.estimate.is_single, done, demand),
+            Operator::Candidates(search) => self.candidates(search, done),
+            Operator::Nearest { columns, row_id } => self.nearest(plan, (columns, *row_id), done, demand),
+            Operator::Shortlist { limit, counters } => self.shortlist(plan, [*limit, *counters], done),
             Operator::Keys { id, array, descending } => self.keys(*id, array, *descending, done),
             Operator::Functions(functions, ids) => self.functions(functions, ids, done),
             Operator::Ephemeral(number, columns) => {
@@ -156,7 +159,7 @@ impl Compiler<'_> {
     }
 
     fn limit(&mut self, plan: &Plan, counts: &[Option<Expr>; 2], counters: [Id; 2], done: Label, demand: Demand) -> Option<Label> {
-        let (counters, row) = (counters.map(|id| self.slot_of(id)), self.label());
+        let counters = counters.map(|id| self.slot_of(id));
         for (count, slot) in counts.iter().zip(counters) {
             match count {
                 Some(count) => self.evaluate(count, None, slot)?,
@@ -164,7 +167,13 @@ impl Compiler<'_> {
             }
         }
         self.push(Instruction::CheckCounts(counters, done));
-        let next_input = self.rows(&plan.inputs[0], done, if counts[1].is_some() { Demand::Counted(counters) } else { demand })?;
+        self.counted(plan, counters, done, if counts[1].is_some() { Demand::Counted(counters) } else { demand })
+    }
+
+    /// Compiles an operator's input, of which the OFFSET and LIMIT in `counters` skip and take rows.
+    pub(super) fn counted(&mut self, plan: &Plan, counters: [Slot; 2], done: Label, demand: Demand) -> Option<Label> {
+        let row = self.label();
+        let next_input = self.rows(&plan.inputs[0], done, demand)?;
         self.push(Instruction::CountDown { counter: counters[0], floor: 0, to: next_input });
         self.push(Instruction::Jump(row));
         let next = self.labeled(Instruction::CountDown { counter: counters[1], floor: 1, to: next_input });

@@ -3,6 +3,7 @@
 mod buffers;
 mod catalogs;
 mod locks;
+mod nearest;
 mod read_sets;
 mod scans;
 mod sources;
@@ -17,6 +18,7 @@ use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
 use quire_table::cursor::CursorCounts;
 use quire_table::execution::held_rows::Charge;
+use quire_table::nearest::NearestRows;
 
 use self::buffers::Buffer;
 use self::catalogs::CatalogRows;
@@ -58,6 +60,7 @@ pub(super) struct RunStatistics {
     /// counter.
     pub(super) counters: Vec<(u64, Duration)>,
     pub(super) scans: Vec<CursorCounts>,
+    pub(super) searches: Vec<CursorCounts>,
 }
 
 /// The interpreter's state for one execution of a row program, a small statement compiled to run row by row without DataFusion.
@@ -69,6 +72,7 @@ pub(super) struct Machine<'a> {
     slots: Vec<RowValue>,
     buffers: Vec<Buffer>,
     scans: Vec<Option<OpenScan>>,
+    searches: Vec<Option<NearestRows>>,
     catalogs: Vec<CatalogRows>,
     result: ValueRows,
     pub(super) work: u64,
@@ -115,6 +119,7 @@ impl<'a> Machine<'a> {
             slots: std::iter::repeat_with(RowValue::default).take(program.slots).collect(),
             buffers: program.buffers.iter().map(|slots| Buffer::new(slots.len())).collect(),
             scans: program.scans.iter().map(|_| None).collect(),
+            searches: program.searches.iter().map(|_| None).collect(),
             catalogs: vec![],
             result: ValueRows::new(program.outputs.len()),
             work: 0,
@@ -123,7 +128,7 @@ impl<'a> Machine<'a> {
             has_given_up: false,
             held_bytes: 0,
             reserved: vec![],
-            figures: RunStatistics { counters: vec![Default::default(); program.counters], scans: vec![] },
+            figures: RunStatistics { counters: vec![Default::default(); program.counters], scans: vec![], searches: vec![] },
             last_count: None,
         }
     }
@@ -212,6 +217,8 @@ impl<'a> Machine<'a> {
             }
             Instruction::Seek(scan, empty) => return self.seek(*scan, *empty),
             Instruction::Step(scan, ended) => return self.step(*scan, *ended),
+            Instruction::Nearest(search, step) => return self.step_nearest(*search, *step),
+            Instruction::Shortlist { limit, counters } => self.size_shortlist(*limit, *counters),
             Instruction::Route { partitions, key, children } => return self.route(partitions, key.clone(), children),
             Instruction::JumpIfFew(lock, label) => return Ok(Flow::unless(self.has_candidates(lock), *label)),
             Instruction::Lock(_) | Instruction::Functions(..) | Instruction::Accumulate(_, _, false) => return Ok(Flow::Wait),
@@ -239,6 +246,7 @@ impl<'a> Machine<'a> {
             }
             Instruction::Seek(scan, _) => self.open_and_seek(*scan).boxed(),
             Instruction::Step(scan, _) => self.load(*scan).boxed(),
+            Instruction::Nearest(search, step) => self.wait_for_nearest(*search, *step).boxed(),
             Instruction::Functions(buffer, functions) => self.fill_with_functions(*buffer, functions).boxed(),
             Instruction::Accumulate(buffer, aggregates, _) => self.accumulate_waiting(*buffer, aggregates).boxed(),
             Instruction::Lock(lock) => self.lock(lock).boxed(),

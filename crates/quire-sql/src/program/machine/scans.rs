@@ -8,7 +8,8 @@ use quire_client::View;
 use quire_functions::functions::wanted_terms;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_table::access::OpenTable;
-use quire_table::cursor::{Cursor, KeyRange, Step};
+use quire_table::cursor::{Cursor, CursorCounts, KeyRange, Step};
+use quire_table::nearest::NearestRows;
 use quire_table::partitions::Partitions;
 use quire_table::permits::{Permit, Purpose};
 use quire_types::TableId;
@@ -115,7 +116,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn permit<'t>(&self, scope: &Scope, source: &'t ScanSource) -> Result<Permit<'t>> {
+    pub(super) fn permit<'t>(&self, scope: &Scope, source: &'t ScanSource) -> Result<Permit<'t>> {
         let purpose = match source.purpose {
             tree::Purpose::Select => Purpose::Select,
             tree::Purpose::Find => Purpose::Find,
@@ -202,16 +203,26 @@ impl Machine<'_> {
     pub(super) fn close_scans(&mut self) {
         if self.program.counters > 0 {
             self.figures.scans = self.scans.iter().map(|scan| scan.as_ref().map(|scan| scan.cursor.counts()).unwrap_or_default()).collect();
+            self.figures.searches =
+                self.searches.iter().map(|search| search.as_ref().map(NearestRows::counts).unwrap_or_default()).collect();
         }
-        for OpenScan { cursor, .. } in self.scans.iter_mut().flatten() {
-            let (counts, total) = (cursor.counts(), &mut self.context.work.scanned);
+        let total = &mut self.context.work.scanned;
+        let mut add = |counts: CursorCounts| {
             total.rows_scanned += counts.rows;
             total.pages_memory += counts.pages_memory;
             total.pages_disk += counts.pages_disk;
             total.pages_remote += counts.pages_remote;
             total.bytes_disk += counts.bytes_disk;
             total.bytes_remote += counts.bytes_remote;
+        };
+        for OpenScan { cursor, .. } in self.scans.iter().flatten() {
+            add(cursor.counts());
             cursor.note_usage();
+        }
+        for (search, code) in self.searches.iter().zip(&self.program.searches).filter_map(|(search, code)| search.as_ref().zip(Some(code)))
+        {
+            add(search.counts());
+            search.note_usage(&code.name);
         }
     }
 }

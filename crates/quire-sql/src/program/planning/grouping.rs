@@ -62,7 +62,7 @@ impl Planner<'_> {
             }
             let order = [SortKey { key: bare(&value, self.catalog).clone(), descending, nulls_first: descending }];
             let is_known = Expr::new(ExprKind::Is(Box::new(value), Test::NotNull), Type::BOOL);
-            let plan = self.join(list, vec![is_known], Goal { order: &order, rows: 1.0 }).filter(|plan| plan.estimate.sorted > 0)?;
+            let plan = self.join(list, vec![is_known], Goal { order: &order, ..Goal::FIRST }).filter(|plan| plan.estimate.sorted > 0)?;
             ends.push(self.first_row(plan));
         }
         Some(Plan::append(ends))

@@ -78,7 +78,7 @@ impl Planner<'_> {
         let mut best: Option<(f64, Vec<usize>)> = None;
         for first in 0..search.list.items.len() {
             for has_goal in [true, false].into_iter().take(if goal.order.is_empty() { 1 } else { 2 }) {
-                let cost_max = best.as_ref().map_or(self.cost_max, |(cost, _)| cost - REORDER_GAIN_MIN);
+                let cost_max = best.as_ref().map_or(f64::INFINITY, |(cost, _)| cost - REORDER_GAIN_MIN);
                 if cost_max > 0.0 {
                     best = self.order_from(&mut search, first, (goal, has_goal), cost_max).or(best);
                 }
@@ -107,7 +107,11 @@ impl Planner<'_> {
                 if !is_ready || joined == 0 && place != first {
                     continue;
                 }
-                let at = self.placed(search, (place, joined), loops, (has_goal && outer.is_single).then_some(goal));
+                // A vector search needs its target, which another item may hold.
+                let is_missing = |id: Id| items_with(list, id) & !(joined | 1 << place) != 0;
+                let lacks_target =
+                    goal.order.first().is_some_and(|by| self.distance(&by.key).is_some() && self.reads_any(&by.key, &is_missing));
+                let at = self.placed(search, (place, joined), loops, (has_goal && outer.is_single && !lacks_target).then_some(goal));
                 let Some(inner) = search.planned[at].1.as_ref().map(|plan| plan.estimate) else { continue };
                 // An outer join removes no row, so it gains nothing by coming early.
                 let delay = if matches!(item.kind, ItemKind::Nullable(_)) { REORDER_GAIN_MIN } else { 0.0 };
@@ -119,7 +123,8 @@ impl Planner<'_> {
             let (_, at, inner) = next?;
             (outer, joined) = (outer.joined(inner), joined | (1 << search.planned[at].0.item));
             order.push(at);
-            if goal.cost(&outer) > cost_max {
+            // A vector search raises the planner's limit while it is planned.
+            if goal.cost(&outer) > cost_max.min(self.cost_max) {
                 return None;
             }
         }

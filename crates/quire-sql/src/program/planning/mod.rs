@@ -9,6 +9,7 @@ mod grouping;
 mod index_search;
 mod indexes;
 mod join_order;
+mod nearest;
 mod query;
 mod restrictions;
 mod scans;
@@ -78,11 +79,13 @@ enum WithSource {
 struct Goal<'g> {
     order: &'g [SortKey<Expr>],
     rows: f64,
+    /// Whether the consumer sorts a shortlist of the rows itself, so that an order by estimated distances is enough.
+    may_estimate: bool,
 }
 
 impl Goal<'_> {
-    const ALL: Goal<'static> = Goal { order: &[], rows: f64::INFINITY };
-    const FIRST: Goal<'static> = Goal { order: &[], rows: 1.0 };
+    const ALL: Goal<'static> = Goal { order: &[], rows: f64::INFINITY, may_estimate: false };
+    const FIRST: Goal<'static> = Goal { order: &[], rows: 1.0, may_estimate: false };
 
     /// Returns the cost of producing the wanted rows with a plan, including a sort if one is needed.
     fn cost(&self, plan: &Estimate) -> f64 {

@@ -38,14 +38,19 @@ impl Planner<'_> {
             true => (&asked, if asked.is_empty() && !goal.order.is_empty() { f64::INFINITY } else { goal.rows }),
             false => (&order, skipped + if goal.order.is_empty() { taken.min(goal.rows) } else { taken }),
         };
+        let may_estimate = if order.is_empty() { goal.may_estimate && !is_limited } else { counts[1].is_some() };
         let mut rows = match body {
-            Body::Select(select) => self.select(*select, wanted_order, wanted_rows)?,
+            Body::Select(select) => self.select(*select, wanted_order, wanted_rows, may_estimate)?,
             Body::Values(rows) => self.values(rows, &columns)?,
             Body::SetOperation(union) if union.operator == SetOperator::Union => self.union(union, &columns)?,
             Body::SetOperation(operation) => self.intersect_or_except(operation, &columns)?,
         };
+        let counters = [self.new_id(), self.new_id()];
+        if !order.is_empty() {
+            rows.plan = self.shortlist(rows.plan, counters, skipped + taken);
+        }
         rows = self.arrange(rows, &order);
-        let (mut plan, counters) = (rows.plan, [self.new_id(), self.new_id()]);
+        let mut plan = rows.plan;
         if !rows.locks.is_empty() {
             // Only an outer query knows which of these rows are to be locked.
             if counts[1].is_none() && (locks.is_empty() || goal.rows.is_finite() && !plan.estimate.is_single) {
@@ -63,7 +68,7 @@ impl Planner<'_> {
         Some(correlated.into_iter().fold(plan, |plan, number| plan.then(Operator::Reset(number))))
     }
 
-    fn select(&mut self, select: Select, order: &[SortKey<usize>], rows: f64) -> Option<BodyRows> {
+    fn select(&mut self, select: Select, order: &[SortKey<usize>], rows: f64, may_estimate: bool) -> Option<BodyRows> {
         let Select { from, filter, grouping, having, mut targets, distinct, windows } = select;
         targets.iter_mut().try_for_each(|target| self.plan_subqueries(target))?;
         let (functions, ids) = self.take_set_calls(&mut targets)?;
@@ -77,7 +82,13 @@ impl Planner<'_> {
             None if !windows.is_empty() => self.join(&list, vec![], Goal::ALL)?,
             None => {
                 let order: Vec<_> = order.iter().map(|key| with_key(key, bare(&targets[key.key], self.catalog).clone())).collect();
-                self.join(&list, vec![], Goal { order: &order, rows: if distinct.is_some() { rows * UNKNOWN_ROWS } else { rows } })?
+                // DISTINCT and SKIP LOCKED may leave too few rows of a shortlist.
+                let may_estimate = may_estimate && distinct.is_none() && locks.is_empty();
+                self.join(
+                    &list,
+                    vec![],
+                    Goal { order: &order, rows: if distinct.is_some() { rows * UNKNOWN_ROWS } else { rows }, may_estimate },
+                )?
             }
         };
         let mut having = conjuncts(having);

@@ -5,10 +5,12 @@
 use std::sync::Arc;
 
 use quire_binder::tree::{Expr, ExprKind, HiddenColumn};
+use quire_table::cursor::Direction;
 use quire_types::TableDef;
 
 use super::index_search::IndexMatch;
 use super::indexes::{Index, StoredRelation, StoredTable, with_lists_as_or};
+use super::nearest::EXACT_COST_MAX;
 use super::restrictions::{KeyTest, Restriction};
 use super::{DEFAULT_SELECTIVITY, Goal, Planner, RELATION_COST, ids_of};
 use crate::program::conditions::{conjuncts, has_column, is_leakproof, is_text};
@@ -65,8 +67,12 @@ impl Planner<'_> {
         let Some((key, worst)) = key.zip(estimates().max_by(|one, other| one.cost.total_cmp(&other.cost))) else {
             return Some(Plan::append(inputs));
         };
-        let estimate =
-            Estimate { sorted: estimates().map(|input| input.sorted).min()?, is_single: estimates().all(|input| input.is_single), ..worst };
+        let estimate = Estimate {
+            sorted: estimates().map(|input| input.sorted).min()?,
+            is_nearly_sorted: estimates().any(|input| input.is_nearly_sorted),
+            is_single: estimates().all(|input| input.is_single),
+            ..worst
+        };
         Some(Plan { operator: Operator::Route { partitions, key, children }, inputs, estimate, kept: vec![] })
     }
 
@@ -77,6 +83,16 @@ impl Planner<'_> {
     fn table_plan(&mut self, scanned: ScannedTable<'_>, conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         self.step()?;
         let (found, cost, shares) = self.best_match(scanned, &conditions, goal);
+        if goal.may_estimate
+            && !(found.narrows() && cost <= EXACT_COST_MAX)
+            && let Some(search) = self.vector_search(scanned.stored, scanned.table, self.source(scanned), goal)
+        {
+            let shares = self.selectivities(scanned.table, &self.restrictions_of(scanned.stored, &conditions), conditions.len());
+            let mut rest: Vec<(Expr, f64)> = conditions.into_iter().zip(shares).collect();
+            let plan = self.nearest_rows((scanned.stored, scanned.table), search, &mut rest);
+            let (rest, shares): (Vec<Expr>, Vec<f64>) = rest.into_iter().unzip();
+            return Some(self.filter_with(self.with_hidden_columns(plan, scanned), rest, &|place| shares[place]));
+        }
         let union = if found.is_unique { None } else { self.union_of_arms(scanned, &conditions) };
         if let Some(union) = union.filter(|union| goal.cost(&union.estimate) < cost || found.index.is_none()) {
             return Some(self.filter(self.with_hidden_columns(union, scanned), conditions));
@@ -89,12 +105,18 @@ impl Planner<'_> {
         Some(self.filter_with(plan, rest, &|place| shares[place]))
     }
 
+    /// Returns the share of rows that passes each of so many conditions.
+    fn selectivities(&self, table: &StoredTable, restrictions: &[Restriction<'_>], conditions: usize) -> Vec<f64> {
+        let mut shares = vec![DEFAULT_SELECTIVITY; conditions];
+        restrictions.iter().for_each(|restriction| shares[restriction.condition] = self.selectivity(table, restriction));
+        shares
+    }
+
     /// Chooses the cheapest way to read a table. Returns it with its cost and each condition's remaining selectivity. Any index that
     /// narrows the scan beats a full scan, because the table may grow.
     fn best_match<'s>(&mut self, scanned: ScannedTable<'s>, conditions: &[Expr], goal: Goal<'_>) -> (IndexMatch<'s>, f64, Vec<f64>) {
         let (table, restrictions) = (scanned.table, self.restrictions_of(scanned.stored, conditions));
-        let mut shares = vec![DEFAULT_SELECTIVITY; conditions.len()];
-        restrictions.iter().for_each(|restriction| shares[restriction.condition] = self.selectivity(table, restriction));
+        let shares = self.selectivities(table, &restrictions, conditions.len());
         let rated = |found: IndexMatch<'s>| {
             let (mut estimate, mut shares) = (estimate_of(&found), shares.clone());
             found.used.iter().for_each(|(place, _)| shares[*place] = 1.0);
@@ -162,16 +184,21 @@ impl Planner<'_> {
         Some(best?.then(Operator::Distinct(vec![relation.hidden(HiddenColumn::RowId)])))
     }
 
-    fn scan(&self, ScannedTable { stored, table }: ScannedTable<'_>, found: IndexMatch<'_>, mut conditions: Vec<Expr>) -> Plan {
-        let (estimate, relation) = (estimate_of(&found), stored.relation.id);
-        let source = ScanSource {
+    /// Returns the source of a scan of all rows in any order.
+    fn source(&self, ScannedTable { stored, table }: ScannedTable<'_>) -> ScanSource {
+        ScanSource {
             access: table.access.clone(),
-            path: found.index.map(|index| index.path.clone()),
-            direction: found.direction,
+            path: None,
+            direction: Direction::Unordered,
             purpose: stored.purpose,
-            is_target: self.survey.reads_hidden(relation, HiddenColumn::RowId),
+            is_target: self.survey.reads_hidden(stored.relation.id, HiddenColumn::RowId),
             id_offset: table.id_offset,
-        };
+        }
+    }
+
+    fn scan(&self, scanned: ScannedTable<'_>, found: IndexMatch<'_>, mut conditions: Vec<Expr>) -> Plan {
+        let (estimate, relation, table) = (estimate_of(&found), scanned.stored.relation.id, scanned.table);
+        let source = ScanSource { path: found.index.map(|index| index.path.clone()), direction: found.direction, ..self.source(scanned) };
         let conditions = found.used.iter().map(|(place, _)| conditions[*place].take()).collect();
         let scan = Scan {
             source,

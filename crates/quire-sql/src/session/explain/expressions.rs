@@ -49,7 +49,9 @@ pub(crate) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     if let Some(column) = expr.downcast_ref::<Column>() {
         without_ids(column.name())
     } else if let Some(literal) = expr.downcast_ref::<Literal>() {
-        constant(literal.value())
+        // A vector has the Arrow type of `bytea`.
+        let field = literal.return_field(&arrow::datatypes::Schema::empty()).ok();
+        constant(literal.value(), field.and_then(|field| SqlType::of_field(&field)).filter(|ty| matches!(ty, SqlType::Vector(..))))
     } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         format!("({} {} {})", written(binary.left()), binary.op().to_string().replace("!=", "<>"), written(binary.right()))
     } else if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
@@ -124,8 +126,8 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
     }
 }
 
-fn constant(value: &ScalarValue) -> String {
-    let typed = SqlType::of_arrow(&value.data_type()).and_then(|ty| {
+fn constant(value: &ScalarValue, declared: Option<SqlType>) -> String {
+    let typed = declared.or_else(|| SqlType::of_arrow(&value.data_type())).and_then(|ty| {
         let array = arrow::compute::cast(&value.to_array().ok()?, &ty.arrow()).ok()?;
         Some((array, ty))
     });

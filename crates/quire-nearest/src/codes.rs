@@ -1,0 +1,144 @@
+//! Codes of one bit a dimension (RaBitQ), made by DiskANN's spherical quantizer. docs/internals/formats.md has their bytes.
+//!
+//! A code has the signs of the rotated difference between a vector and the mean of its segment, and the factors that make the estimate of
+//! a distance unbiased. The library stores these factors in 16-bit floats, so all vectors of a segment are scaled to fit them.
+
+use diskann_quantization::algorithms::transforms::{TargetDim, TransformKind};
+use diskann_quantization::alloc::{GlobalAllocator, Poly, ScopedAllocator};
+use diskann_quantization::spherical::iface::{Impl, Opaque, OpaqueMut, Quantizer, QueryComputer, QueryLayout};
+use diskann_quantization::spherical::{SphericalQuantizer, SupportedMetric};
+use diskann_vector::PreprocessedDistanceFunction;
+use quire_types::{Metric, VectorIndex, VectorKind};
+use rand_core::RngCore;
+
+use crate::distances::{Target, floats, inner_product, length};
+
+/// The square of the greatest length after scaling: a quarter of the greatest 16-bit float.
+const SQUARED_LENGTH_MAX: f64 = 16_384.0;
+/// The first byte of a row that has a code. It is 0 for NULL, for other dimensions, and for a zero vector under the cosine.
+const HAS_CODE: u8 = 1;
+
+/// SplitMix64 from a fixed seed. It chooses the signs of the rotation, which must be the same for all readers of stored codes.
+struct RotationSigns(u64);
+
+impl RngCore for RotationSigns {
+    fn next_u32(&mut self) -> u32 {
+        (self.next_u64() >> 32) as u32
+    }
+
+    fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ mixed >> 31
+    }
+
+    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+        rand_core::impls::fill_bytes_via_next(self, bytes);
+    }
+}
+
+/// Returns a vector's elements times `scale`, under the cosine as of a vector of length 1. Returns `None` if the vector gets no code.
+fn prepared(index: &VectorIndex, (kind, stored): (VectorKind, &[u8]), mut scale: f32) -> Option<Vec<f32>> {
+    if index.metric == Metric::Cosine {
+        scale /= inner_product(kind, stored, stored).sqrt();
+    }
+    (length(kind, stored) == index.dimensions as usize && scale.is_finite()).then(|| {
+        let mut values = floats(kind, stored);
+        values.iter_mut().for_each(|value| *value *= scale);
+        values
+    })
+}
+
+/// The mean and the scale of some vectors, by which they are encoded and their codes are read.
+pub struct Codebook {
+    index: VectorIndex,
+    scale: f32,
+    quantizer: Box<dyn Quantizer>,
+}
+
+impl Codebook {
+    /// Returns the stored form of the codebook for some vectors: the scale, and then the scaled mean.
+    pub fn header(index: &VectorIndex, rows: &[Option<&[u8]>]) -> Vec<u8> {
+        let vectors = || rows.iter().flatten().filter_map(|row| prepared(index, (index.kind, row), 1.0));
+        let (mut mean, mut count) = (vec![0.0; index.dimensions as usize], 0_u32);
+        let (mut least, mut most) = (vec![f32::INFINITY; mean.len()], vec![f32::NEG_INFINITY; mean.len()]);
+        for vector in vectors() {
+            mean.iter_mut().zip(&vector).for_each(|(sum, value)| *sum += f64::from(*value));
+            least.iter_mut().zip(&vector).for_each(|(least, value)| *least = least.min(*value));
+            most.iter_mut().zip(&vector).for_each(|(most, value)| *most = most.max(*value));
+            count += 1;
+        }
+        mean.iter_mut().for_each(|sum| *sum /= f64::from(count.max(1)));
+        // No vector is farther from the mean than the diagonal of their bounding box is long.
+        let diagonal: f64 = least.iter().zip(&most).map(|(least, most)| (f64::from(*most) - f64::from(*least)).max(0.0).powi(2)).sum();
+        let of_mean: f64 = mean.iter().map(|value| value * value).sum();
+        let squared = if index.metric == Metric::InnerProduct { diagonal.max((diagonal * of_mean).sqrt()) } else { diagonal };
+        let scale = Some((SQUARED_LENGTH_MAX / squared).sqrt() as f32).filter(|scale| scale.is_normal()).unwrap_or(1.0);
+        std::iter::once(scale).chain(mean.iter().map(|value| *value as f32 * scale)).flat_map(f32::to_le_bytes).collect()
+    }
+
+    /// Opens a codebook from its [`Codebook::header`]. Returns `None` if the header does not fit the index.
+    pub fn open(index: &VectorIndex, header: &[u8]) -> Option<Codebook> {
+        let numbers = floats(VectorKind::Single, header);
+        let (scale, mean) = numbers.split_first().filter(|(_, mean)| mean.len() == index.dimensions as usize)?;
+        let metric = if index.metric == Metric::InnerProduct { SupportedMetric::InnerProduct } else { SupportedMetric::SquaredL2 };
+        let mean = Poly::from_iter(mean.iter().copied(), GlobalAllocator).ok()?;
+        let rotation = TransformKind::DoubleHadamard { target_dim: TargetDim::Same };
+        let quantizer = SphericalQuantizer::generate(mean, 1.0, rotation, metric, None, &mut RotationSigns(0), GlobalAllocator).ok()?;
+        Some(Codebook { index: *index, scale: *scale, quantizer: Box::new(Impl::<1>::new(quantizer).ok()?) })
+    }
+
+    /// Returns the number of bytes that each row takes.
+    pub fn row_bytes(&self) -> usize {
+        1 + self.quantizer.bytes()
+    }
+
+    /// Appends a row's code.
+    pub fn encode(&self, row: Option<&[u8]>, out: &mut Vec<u8>) {
+        let start = out.len();
+        out.resize(start + self.row_bytes(), 0);
+        let Some(vector) = row.and_then(|row| prepared(&self.index, (self.index.kind, row), self.scale)) else { return };
+        // Only elements whose squares overflow are refused. Such a row has no finite distance either.
+        match self.quantizer.compress(&vector, OpaqueMut::new(&mut out[start + 1..]), ScopedAllocator::global()) {
+            Ok(()) => out[start] = HAS_CODE,
+            Err(_) => out[start..].fill(0),
+        }
+    }
+
+    /// Prepares the estimates of the scores for a target.
+    pub fn estimator(&self, target: &Target) -> Estimator {
+        let computer = prepared(&self.index, target.stored(), self.scale).and_then(|vector| {
+            let layout = QueryLayout::FourBitTransposed;
+            self.quantizer.fused_query_computer(&vector, layout, false, GlobalAllocator, ScopedAllocator::global()).ok()
+        });
+        // The cosine distance of two vectors of length 1 is half the square of their Euclidean distance.
+        let share = if self.index.metric == Metric::Cosine { 0.5 } else { 1.0 };
+        Estimator { computer, factor: share / self.scale / self.scale, row_bytes: self.row_bytes() }
+    }
+}
+
+/// Estimates the scores of one codebook's codes for one [`Target`].
+pub struct Estimator {
+    /// `None` if no row has a finite distance from the target.
+    computer: Option<QueryComputer>,
+    factor: f32,
+    row_bytes: usize,
+}
+
+impl Estimator {
+    /// Returns the number of rows in some codes.
+    pub fn rows(&self, codes: &[u8]) -> usize {
+        codes.len() / self.row_bytes
+    }
+
+    /// Appends the estimated score of each row.
+    pub fn estimate(&self, codes: &[u8], scores: &mut Vec<f32>) {
+        scores.extend(codes.chunks_exact(self.row_bytes).map(|row| match (&self.computer, row) {
+            (Some(computer), [HAS_CODE, code @ ..]) => {
+                computer.evaluate_similarity(Opaque::new(code)).expect("the code has the quantizer's size") * self.factor
+            }
+            _ => f32::INFINITY,
+        }));
+    }
+}

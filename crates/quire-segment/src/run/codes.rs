@@ -1,0 +1,62 @@
+//! Runs of codes: what an `hnsw` or `ivfflat` index stores in a segment. The first leaf is the codebook, and the others have a code for
+//! each row, in the order of the rows.
+
+use arrow::array::{ArrayRef, AsArray};
+use quire_nearest::Codebook;
+use quire_types::{IndexForm, TableDef, VectorIndex};
+
+use super::writer::RunWriter;
+use super::{EncodedRun, RunId, block, malformed};
+use crate::SegmentError;
+
+/// The minimum number of rows for a segment to store codes. A reader of a smaller one fetches at most a few hundred kilobytes instead.
+pub const CODE_ROWS_MIN: u64 = 256;
+/// The size of a leaf. A search reads all leaves, so they are larger than those of keys.
+const LEAF_BYTES: usize = 256 << 10;
+/// A version number in the fingerprint. Raise it when the bytes of codes change: the runs are then rebuilt.
+const VERSION: u32 = 1;
+
+/// The definition of a run of codes, which needs no SQL evaluation.
+#[derive(Clone, Copy, Debug)]
+pub struct CodeRun {
+    pub id: RunId,
+    pub index: VectorIndex,
+}
+
+impl CodeRun {
+    /// Returns the definition of an index's codes, or `None` if the index has none.
+    pub fn of(table: &TableDef, index: &IndexForm) -> Option<CodeRun> {
+        let index = index.vector_index(table)?;
+        let meaning = format!("codes {VERSION} {} {} {} {:?}", index.column.0, index.kind.name(), index.dimensions, index.metric);
+        Some(CodeRun { id: RunId::plain(&meaning), index })
+    }
+
+    /// Returns the runs of codes that a segment of the table should store, given its size.
+    pub fn wanted(table: &TableDef, rows: u64) -> Vec<CodeRun> {
+        let forms = table.constraints.iter().filter(|_| rows >= CODE_ROWS_MIN).filter_map(|constraint| constraint.kind.index_form());
+        let mut runs: Vec<CodeRun> = forms.filter_map(|form| CodeRun::of(table, form)).collect();
+        runs.sort_by_key(|run| run.id);
+        runs.dedup_by_key(|run| run.id);
+        runs
+    }
+
+    /// Builds the run from the values of the indexed column.
+    pub fn encode(&self, values: &ArrayRef) -> Result<EncodedRun, SegmentError> {
+        let rows: Vec<Option<&[u8]>> = values.as_binary_view_opt().ok_or_else(|| malformed("column"))?.iter().collect();
+        let header = Codebook::header(&self.index, &rows);
+        let book = self.codebook(&header)?;
+        let (mut writer, mut codes) = (RunWriter::new(block::CODES, rows.len() * book.row_bytes() + 2 * header.len()), vec![]);
+        writer.leaf(&[&[]], &[&header], 0);
+        for rows in rows.chunks(LEAF_BYTES / book.row_bytes()) {
+            codes.clear();
+            rows.iter().for_each(|row| book.encode(*row, &mut codes));
+            writer.leaf(&[&[]], &[&codes], rows.len());
+        }
+        Ok(EncodedRun { id: self.id, bytes: writer.finish() })
+    }
+
+    /// Opens the codebook from the contents of the run's first leaf.
+    pub fn codebook(&self, header: &[u8]) -> Result<Codebook, SegmentError> {
+        Codebook::open(&self.index, header).ok_or_else(|| malformed("codebook"))
+    }
+}

@@ -1,0 +1,230 @@
+//! Reads a table's rows in the order of their estimated distance from a vector.
+//!
+//! A search has two levels. It first steps through *candidates*, of which it reads only the columns that filters need. The caller chooses
+//! those that pass, and then steps through the chosen rows, whose other columns are fetched together. As with a
+//! [`Cursor`](crate::cursor::Cursor), a step never waits.
+
+mod scores;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_error::SqlError;
+use quire_nearest::{Ranking, Target};
+use quire_scan::{OWN_BATCH_ROWS, ScanCounters};
+use quire_segment::CodeRun;
+use quire_types::{SegmentMeta, VectorKind};
+use quire_values::RowValue;
+
+use crate::access::OpenTable;
+use crate::cursor::{CursorCounts, Step};
+use crate::row_reader::{RowReader, Window};
+
+/// The most rows whose values are requested together.
+pub const CHOSEN_ROWS_MAX: usize = 1024;
+const _: () = assert!(CHOSEN_ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the chosen rows");
+/// The number of candidates that are first taken from the ranking. Each later chunk is twice as large.
+const FIRST_CANDIDATES: usize = 128;
+
+/// Consecutive rows of the table. All rows are numbered through the parts.
+struct Part {
+    first: u32,
+    rows: PartRows,
+}
+
+enum PartRows {
+    /// Rows in memory, with the id of the first.
+    Batch(RecordBatch, u64),
+    /// A row group, with its first position in the segment, and the values that were read last: the row ids, and each column by its
+    /// position in the table.
+    Group { segment: Arc<SegmentMeta>, start: u32, ids: Option<Window>, columns: Vec<Option<Window>> },
+}
+
+/// The rows that one level of a search has yet to step through, by their numbers.
+struct Level {
+    /// The table positions of the columns that are read.
+    columns: Arc<[usize]>,
+    rows: VecDeque<u32>,
+}
+
+pub struct NearestRows {
+    table: Arc<OpenTable>,
+    run: CodeRun,
+    parts: Vec<Part>,
+    reader: RowReader,
+    ranking: Ranking,
+    chunk_rows: usize,
+    candidates: Level,
+    chosen: Level,
+    /// The number and the id of the row that the last step has found.
+    current: (u32, u64),
+    values: Vec<RowValue>,
+}
+
+impl NearestRows {
+    /// Creates a search that reads the columns at the positions `tested` of each candidate, and those at `read` of each chosen row.
+    pub fn new(table: Arc<OpenTable>, run: CodeRun, tested: Arc<[usize]>, read: Arc<[usize]>) -> Result<NearestRows, SqlError> {
+        let (mut parts, mut total) = (vec![], 0_u64);
+        let mut add = |rows: PartRows, count: u64| {
+            parts.push(Part { first: total as u32, rows });
+            total += count;
+        };
+        for segment in scores::segments(&table) {
+            let mut start = 0;
+            for group in segment.row_groups.iter().filter(|group| group.rows > 0) {
+                let columns = vec![None; table.def().columns.len()];
+                add(PartRows::Group { segment: segment.clone(), start, ids: None, columns }, group.rows.into());
+                start += group.rows;
+            }
+        }
+        for run in &table.committed.delta {
+            add(PartRows::Batch(run.rows(), run.first().0), run.positions.len() as u64);
+        }
+        if let Some(own) = &table.own {
+            let mut id = OWN_BATCH_ROWS + own.used_up;
+            for batch in own.batches.as_slice() {
+                add(PartRows::Batch(batch.rows.clone(), id), batch.rows.num_rows() as u64);
+                id += batch.rows.num_rows() as u64;
+            }
+        }
+        if total > u64::from(u32::MAX) {
+            return Err(SqlError::new(quire_error::sqlstate::PROGRAM_LIMIT_EXCEEDED, "the table has too many rows for a vector index"));
+        }
+        let level = |columns| Level { columns, rows: VecDeque::new() };
+        Ok(NearestRows {
+            reader: RowReader::new(table.source.clone(), total),
+            table,
+            run,
+            parts,
+            ranking: Ranking::default(),
+            chunk_rows: FIRST_CANDIDATES,
+            candidates: level(tested),
+            chosen: level(read),
+            current: (0, 0),
+            values: vec![],
+        })
+    }
+
+    /// Begins a search for the rows nearest to a stored vector of a dense kind. Without a vector, rows come in any order.
+    pub async fn seek(&mut self, kind: VectorKind, vector: Option<&[u8]>) -> Result<(), SqlError> {
+        let (target, fetched) = (Target::new(self.run.index.metric, kind, vector.unwrap_or_default()), ScanCounters::default());
+        let batches = self.parts.iter().filter_map(|part| if let PartRows::Batch(rows, _) = &part.rows { Some(rows) } else { None });
+        let batches: Vec<&RecordBatch> = batches.collect();
+        self.ranking = Ranking::new(scores::of_all_rows(&self.table, &self.run, &batches, Arc::new(target), &fetched).await?);
+        (self.chunk_rows, self.reader.misses) = (FIRST_CANDIDATES, None);
+        self.candidates.rows.clear();
+        self.chosen.rows.clear();
+        self.reader.counts.seeks += 1;
+        self.reader.counts.add_fetched(&fetched);
+        Ok(())
+    }
+
+    /// Advances to the next live candidate.
+    pub fn step_candidate(&mut self) -> Result<Step, SqlError> {
+        loop {
+            let step = self.step(false)?;
+            if step != Step::End {
+                self.reader.counts.rows += u64::from(step == Step::Row);
+                return Ok(step);
+            }
+            self.candidates.rows.extend(self.ranking.by_ref().take(self.chunk_rows));
+            if self.candidates.rows.is_empty() {
+                return Ok(Step::End);
+            }
+            (self.chunk_rows, self.reader.misses) = (CHOSEN_ROWS_MAX.min(2 * self.chunk_rows), None);
+        }
+    }
+
+    /// Chooses the current candidate, and returns the number of chosen rows that are yet to be read.
+    pub fn choose(&mut self) -> usize {
+        self.chosen.rows.push_back(self.current.0);
+        self.chosen.rows.len()
+    }
+
+    /// Advances to the next chosen row. After [`Step::End`] more candidates can be chosen.
+    pub fn step_chosen(&mut self) -> Result<Step, SqlError> {
+        self.step(true)
+    }
+
+    fn step(&mut self, is_chosen: bool) -> Result<Step, SqlError> {
+        let NearestRows { table, parts, reader, candidates, chosen, current, values, .. } = self;
+        let level = if is_chosen { chosen } else { candidates };
+        while let Some(&row) = level.rows.front() {
+            let Some(id) = read(table, reader, part_of(parts, row), &level.columns, values)? else {
+                // The later rows record what they lack too, so that one request fetches all of it.
+                for later in level.rows.iter().skip(1) {
+                    read(table, reader, part_of(parts, *later), &level.columns, values)?;
+                }
+                return Ok(Step::Load);
+            };
+            level.rows.pop_front();
+            if !table.is_dead(id) && !table.is_deleted_by_transaction(id) {
+                *current = (row, id);
+                return Ok(Step::Row);
+            }
+        }
+        Ok(Step::End)
+    }
+
+    /// Fetches the data that the last step did not find in memory.
+    pub async fn load(&mut self) -> Result<(), SqlError> {
+        let fetched = ScanCounters::default();
+        self.reader.fetch(&self.table.committed.all_rows, &[], &fetched).await?;
+        self.reader.counts.add_fetched(&fetched);
+        Ok(())
+    }
+
+    /// Returns the row id of the current row.
+    pub fn id(&self) -> u64 {
+        self.current.1
+    }
+
+    /// Takes the values of the current row, in the order of the columns that its level reads.
+    pub fn values(&mut self) -> impl Iterator<Item = RowValue> {
+        self.values.drain(..)
+    }
+
+    pub fn counts(&self) -> CursorCounts {
+        self.reader.counts
+    }
+
+    /// Adds the search's counts to the usage statistics of the table and of the index with this name.
+    pub fn note_usage(&self, index: &str) {
+        self.table.source.usage.sought(self.table.def().id, Some(index), &self.reader.counts);
+    }
+}
+
+/// Returns the part that has a row, and the row's offset in it.
+fn part_of(parts: &mut [Part], row: u32) -> (&mut PartRows, u32) {
+    let part = &mut parts[parts.partition_point(|part| part.first <= row) - 1];
+    (&mut part.rows, row - part.first)
+}
+
+/// Reads a row's values in the columns at `positions`, and returns its id. Returns `None` if data must be fetched first.
+fn read(
+    table: &OpenTable,
+    reader: &mut RowReader,
+    (rows, offset): (&mut PartRows, u32),
+    positions: &[usize],
+    values: &mut Vec<RowValue>,
+) -> Result<Option<u64>, SqlError> {
+    let defined = &table.def().columns;
+    values.clear();
+    match rows {
+        PartRows::Batch(batch, first) => {
+            values.extend(positions.iter().map(|at| RowValue::from_array(batch.column(*at), offset as usize, defined[*at].ty)));
+            Ok(Some(*first + u64::from(offset)))
+        }
+        PartRows::Group { segment, start, ids, columns } => {
+            let position = *start + offset;
+            let id = reader.row_id(ids, segment, position);
+            for at in positions {
+                reader.reach(&mut columns[*at], segment, &defined[*at], position)?;
+                let cell = columns[*at].as_ref().map(|window| window.cell(position));
+                values.extend(cell.map(|(page, row)| RowValue::from_array(page, row, defined[*at].ty)));
+            }
+            Ok(id.filter(|_| values.len() == positions.len()))
+        }
+    }
+}
