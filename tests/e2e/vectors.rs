@@ -210,6 +210,36 @@ async fn a_search_may_be_written_in_many_ways() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_setting_or_a_huge_limit_makes_a_search_exact() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let sql = "SELECT id FROM doc ORDER BY embedding <-> $q LIMIT 10";
+    ensure!(!plan(&client, &format!("{sql}0000")).await?.contains("Nearest Rows"));
+    let all = client.query(&at(1, &sql.replace("10", "$1")), &[&None::<i64>]).await?;
+    assert_eq!(all.len() as u64, ROWS);
+    let searches = "SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'doc'";
+    let prepared = client.prepare(&at(1, sql)).await?;
+    client.query(&prepared, &[]).await?;
+    let before = lines(&client, searches).await?;
+    client.batch_execute("SET enable_indexscan = off").await?;
+    assert_eq!(client.query(&prepared, &[]).await?.len(), 10);
+    assert_eq!(lines(&client, searches).await?, before);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_small_partition_leaves_the_index_to_a_large_one() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let setup = "CREATE TABLE parted (id bigint, part int, embedding vector(128)) PARTITION BY LIST (part);
+        CREATE TABLE large PARTITION OF parted FOR VALUES IN (1);
+        CREATE TABLE small PARTITION OF parted DEFAULT;
+        CREATE INDEX ON parted USING hnsw (embedding vector_l2_ops);
+        INSERT INTO parted SELECT id, CASE WHEN id < 50 THEN 2 ELSE 1 END, embedding FROM doc";
+    client.batch_execute(setup).await?;
+    finds(&client, "SELECT id FROM parted WHERE part = 1 ORDER BY embedding <-> $q LIMIT 10", 10).await?;
+    finds(&client, "SELECT id FROM parted WHERE part = 2 ORDER BY embedding <-> $q LIMIT 10", 10).await
+}
+
+#[tokio::test]
 async fn the_query_vector_may_come_from_a_row() -> Result<()> {
     let (_quire, client) = loaded("vector(128)", INDEX).await?;
     let lateral = "SELECT d.id, n.id FROM doc d, LATERAL (SELECT id FROM doc ORDER BY embedding <-> d.embedding LIMIT 1) n

@@ -38,6 +38,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Off("tables declared WITH OIDS are not supported"),
         "Always off; dumps of PostgreSQL 11 and before set it.",
     ),
+    p("enable_indexscan", "on", Kind::Bool, "Whether searches use vector indexes; off makes them exact. Other indexes are always used."),
     p("escape_string_warning", "on", Kind::Bool, "Has no effect."),
     p(
         "extra_float_digits",
@@ -45,7 +46,6 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Int(-15, 3, Unit::None),
         "Digits of floating-point numbers: above 0 all that matter, else 15 (real: 6) plus this number.",
     ),
-    p("enable_indexscan", "on", Kind::Bool, "Whether searches use vector indexes; off makes them exact. Other indexes are always used."),
     p("hnsw.ef_search", "40", Kind::Int(1, 1000, Unit::None), "Fewest rows whose exact distances a search of a vector index computes."),
     inert("hnsw.iterative_scan", "off", Kind::OneOf(&["off", "relaxed_order", "strict_order"]), "continues a search that has too few rows"),
     inert("hnsw.max_scan_tuples", "20000", Kind::Int(1, INT_MAX, Unit::None), "limits the rows that a continued search visits"),

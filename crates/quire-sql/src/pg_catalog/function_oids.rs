@@ -56,6 +56,11 @@ static NAMES: LazyLock<Vec<(i64, &str)>> = LazyLock::new(|| {
         .collect()
 });
 
+/// Whether an oid is that of an I/O function of the extension `vector`, which follow those of the other extensions.
+pub(super) fn is_of_vectors(oid: i64) -> bool {
+    (FIRST_OF_EXTENSIONS..).zip(OF_EXTENSIONS).skip_while(|(_, name)| *name != "vector_in").any(|(own, _)| own == oid)
+}
+
 /// Returns the lowest oid among the built-in functions with this name.
 pub(super) fn function_oid(name: &str) -> Option<i64> {
     functions_named(name).first().copied()

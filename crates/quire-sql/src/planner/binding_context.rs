@@ -38,8 +38,8 @@ struct Inputs {
 impl Inputs {
     fn bind_alike(&self, other: &Inputs) -> bool {
         let (own, others) = (&self.settings, &other.settings);
-        (self.acting, self.point, own.row_security, own.row_programs, own.ef_search)
-            == (other.acting, other.point, others.row_security, others.row_programs, others.ef_search)
+        (self.acting, self.point, own.row_security, own.row_programs, own.vector_indexes)
+            == (other.acting, other.point, others.row_security, others.row_programs, others.vector_indexes)
             && (&own.role, &own.session_authorization, &own.planning) == (&others.role, &others.session_authorization, &others.planning)
             && define_same(&self.catalog, &other.catalog)
             && (self.newest.is_none() && other.newest.is_none()

@@ -23,6 +23,8 @@ pub(super) type Label = usize;
 
 /// The number of rows whose exact distances a vector search computes, for each row that its limit needs.
 pub(super) const SHORTLIST_FACTOR: usize = 8;
+/// The most rows of such a shortlist, which is held in memory. For more, DataFusion compares all vectors.
+pub(super) const SHORTLIST_ROWS_MAX: usize = 80_000;
 
 #[derive(Default)]
 pub(super) struct Program {

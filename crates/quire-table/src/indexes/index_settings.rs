@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use quire_binder::builtins;
-use quire_types::{Catalog, SchemaId};
+use quire_types::{Catalog, SchemaId, VectorKind};
 
 const BUILTIN_SCHEMA: &str = "pg_catalog";
 
@@ -75,8 +75,11 @@ impl IndexSettings {
         for (name, schema) in objects.filter(|(name, _)| self.names.contains(*name)) {
             schemas.entry(name).or_default().push(Some(schema));
         }
+        let has_vectors = catalog.extension(builtins::VECTOR).is_some();
+        let exists = |function: &builtins::Signature| !function.is_later && (has_vectors || function.extension != Some(builtins::VECTOR));
         for (name, having) in &mut schemas {
-            if builtins::functions_named(name).iter().any(|function| !function.is_later) || builtins::type_named(name).is_some() {
+            let is_type = builtins::type_named(name).is_some() && (has_vectors || VectorKind::named(name).is_none());
+            if is_type || builtins::functions_named(name).iter().any(exists) {
                 having.push(None);
             }
         }

@@ -22,8 +22,10 @@ use crate::cursor::{CursorCounts, Step};
 use crate::row_reader::{RowReader, Window};
 
 /// The most rows whose values are requested together.
-pub const CHOSEN_ROWS_MAX: usize = 1024;
+const CHOSEN_ROWS_MAX: usize = 1024;
 const _: () = assert!(CHOSEN_ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the chosen rows");
+/// The least number of rows that are first chosen. Each later round has twice as many, because joins and filters have discarded rows.
+const FIRST_CHOSEN: usize = 32;
 /// The number of candidates that are first taken from the ranking. Each later chunk is twice as large.
 const FIRST_CANDIDATES: usize = 128;
 
@@ -55,6 +57,7 @@ pub struct NearestRows {
     reader: RowReader,
     ranking: Ranking,
     chunk_rows: usize,
+    round_rows: usize,
     candidates: Level,
     chosen: Level,
     /// The number and the id of the row that the last step has found.
@@ -99,6 +102,7 @@ impl NearestRows {
             parts,
             ranking: Ranking::default(),
             chunk_rows: FIRST_CANDIDATES,
+            round_rows: FIRST_CHOSEN,
             candidates: level(tested),
             chosen: level(read),
             current: (0, 0),
@@ -112,7 +116,7 @@ impl NearestRows {
         let batches = self.parts.iter().filter_map(|part| if let PartRows::Batch(rows, _) = &part.rows { Some(rows) } else { None });
         let batches: Vec<&RecordBatch> = batches.collect();
         self.ranking = Ranking::new(scores::of_all_rows(&self.table, &self.run, &batches, Arc::new(target), &fetched).await?);
-        (self.chunk_rows, self.reader.misses) = (FIRST_CANDIDATES, None);
+        (self.chunk_rows, self.round_rows, self.reader.misses) = (FIRST_CANDIDATES, FIRST_CHOSEN, None);
         self.candidates.rows.clear();
         self.chosen.rows.clear();
         self.reader.counts.seeks += 1;
@@ -136,10 +140,14 @@ impl NearestRows {
         }
     }
 
-    /// Chooses the current candidate, and returns the number of chosen rows that are yet to be read.
-    pub fn choose(&mut self) -> usize {
+    /// Chooses the current candidate. Returns whether the round is full, for a caller that still needs `wanted` rows.
+    pub fn choose(&mut self, wanted: usize) -> bool {
         self.chosen.rows.push_back(self.current.0);
-        self.chosen.rows.len()
+        let is_full = self.chosen.rows.len() >= wanted.clamp(self.round_rows, CHOSEN_ROWS_MAX);
+        if is_full {
+            self.round_rows = CHOSEN_ROWS_MAX.min(2 * self.chosen.rows.len());
+        }
+        is_full
     }
 
     /// Advances to the next chosen row. After [`Step::End`] more candidates can be chosen.

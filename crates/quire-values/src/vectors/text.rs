@@ -78,6 +78,8 @@ impl Reader<'_> {
     fn element(&mut self) -> Result<f32, SqlError> {
         self.skip_blanks();
         let Ok((value, length @ 1..)) = lexical_core::parse_partial::<f32>(self.rest) else { return Err(self.malformed()) };
+        let is_hexadecimal = matches!(self.rest.get(length), Some(b'x' | b'X'));
+        let (value, length) = is_hexadecimal.then(|| hexadecimal(self.rest)).flatten().unwrap_or((value, length));
         let (numeral, rest) = self.rest.split_at(length);
         if !fits(self.kind, value) {
             let is_number = numeral.iter().any(u8::is_ascii_digit);
@@ -146,6 +148,25 @@ impl Reader<'_> {
 /// Whether all digits before a numeral's exponent are zeros.
 fn is_zero(numeral: &[u8]) -> bool {
     !numeral.iter().take_while(|byte| !matches!(**byte, b'e' | b'E')).any(|byte| matches!(*byte, b'1'..=b'9'))
+}
+
+/// Reads a number such as `-0x1.8p3`, which C's `strtof` accepts, from the start of a text. Returns the number and its length.
+#[cold]
+fn hexadecimal(text: &[u8]) -> Option<(f32, usize)> {
+    let (sign, rest) = if let [b'-', rest @ ..] = text { (-1.0, rest) } else { (1.0, text.strip_prefix(b"+").unwrap_or(text)) };
+    let [b'0', b'x' | b'X', rest @ ..] = rest else { return None };
+    let split = |rest: &'_ [u8]| rest.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+    let (whole, rest) = rest.split_at(split(rest));
+    let (fraction, rest) = rest.strip_prefix(b".").map_or((&[][..], rest), |rest| rest.split_at(split(rest)));
+    let digits = whole.iter().chain(fraction).filter_map(|byte| char::from(*byte).to_digit(16));
+    let value = digits.map(f64::from).reduce(|value, digit| value * 16.0 + digit)?;
+    let power = match rest {
+        [b'p' | b'P', power @ ..] => lexical_core::parse_partial::<i32>(power).ok().filter(|(_, length)| *length > 0),
+        _ => None,
+    };
+    let (power, length) = power.map_or((0, 0), |(power, length)| (power, length + 1));
+    let value = sign * value * (f64::from(power) - 4.0 * fraction.len() as f64).exp2();
+    Some((value as f32, text.len() - rest.len() + length))
 }
 
 /// Appends the text of a stored value to a string.

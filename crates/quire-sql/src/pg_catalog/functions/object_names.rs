@@ -18,7 +18,7 @@ use quire_values::{ObjectNames, ValueError};
 use sqlparser::parser::Parser;
 
 use crate::SqlError;
-use crate::base::builtin::{DATABASE_OWNER, SYSTEM_SCHEMAS};
+use crate::base::builtin::{DATABASE_OWNER, SYSTEM_SCHEMAS, VECTOR};
 use crate::names::function_calls::shown_name;
 use crate::names::functions::signature;
 use crate::names::resolver::Resolver;
@@ -140,6 +140,7 @@ fn function_oid(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, S
         }
     };
     let of_user = || Resolver { catalog: seen.catalog, search_path: seen.path }.find_routine(&routine_named(name)?)?.ok_or_else(missing);
+    let built_in = built_in.filter(|oid| !function_oids::is_of_vectors(*oid) || seen.catalog.extension(VECTOR).is_some());
     built_in.map_or_else(|| of_user().map(|function| function.id.0.into()), Ok)
 }
 

@@ -2,15 +2,12 @@
 
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_table::cursor::Step;
-use quire_table::nearest::{CHOSEN_ROWS_MAX, NearestRows};
+use quire_table::nearest::NearestRows;
 
 use super::scans::view_of;
 use super::{Flow, Machine, Result};
 use crate::base::row_value::RowValue;
-use crate::program::code::{Demand, Label, NearestStep, SHORTLIST_FACTOR, Slot};
-
-/// The least number of rows that are chosen at a time. A join may discard most of them, and each round may be a request to storage.
-const CHOSEN_ROWS_MIN: usize = 32;
+use crate::program::code::{Demand, Label, NearestStep, SHORTLIST_FACTOR, SHORTLIST_ROWS_MAX, Slot};
 
 impl Machine<'_> {
     fn search_of(&mut self, number: usize) -> &mut NearestRows {
@@ -27,7 +24,7 @@ impl Machine<'_> {
             }
             NearestStep::Choose(more) => {
                 let wanted = if let Demand::Counted(counters) = code.demand { self.rows_wanted(counters) } else { 0 };
-                Ok(Flow::unless(self.search_of(number).choose() >= wanted.clamp(CHOSEN_ROWS_MIN, CHOSEN_ROWS_MAX), more))
+                Ok(Flow::unless(self.search_of(number).choose(wanted), more))
             }
             NearestStep::Chosen(ended) => {
                 let step = self.search_of(number).step_chosen()?;
@@ -72,8 +69,9 @@ impl Machine<'_> {
     }
 
     /// Sets the counters of a shortlist from those of the limit that it serves.
-    pub(super) fn size_shortlist(&mut self, limit: [Slot; 2], [offset, rows]: [Slot; 2]) {
+    pub(super) fn size_shortlist(&mut self, limit: [Slot; 2], [offset, rows]: [Slot; 2]) -> Result<()> {
         let wanted = self.rows_wanted(limit).saturating_mul(SHORTLIST_FACTOR).max(self.context.in_force().ef_search as usize);
         (self.slots[offset], self.slots[rows]) = (RowValue::Int(0), RowValue::Int(i64::try_from(wanted).unwrap_or(i64::MAX)));
+        if wanted > SHORTLIST_ROWS_MAX { self.expect_work(u64::MAX) } else { Ok(()) }
     }
 }

@@ -1,7 +1,7 @@
 //! Relations other than tables. Conditions on a subquery or a view move into its query, where they can use indexes.
 
 use quire_binder::tree::walk::replacing;
-use quire_binder::tree::{Body, Column, Distinct, Expr, ExprKind, HiddenColumn, Id, Query, Relation, Select, Source};
+use quire_binder::tree::{Body, Column, Distinct, Expr, ExprKind, HiddenColumn, Id, Query, Relation, Select, SortKey, Source};
 
 use super::from_list::Item;
 use super::query::UNKNOWN_ROWS;
@@ -29,7 +29,10 @@ impl Planner<'_> {
                 if item.semi_keys.is_empty() {
                     self.drop_unread_subqueries(&mut query, relation);
                 }
-                self.query(query, &ids, goal)?
+                match self.add_distance(&mut query, (relation, item), goal) {
+                    Some((id, by)) => self.query(query, &[&ids[..], &[id]].concat(), Goal { order: &[by], ..goal })?,
+                    None => self.query(query, &ids, goal)?,
+                }
             }
             Source::Cte(id) => self.with_scan(*id, ids)?,
             Source::Functions { functions, .. } => self.functions(functions.clone(), ids),
@@ -42,6 +45,23 @@ impl Planner<'_> {
             Source::Table(_) | Source::View(_, None) | Source::Sequence(_) => return None,
         };
         Some(self.filter(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions))
+    }
+
+    /// Makes a query also return the distance by which a goal is sorted, so that a vector index in the query can give that order. Returns
+    /// the new column's id and the sort key over it.
+    fn add_distance(&mut self, query: &mut Query, (relation, item): (&Relation, &Item), goal: Goal<'_>) -> Option<(Id, SortKey<Expr>)> {
+        let by = goal.order.first().filter(|by| goal.may_estimate && self.distance(&by.key).is_some() && !self.varies(&by.key))?;
+        let is_opaque = self.has_subplan(&by.key, |subplan| !subplan.is_constant)
+            || self.reads_any(&by.key, &|id| item.has(id) && relation.columns.iter().all(|column| column.id != id));
+        let Body::Select(select) = &mut query.body else { return None };
+        if is_opaque || !query.order.is_empty() || query.limit.is_some() || query.offset.is_some() {
+            return None;
+        }
+        let distance = self.over_input(select, &relation.columns, &by.key)?;
+        select.targets.insert(query.columns.len(), distance);
+        let id = self.new_id();
+        query.columns.push(Column { id, name: String::new(), ty: by.key.ty, origin: None, collation: None });
+        Some((id, SortKey { key: Expr::column(id, by.key.ty), ..*by }))
     }
 
     /// Returns the id and row constructor of a relation's whole-row reference, if the statement reads it.

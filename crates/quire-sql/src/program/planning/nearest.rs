@@ -9,7 +9,7 @@ use quire_types::{Metric, SqlType, VectorKind};
 
 use super::indexes::{StoredRelation, StoredTable};
 use super::{Goal, Planner, ids_of};
-use crate::program::code::SHORTLIST_FACTOR;
+use crate::program::code::{SHORTLIST_FACTOR, SHORTLIST_ROWS_MAX};
 use crate::program::plan::{Candidates, Estimate, Operator, Plan, SEEK_COST, ScanSource};
 
 /// The cost up to which exact distances are preferred, which is that of finding and sorting 2,000 rows by another index.
@@ -60,6 +60,9 @@ impl Planner<'_> {
         let order = goal.order.first().filter(|order| goal.may_estimate && !order.descending && !order.nulls_first)?;
         let (metric, [left, right]) =
             self.distance(&order.key).filter(|_| table.rows > EXACT_ROWS_MAX && self.context.in_force().vector_indexes)?;
+        if goal.rows * SHORTLIST_FACTOR as f64 > SHORTLIST_ROWS_MAX as f64 {
+            return None;
+        }
         let def = &table.access.def;
         [[left, right], [right, left]].into_iter().find_map(|[own, target]| {
             let (id, dimensions) = self.vector_column(own)?;

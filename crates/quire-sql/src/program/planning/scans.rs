@@ -62,7 +62,10 @@ impl Planner<'_> {
         let (children, goal) =
             (catalog.children(def).map(|child| child.id).collect::<Vec<_>>(), if key.is_some() { goal } else { Goal::ALL });
         let inputs = children.iter().map(|child| self.partitions(stored, catalog.tables.get(child)?, conditions, goal));
-        let inputs: Vec<Plan> = inputs.collect::<Option<_>>()?;
+        let mut inputs: Vec<Plan> = inputs.collect::<Option<_>>()?;
+        if inputs.iter().any(|input| input.estimate.is_nearly_sorted) {
+            inputs = inputs.into_iter().map(|input| sorted_by_first_key(input, goal)).collect();
+        }
         let estimates = || inputs.iter().map(|input| input.estimate);
         let Some((key, worst)) = key.zip(estimates().max_by(|one, other| one.cost.total_cmp(&other.cost))) else {
             return Some(Plan::append(inputs));
@@ -225,6 +228,15 @@ impl Planner<'_> {
         }
         self.compute(plan, values)
     }
+}
+
+/// Sorts a partition that is read without its vector index, so that a search of the other partitions can still end early.
+fn sorted_by_first_key(plan: Plan, goal: Goal<'_>) -> Plan {
+    if plan.estimate.sorted > 0 {
+        return plan;
+    }
+    plan.then(Operator::Sort { keys: goal.order[..1].to_vec(), presorted: 0 })
+        .estimated(|estimate| (estimate.sorted, estimate.startup) = (1, estimate.cost))
 }
 
 /// Whether a value is cast from a text, as in `$1 = '' OR id = $1::int`.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use arrow::datatypes::FieldRef;
 use datafusion::common::ScalarValue;
 use datafusion::physical_expr::expressions::{
     BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NegativeExpr, NotExpr,
@@ -10,7 +11,7 @@ use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr, ScalarFunctionEx
 use datafusion::physical_expr_common::physical_expr::fmt_sql;
 use quire_binder::collations::KEY_FUNCTION;
 use quire_functions::functions::{
-    ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, WITH_SCALE,
+    ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, TypedCall, WITH_SCALE,
 };
 use quire_optimizer::enclosed_operands;
 use quire_types::SqlType;
@@ -49,16 +50,14 @@ pub(crate) fn written(expr: &Arc<dyn PhysicalExpr>) -> String {
     if let Some(column) = expr.downcast_ref::<Column>() {
         without_ids(column.name())
     } else if let Some(literal) = expr.downcast_ref::<Literal>() {
-        // A vector has the Arrow type of `bytea`.
-        let field = literal.return_field(&arrow::datatypes::Schema::empty()).ok();
-        constant(literal.value(), field.and_then(|field| SqlType::of_field(&field)).filter(|ty| matches!(ty, SqlType::Vector(..))))
+        constant(literal.value(), None)
     } else if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
         format!("({} {} {})", written(binary.left()), binary.op().to_string().replace("!=", "<>"), written(binary.right()))
     } else if let Some(call) = expr.downcast_ref::<ScalarFunctionExpr>() {
         match enclosed_operands(call).ok().flatten().as_deref() {
             Some([only]) => written(only),
             Some(operands) => called("coalesce", operands),
-            None => called(call.name(), call.args()),
+            None => over_vectors(call).unwrap_or_else(|| called(call.name(), call.args())),
         }
     } else if let Some(cast) = expr.downcast_ref::<CastExpr>() {
         // Text has several Arrow representations but is one SQL type.
@@ -101,6 +100,20 @@ pub(super) fn sort_key(key: &PhysicalSortExpr) -> String {
 
 fn listed(exprs: &[Arc<dyn PhysicalExpr>]) -> String {
     exprs.iter().map(written).collect::<Vec<_>>().join(", ")
+}
+
+/// Formats a call that has a vector as an argument. Only the call knows that such a constant is no `bytea`.
+fn over_vectors(call: &ScalarFunctionExpr) -> Option<String> {
+    let vector = |field: &FieldRef| SqlType::of_field(field).filter(|ty| matches!(ty, SqlType::Vector(..)));
+    let types: Vec<Option<SqlType>> = TypedCall::of(call.fun())?.arguments().iter().map(vector).collect();
+    if types.iter().all(Option::is_none) || matches!(call.name(), CAST | ASSIGN | CANONICAL | KEY | ARRAY) {
+        return None;
+    }
+    let argument = |(expr, ty): (&Arc<dyn PhysicalExpr>, Option<SqlType>)| {
+        expr.downcast_ref::<Literal>().map_or_else(|| written(expr), |literal| constant(literal.value(), ty))
+    };
+    let arguments: Vec<String> = call.args().iter().zip(types).map(argument).collect();
+    Some(format!("{}({})", call.name().trim_start_matches("quire_"), arguments.join(", ")))
 }
 
 fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
