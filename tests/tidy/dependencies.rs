@@ -14,7 +14,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
     ("quire-proto", 1, &[]),
     ("quire-log", 1, &[]),
     ("quire-link", 1, &["quire-kit"]),
-    ("quire-nearest", 1, &[]),
+    ("quire-nearest", 0, &[]),
     ("quire-segment", 1, &["quire-nearest"]),
     ("quire-objects", 1, &["quire-kit"]),
     ("quire-cache", 2, &["quire-kit", "quire-segment"]),

@@ -5,18 +5,17 @@
 
 use diskann_quantization::algorithms::transforms::{TargetDim, TransformKind};
 use diskann_quantization::alloc::{GlobalAllocator, Poly, ScopedAllocator};
-use diskann_quantization::spherical::iface::{Impl, Opaque, OpaqueMut, Quantizer, QueryComputer, QueryLayout};
+use diskann_quantization::spherical::iface::{Impl, OpaqueMut, Quantizer, QueryLayout};
 use diskann_quantization::spherical::{SphericalQuantizer, SupportedMetric};
-use diskann_vector::PreprocessedDistanceFunction;
 use quire_types::{Metric, VectorIndex, VectorKind};
 use rand_core::RngCore;
 
 use crate::distances::{Target, floats, inner_product, length};
+use crate::estimates::{Estimator, HAS_CODE};
 
 /// The square of the greatest length after scaling: a quarter of the greatest 16-bit float.
 const SQUARED_LENGTH_MAX: f64 = 16_384.0;
-/// The first byte of a row that has a code. It is 0 for NULL, for other dimensions, and for a zero vector under the cosine.
-const HAS_CODE: u8 = 1;
+const LAYOUT: QueryLayout = QueryLayout::FourBitTransposed;
 
 /// SplitMix64 from a fixed seed. It chooses the signs of the rotation, which must be the same for all readers of stored codes.
 struct RotationSigns(u64);
@@ -54,6 +53,7 @@ fn prepared(index: &VectorIndex, (kind, stored): (VectorKind, &[u8]), mut scale:
 pub struct Codebook {
     index: VectorIndex,
     scale: f32,
+    squared_mean: f32,
     quantizer: Box<dyn Quantizer>,
 }
 
@@ -83,10 +83,11 @@ impl Codebook {
         let numbers = floats(VectorKind::Single, header);
         let (scale, mean) = numbers.split_first().filter(|(_, mean)| mean.len() == index.dimensions as usize)?;
         let metric = if index.metric == Metric::InnerProduct { SupportedMetric::InnerProduct } else { SupportedMetric::SquaredL2 };
+        let squared_mean = mean.iter().map(|value| value * value).sum();
         let mean = Poly::from_iter(mean.iter().copied(), GlobalAllocator).ok()?;
         let rotation = TransformKind::DoubleHadamard { target_dim: TargetDim::Same };
         let quantizer = SphericalQuantizer::generate(mean, 1.0, rotation, metric, None, &mut RotationSigns(0), GlobalAllocator).ok()?;
-        Some(Codebook { index: *index, scale: *scale, quantizer: Box::new(Impl::<1>::new(quantizer).ok()?) })
+        Some(Codebook { index: *index, scale: *scale, squared_mean, quantizer: Box::new(Impl::<1>::new(quantizer).ok()?) })
     }
 
     /// Returns the number of bytes that each row takes.
@@ -108,37 +109,20 @@ impl Codebook {
 
     /// Prepares the estimates of the scores for a target.
     pub fn estimator(&self, target: &Target) -> Estimator {
-        let computer = prepared(&self.index, target.stored(), self.scale).and_then(|vector| {
-            let layout = QueryLayout::FourBitTransposed;
-            self.quantizer.fused_query_computer(&vector, layout, false, GlobalAllocator, ScopedAllocator::global()).ok()
+        let query = prepared(&self.index, target.stored(), self.scale).and_then(|vector| {
+            let mut query = vec![0; self.quantizer.query_buffer_description(LAYOUT).ok()?.bytes()];
+            self.quantizer.compress_query(&vector, LAYOUT, false, OpaqueMut::new(&mut query), ScopedAllocator::global()).ok()?;
+            Some(query)
         });
-        // The cosine distance of two vectors of length 1 is half the square of their Euclidean distance.
-        let share = if self.index.metric == Metric::Cosine { 0.5 } else { 1.0 };
-        Estimator { computer, factor: share / self.scale / self.scale, row_bytes: self.row_bytes() }
-    }
-}
-
-/// Estimates the scores of one codebook's codes for one [`Target`].
-pub struct Estimator {
-    /// `None` if no row has a finite distance from the target.
-    computer: Option<QueryComputer>,
-    factor: f32,
-    row_bytes: usize,
-}
-
-impl Estimator {
-    /// Returns the number of rows in some codes.
-    pub fn rows(&self, codes: &[u8]) -> usize {
-        codes.len() / self.row_bytes
+        Estimator::new(&self.index, (self.scale, self.squared_mean), query.as_deref())
     }
 
-    /// Appends the estimated score of each row.
-    pub fn estimate(&self, codes: &[u8], scores: &mut Vec<f32>) {
-        scores.extend(codes.chunks_exact(self.row_bytes).map(|row| match (&self.computer, row) {
-            (Some(computer), [HAS_CODE, code @ ..]) => {
-                computer.evaluate_similarity(Opaque::new(code)).expect("the code has the quantizer's size") * self.factor
-            }
-            _ => f32::INFINITY,
-        }));
+    /// Returns the library's own estimate of a row's score, which [`Estimator`] must equal. The library computes no cosine here.
+    #[cfg(test)]
+    pub(crate) fn estimate_by_library(&self, target: &Target, row: &[u8]) -> Option<f32> {
+        use diskann_vector::PreprocessedDistanceFunction;
+        let vector = prepared(&self.index, target.stored(), self.scale)?;
+        let computer = self.quantizer.fused_query_computer(&vector, LAYOUT, false, GlobalAllocator, ScopedAllocator::global()).ok()?;
+        Some(computer.evaluate_similarity(diskann_quantization::spherical::iface::Opaque::new(&row[1..])).ok()? / self.scale / self.scale)
     }
 }

@@ -10,7 +10,7 @@ type Stored<'a> = (VectorKind, &'a [u8]);
 
 /// Reads an element of 2 or 4 bytes.
 #[inline(always)]
-fn element<const BYTES: usize>(bytes: &[u8; BYTES]) -> f32 {
+pub(crate) fn element<const BYTES: usize>(bytes: &[u8; BYTES]) -> f32 {
     match bytes[..] {
         [a, b, c, d] => f32::from_le_bytes([a, b, c, d]),
         _ => {
@@ -50,20 +50,15 @@ fn sum_of<const ONE: usize, const OTHER: usize>(one: &[u8], other: &[u8], term: 
 /// Sums a term over the pairs of elements of two vectors of equal length.
 #[inline(always)]
 fn sum(one: Stored<'_>, other: Stored<'_>, term: impl Fn(f32, f32) -> f32) -> f32 {
-    let work = {
+    crate::vectorized(
         #[inline(always)]
         || match (one.0, other.0) {
             (VectorKind::Half, VectorKind::Half) => sum_of::<2, 2>(one.1, other.1, &term),
             (VectorKind::Half, _) => sum_of::<2, 4>(one.1, other.1, &term),
             (_, VectorKind::Half) => sum_of::<4, 2>(one.1, other.1, &term),
             _ => sum_of::<4, 4>(one.1, other.1, &term),
-        }
-    };
-    #[cfg(target_arch = "x86_64")]
-    if let Some(avx2) = fearless_simd::Level::new().as_avx2() {
-        return fearless_simd::Simd::vectorize(avx2, work);
-    }
-    work()
+        },
+    )
 }
 
 fn products(one: Stored<'_>, other: Stored<'_>) -> f32 {

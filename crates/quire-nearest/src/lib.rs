@@ -4,11 +4,24 @@
 //! [`Ranking`] then yields the rows in the order of their estimates. Vectors are passed as their stored bytes.
 #![forbid(unsafe_code)]
 
+/// Runs a closure with AVX2 if the processor has it. Only code that is inlined into the closure benefits.
+#[inline(always)]
+fn vectorized<R>(work: impl FnOnce() -> R) -> R {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(avx2) = fearless_simd::Level::new().as_avx2() {
+        return fearless_simd::Simd::vectorize(avx2, work);
+    }
+    work()
+}
+
 mod distances;
 pub use distances::{Target, cosine_distance, floats, inner_product, l1, squared_l2};
 
 mod codes;
-pub use codes::{Codebook, Estimator};
+pub use codes::Codebook;
+
+mod estimates;
+pub use estimates::Estimator;
 
 mod ranking;
 pub use ranking::Ranking;

@@ -5,43 +5,57 @@ const SAMPLES: usize = 1024;
 /// The expected number of rows of the first round, which is enough for a common LIMIT without a filter.
 const FIRST_ROWS: usize = 256;
 /// The factor by which each round is larger than the one before. A round reads all scores.
-const GROWTH: usize = 4;
-/// The number of scores that are tested together for any in the round's range.
-const BLOCK: usize = 32;
+const GROWTH: usize = 3;
 
 /// The numbers of rows in ascending order of their scores. Equal scores come in the order of the rows, and NaN counts as infinite.
 #[derive(Default)]
 pub struct Ranking {
-    scores: Vec<f32>,
-    /// Some of the scores, ascending.
-    samples: Vec<f32>,
-    /// The greatest score of the rounds so far.
-    bound: Option<f32>,
+    /// Each row's score as an integer that sorts like it.
+    keys: Vec<u32>,
+    /// Some of the keys, ascending.
+    samples: Vec<u32>,
+    /// The least key of the next round, or `None` after the last round.
+    low: Option<u32>,
     /// The number of rows that the rounds should have had after the next one.
     goal: usize,
-    /// The remaining rows of the current round, the next one last.
-    round: Vec<(f32, u32)>,
+    /// The remaining rows of the current round, each in the low half below its key.
+    round: std::vec::IntoIter<u64>,
+}
+
+#[inline(always)]
+fn key(score: f32) -> u32 {
+    let bits = if score.is_nan() { f32::INFINITY } else { score }.to_bits();
+    bits ^ (((bits as i32) >> 31) as u32 | 1 << 31)
 }
 
 impl Ranking {
-    pub fn new(mut scores: Vec<f32>) -> Ranking {
-        scores.iter_mut().for_each(|score| *score = if score.is_nan() { f32::INFINITY } else { score.max(f32::MIN) });
-        let mut samples: Vec<f32> = scores.iter().copied().step_by(scores.len().div_ceil(SAMPLES).max(1)).collect();
-        samples.sort_unstable_by(f32::total_cmp);
-        Ranking { scores, samples, bound: None, goal: FIRST_ROWS, round: vec![] }
+    pub fn new(scores: Vec<f32>) -> Ranking {
+        let keys: Vec<u32> = scores.into_iter().map(key).collect();
+        let mut samples: Vec<u32> = keys.iter().copied().step_by(keys.len().div_ceil(SAMPLES).max(1)).collect();
+        samples.sort_unstable();
+        Ranking { keys, samples, low: Some(0), goal: FIRST_ROWS, round: Default::default() }
     }
 
-    fn next_round(&mut self) {
-        let (low, sample) = (self.bound.unwrap_or(f32::NEG_INFINITY), self.goal * self.samples.len() / self.scores.len().max(1));
-        let high = self.samples.get(sample).copied().unwrap_or(f32::INFINITY);
-        let is_in = |score: f32| (score > low) & (score <= high);
-        for (block, first) in self.scores.chunks(BLOCK).zip((0..).step_by(BLOCK)) {
-            if block.iter().fold(false, |any, score| any | is_in(*score)) {
-                self.round.extend(block.iter().copied().zip(first..).filter(|(score, _)| is_in(*score)));
-            }
-        }
-        self.round.sort_unstable_by(|one, other| other.0.total_cmp(&one.0).then(other.1.cmp(&one.1)));
-        (self.bound, self.goal) = (Some(high), self.goal * GROWTH);
+    fn next_round(&mut self, low: u32) {
+        let sample = self.goal * self.samples.len() / self.keys.len().max(1);
+        let high = self.samples.get(sample).map_or(u32::MAX, |high| low.max(*high));
+        let mut round = Vec::with_capacity(self.goal.min(self.keys.len()));
+        crate::vectorized(
+            #[inline(always)]
+            || {
+                for (block, first) in self.keys.chunks(u32::BITS as usize).zip((0_u64..).step_by(u32::BITS as usize)) {
+                    let is_in = |(at, key): (usize, &u32)| u32::from(key.wrapping_sub(low) <= high - low) << at;
+                    let mut mask = block.iter().enumerate().map(is_in).fold(0, |mask, bit| mask | bit);
+                    while mask != 0 {
+                        let at = mask.trailing_zeros();
+                        round.push(u64::from(block[at as usize]) << 32 | (first + u64::from(at)));
+                        mask &= mask - 1;
+                    }
+                }
+            },
+        );
+        round.sort_unstable();
+        (self.round, self.low, self.goal) = (round.into_iter(), high.checked_add(1), self.goal * GROWTH);
     }
 }
 
@@ -49,9 +63,9 @@ impl Iterator for Ranking {
     type Item = u32;
 
     fn next(&mut self) -> Option<u32> {
-        while self.round.is_empty() && self.bound != Some(f32::INFINITY) {
-            self.next_round();
+        while self.round.len() == 0 {
+            self.next_round(self.low?);
         }
-        self.round.pop().map(|(_, row)| row)
+        self.round.next().map(|row| row as u32)
     }
 }

@@ -66,6 +66,22 @@ fn the_best_estimates_include_the_nearest_rows_at_any_scale() {
 }
 
 #[test]
+fn estimates_equal_those_of_the_library() {
+    for metric in [Metric::L2, Metric::InnerProduct] {
+        let (index, vectors) = (index(metric), (0..50).map(|number| clustered(number, 1.0)).collect::<Vec<_>>());
+        let rows: Vec<Option<&[u8]>> = vectors.iter().map(|vector| Some(&vector[..])).collect();
+        let book = Codebook::open(&index, &Codebook::header(&index, &rows)).expect("the header fits");
+        let target = Target::new(metric, VectorKind::Single, &clustered(5007, 1.0));
+        for (row, own) in rows.iter().zip(estimates(&index, &rows, &target)) {
+            let mut code = vec![];
+            book.encode(*row, &mut code);
+            let expected = book.estimate_by_library(&target, &code).expect("the target has a code");
+            assert!((own / expected - 1.0).abs() < 1e-4, "{metric:?}: {own} for {expected}");
+        }
+    }
+}
+
+#[test]
 fn rows_without_a_distance_come_last() {
     let (zero, short, one) = (stored([0.0; DIMENSIONS as usize]), stored([1.0]), clustered(1, 1.0));
     let rows = [None, Some(&zero[..]), Some(&short[..]), Some(&one[..]), Some(&one[..])];
@@ -80,7 +96,10 @@ fn codes_keep_their_bytes() {
     let book = Codebook::open(&index, &Codebook::header(&index, &[Some(&vectors[0]), Some(&vectors[1])])).expect("the header fits");
     let mut code = vec![];
     book.encode(Some(&vectors[0]), &mut code);
-    assert_eq!(code.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), "GOLDEN");
+    assert_eq!(
+        code.iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+        "01ca92e7adbd64a16ab89e901ace260c1e8ad172efebe3485cceb749006c6600"
+    );
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn check_class(table: &TableDef, key: &IndexKey, method: IndexMethod, catalog: &
         Some(class) if class_named(method_oid(method), class, ty).is_some_and(|(_, accepts)| !accepts) => {
             Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("operator class \"{class}\" does not accept data type {}", ty.name())))
         }
-        None if !has_class(method, ty, catalog) => Err(no_class(&ty.name(), method_name(method))),
+        None if !has_class(method, ty, catalog) => Err(no_class(&ty.unbounded_name(), method_name(method))),
         _ => check_dimensions(method, ty),
     }
 }

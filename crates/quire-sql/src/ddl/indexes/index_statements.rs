@@ -412,7 +412,7 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
             let own = default_class(oid, ty).map(|class| class.name.as_str());
             key.class = Some(given).filter(|given| own != Some(given));
         }
-        None if !has_class(method, ty, builder.resolver.catalog) => return Err(no_class(&ty.name(), method_name)),
+        None if !has_class(method, ty, builder.resolver.catalog) => return Err(no_class(&ty.unbounded_name(), method_name)),
         None => {}
     }
     Ok(key)
