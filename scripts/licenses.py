@@ -3,6 +3,7 @@
 
 Reads what `cargo metadata --filter-platform TARGET` prints. The texts are those that the crates bring along, also of the C and C++ libraries within
 them. A crate that has none gets the text of another crate of its repository, or that of the Apache licence where it allows it.
+Otherwise one under the MIT licence gets the copyright line of its source above the terms of that licence.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Any
 LICENSE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # What lies in these folders of a crate is not linked.
 NOT_LINKED = {".github", "assets", "benches", "build-aux", "contrib", "examples", "programs", "test", "tests"}
+MIT_TERMS = re.compile(r"Permission is hereby granted, free of charge, to any\s+person.*?DEALINGS\s+IN\s+THE\s+SOFTWARE\.", re.DOTALL)
 CODE = {".rs", ".py", ".sh", ".yml", ".yaml", ".c", ".h"}
 
 
@@ -69,6 +71,16 @@ def texts(of: Crate) -> list[str]:
     return found
 
 
+def under_mit(of: Crate, known: list[str]) -> list[str]:
+    """Returns the MIT licence with the copyright line of a crate's source. The terms come from one of the known texts."""
+    source = of.directory / "src/lib.rs"
+    if of.license != "MIT" or not source.is_file():
+        return []
+    owner = re.search(r"Copyright .*", source.read_text(encoding="utf-8"))
+    terms = next(filter(None, (MIT_TERMS.search(text) for text in known)), None)
+    return [f"{owner[0]}\n\n{terms[0]}"] if owner and terms else []
+
+
 def main() -> int:
     metadata = json.load(sys.stdin)
     crates = linked(metadata, "quire")
@@ -80,6 +92,7 @@ def main() -> int:
     users: dict[str, tuple[str, list[str]]] = {}
     for one, own in by_crate.items():
         found = own or by_repository.get(one.repository, []) or ([apache] if "Apache-2.0" in one.license else [])
+        found = found or under_mit(one, [text for others in by_crate.values() for text in others])
         if not found:
             print(f"licenses.py: {one} ({one.license}) has no text of its licence", file=sys.stderr)
             return 1
