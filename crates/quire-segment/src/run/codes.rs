@@ -9,7 +9,7 @@ use super::writer::RunWriter;
 use super::{EncodedRun, RunId, block, malformed};
 use crate::SegmentError;
 
-/// The minimum number of rows for a segment to store codes. A reader of a smaller one fetches at most a few hundred kilobytes instead.
+/// The minimum number of rows for a segment to store codes. A reader of a smaller one fetches its vectors, two megabytes at most.
 pub const CODE_ROWS_MIN: u64 = 256;
 /// The size of a leaf. A search reads all leaves, so they are larger than those of keys.
 const LEAF_BYTES: usize = 256 << 10;

@@ -35,7 +35,7 @@ enum Piece {
 }
 
 impl Piece {
-    /// Returns the work of scoring the rows, in bytes of codes. A vector of 32 times the size takes about eight times as long as a code.
+    /// Returns the work of scoring the rows, in bytes of codes. An exact score counts as one byte for each dimension.
     fn work(&self, dimensions: usize) -> usize {
         match self {
             Piece::Codes(_, codes) => codes.len(),

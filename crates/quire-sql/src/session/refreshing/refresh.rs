@@ -68,7 +68,7 @@ impl Refreshed {
     }
 }
 
-/// A session that refreshes a view. Opening one takes longer than adding a thousand changed rows. Dropping it closes it.
+/// A session that refreshes a view. Opening one takes milliseconds, so it is kept between refreshes. Dropping it closes it.
 pub(super) struct OwnerSession(Box<Session>);
 
 impl Drop for OwnerSession {

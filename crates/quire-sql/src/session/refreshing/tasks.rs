@@ -32,7 +32,7 @@ const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 /// The longest interval for which the last refresh's snapshot is kept. Storage retains replaced segments for as long.
 const KEPT_INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// The longest interval for which a view's session stays open between refreshes. An idle session takes about a megabyte.
+/// The longest interval for which a view's session stays open between refreshes. With a longer one, the time of opening it matters little.
 const IDLE_SESSION_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The most refreshes that a node runs at once, so that they leave processors and memory to the clients' statements.
 const REFRESHES_MAX: usize = 4;
