@@ -54,6 +54,10 @@ enum Phase {
     Opening,
     Filling,
     Giving,
+    /// The search is for the same unique key as the one before, whose row is still the current row.
+    Repeating,
+    /// A search for a single row has ended at the current row.
+    Found,
     Ended,
 }
 
@@ -70,6 +74,8 @@ struct State {
     phase: Phase,
     /// Whether the cursor's current search ends at the first live row.
     wants_one: bool,
+    /// A buffer for the key of the search before.
+    last_key: Vec<u8>,
     /// A cursor's iterators over the index entries of each batch and segment part that may match, in scan order once they are listed.
     walks: Vec<Walk>,
     candidates: u64,
@@ -93,6 +99,7 @@ impl Cursor {
             segments: None,
             phase: Phase::Ended,
             wants_one: false,
+            last_key: vec![],
             walks: vec![],
             candidates: 0,
             chunk: Chunk::default(),
@@ -105,10 +112,21 @@ impl Cursor {
     pub fn seek(&mut self, range: &KeyRange<'_>, direction: Direction, rows_wanted: usize) -> Result<(), SqlError> {
         let state = &mut *self.0;
         let parts = state.lookup.index.parts();
-        state.lookup.probe.set(parts, range)?;
+        let (probe, has_found) = (&mut state.lookup.probe, std::mem::replace(&mut state.phase, Phase::Ended) == Phase::Found);
+        let may_repeat = has_found && probe.uncut.is_none();
+        if may_repeat {
+            std::mem::swap(&mut probe.low, &mut state.last_key);
+        }
+        probe.set(parts, range)?;
         let is_whole_key = range.equal.len() == parts.len();
         let is_one = |path: &Arc<AccessPath>| path.is_unique || path.checked.is_some() && rows_wanted == 1;
         let wants_one = is_whole_key && state.path.as_ref().is_some_and(is_one) && !range.equal.iter().any(RowValue::is_null);
+        // The outer rows of a join often come in runs with one key.
+        if may_repeat && wants_one && probe.uncut.is_none() && !probe.is_empty() && probe.low == state.last_key {
+            state.phase = Phase::Repeating;
+            state.lookup.reader.counts.seeks += 1;
+            return Ok(());
+        }
         state.begin(if is_whole_key { Direction::Unordered } else { direction }, rows_wanted, wants_one);
         Ok(())
     }
@@ -167,7 +185,12 @@ impl Cursor {
                     Step::End => state.phase = Phase::Ended,
                     step => return Ok(step),
                 },
-                Phase::Ended => return Ok(Step::End),
+                Phase::Repeating => {
+                    state.phase = Phase::Found;
+                    state.lookup.reader.counts.rows += 1;
+                    return Ok(Step::Row);
+                }
+                Phase::Found | Phase::Ended => return Ok(Step::End),
             }
         }
     }
@@ -375,7 +398,7 @@ impl State {
                 self.current = hit;
                 self.lookup.reader.counts.rows += 1;
                 if self.wants_one {
-                    self.phase = Phase::Ended;
+                    self.phase = Phase::Found;
                 }
                 return Ok(Step::Row);
             }

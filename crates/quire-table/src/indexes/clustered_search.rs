@@ -64,7 +64,8 @@ pub(crate) fn ranks(
     Ok(found.map(|(start, end)| start - span.rows.start..end - span.rows.start))
 }
 
-/// Guesses the row at which a key range begins in a sorted part of a segment, if the keys are dense integers as from a sequence.
+/// Guesses the row at which a key range begins in a sorted part of a segment, as if its integer keys were spread evenly. A wrong guess
+/// costs up to half as many steps again as a binary search.
 fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     if !matches!(first.ty, SqlType::Int4 | SqlType::Int8) {
         return None;
@@ -74,7 +75,7 @@ fn guess(first: &RunPart, span: &Span, probe: &Probe) -> Option<u32> {
     let (Some(quire_types::Datum::Int(min)), Some(quire_types::Datum::Int(max))) = (&page.min, &page.max) else { return None };
     let (width, last) = (max.abs_diff(*min), span.rows.len() as u64 - 1);
     let offset = number(&probe.low)?.clamp(*min, *max).abs_diff(*min);
-    (last.max(1)..=2 * last).contains(&width).then(|| span.rows.start + (offset * last / width) as u32)
+    (u128::from(offset) * u128::from(last)).checked_div(width.into()).map(|rank| span.rows.start + rank as u32)
 }
 
 /// Returns the position of the first row that is not below `key` in a sorted part of a segment, using its sampled keys; `None` if data must
