@@ -87,6 +87,15 @@ async fn views_equal_their_queries_under_random_changes() -> Result<()> {
         }
     }
 
+    // A refresh keeps its row programs, which must also fit a change of one table alone, and groups with and without a NULL key.
+    for filter in ["shop IN (SELECT id FROM shops WHERE region > '')", "true", "tip > 0", "tip IS NULL"] {
+        client.batch_execute(&format!("UPDATE sales SET amount = amount + 1 WHERE {filter}")).await?;
+        for (name, expected, query) in VIEWS {
+            let (way, reason) = check(&other, name, query).await?;
+            ensure!(way == expected, "where {filter}: {name} took the way {way}: {reason:?}");
+        }
+    }
+
     let mut reasons = BTreeSet::new();
     let (name, _, query) = VIEWS[1];
     for (seed, statement) in [(11, "REFRESH MATERIALIZED VIEW regions"), (12, "TRUNCATE sales")] {

@@ -21,7 +21,7 @@ use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
 use crate::ddl::views::created_refresh_interval;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
-use crate::dml::view_changes::writing::ViewQuery;
+use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
 use crate::dml::write_context::WriteContext;
 use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
@@ -124,9 +124,12 @@ pub(crate) fn resume_after_query(cx: &StatementContext, transaction: &mut Transa
 }
 
 /// Binds the query of a materialized view, checks its privileges and locks its tables. `cx` must act as the view's owner.
-pub(crate) async fn bind_as_owner(cx: &mut WriteContext, table: &TableDef, transaction: &mut Transaction) -> Result<ViewQuery, SqlError> {
-    cx.allow(&[], transaction).await?;
-    cx.cell.permits.add_owned(table.id);
+pub(crate) async fn bind_as_owner(
+    cx: &mut WriteContext,
+    table: &TableDef,
+    transaction: &mut Transaction,
+) -> Result<PreparedView, SqlError> {
+    allow_owner(cx, table, transaction).await?;
     let view = query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
     let (mut last_id, mut is_collated) = (Id(0), false);
     let bound = cx.bind_with(&cx.parameters, &mut |binder| {
@@ -137,16 +140,24 @@ pub(crate) async fn bind_as_owner(cx: &mut WriteContext, table: &TableDef, trans
         Ok(collated)
     })?;
     cx.admit_nested(&bound.findings, transaction).await?;
-    Ok(ViewQuery { query: bound.into_query()?, last_id, is_collated })
+    let findings = bound.findings.clone();
+    Ok(PreparedView::new(ViewQuery { query: bound.into_query()?, last_id, is_collated }, findings, transaction.catalog()))
+}
+
+/// Begins a refresh with no permit but that for the view itself.
+pub(crate) async fn allow_owner(cx: &WriteContext, table: &TableDef, transaction: &mut Transaction) -> Result<(), SqlError> {
+    cx.allow(&[], transaction).await?;
+    cx.cell.permits.add_owned(table.id);
+    Ok(())
 }
 
 /// Replaces the rows of a materialized view by its query's result. `cx` must act as the view's owner.
 async fn refill(cx: &mut WriteContext, table: &Arc<TableDef>, has_data: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
-    let bound = bind_as_owner(cx, table, transaction).await?;
+    let bound = bind_as_owner(cx, table, transaction).await?.bound;
     let permit = cx.cell.permits.table(table, Purpose::Write, transaction.catalog())?;
     transaction.truncate(REFRESH, permit)?;
     if has_data {
-        let query = query::plan(&cx.context, &cx.cell, bound.query).await?;
+        let query = query::plan(&cx.context, &cx.cell, bound.query.clone()).await?;
         let order = (0..table.columns.len()).collect();
         insert_query(cx, table, order, query, REFRESH, transaction).await?;
     }

@@ -139,10 +139,19 @@ impl PreparedQuery {
         parameters: &[RowValue],
         rows_max: Option<usize>,
     ) -> Result<ValueRows, SqlError> {
-        match self.run(context, transaction, parameters, rows_max).await? {
+        self.values_with(context, transaction, Inputs { parameters, rows_max, staged: &[] }).await
+    }
+
+    pub(crate) async fn values_with(
+        &self,
+        context: &mut StatementContext,
+        transaction: &mut Transaction,
+        inputs: Inputs<'_>,
+    ) -> Result<ValueRows, SqlError> {
+        match self.run_with(context, transaction, inputs).await? {
             QueryRows::Values(rows) => Ok(rows),
             QueryRows::Stream(stream) => {
-                Box::pin(planned_run::collect(context, stream, self.columns(), rows_max.unwrap_or(usize::MAX))).await
+                Box::pin(planned_run::collect(context, stream, self.columns(), inputs.rows_max.unwrap_or(usize::MAX))).await
             }
         }
     }

@@ -3,7 +3,7 @@
 //! Row ids are never reused. So the inserted rows are those from the old snapshot's next row id on, and the deleted rows are among those
 //! that the new snapshot marks as deleted or that storage has purged meanwhile. The tables' row counts prove that none was missed.
 
-use arrow::array::UInt64Array;
+use arrow::array::{ArrayRef, UInt64Array};
 use arrow::compute::take;
 use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{self, Table};
@@ -74,21 +74,16 @@ pub(super) async fn signed_rows(
         return Ok(Err("too many rows have changed"));
     }
     let come: Vec<u64> = (first_new.0..first_new.0 + added).filter(|id| !new.view.deleted.contains(RowId(*id))).collect();
+    // The new rows come from storage, and the old ones are read meanwhile.
+    let (come, gone) = futures::try_join!(read(&new, columns, &come, 1), read(&old, columns, &gone, -1))?;
+    let [deleted, inserted] = [&gone, &come].map(|batches| batches.iter().map(|rows| rows.num_rows() as u64).sum::<u64>());
     let mut rows = vec![];
-    let deleted = read(cx, &old, columns, &gone, -1, &mut rows).await?;
-    let inserted = read(cx, &new, columns, &come, 1, &mut rows).await?;
+    gone.into_iter().chain(come).try_for_each(|batch| cx.engine.held_rows.push(&mut rows, batch))?;
     Ok(if old_rows + inserted == new_rows + deleted { Ok(rows) } else { Err("the node has not seen all deleted rows") })
 }
 
-/// Appends those rows with the ascending `ids` that a table has to `rows`, each with `sign`, and returns their number.
-async fn read(
-    cx: &StatementContext,
-    table: &QuireTable,
-    columns: &[usize],
-    ids: &[u64],
-    sign: i64,
-    rows: &mut Vec<RecordBatch>,
-) -> Result<u64, SqlError> {
+/// Reads those rows with the ascending `ids` that a table has, each with `sign`.
+async fn read(table: &QuireTable, columns: &[usize], ids: &[u64], sign: i64) -> Result<Vec<RecordBatch>, SqlError> {
     let mut parts = quire_changes::rows_in_segments(table, columns, ids).await?;
     for (first, batch) in table.delta().await.map_err(datafusion_error)? {
         let [start, end] = [first.0, first.0 + batch.num_rows() as u64].map(|bound| ids.partition_point(|id| *id < bound));
@@ -98,11 +93,10 @@ async fn read(
             parts.push((end - start, taken.collect::<Result<_, _>>()?));
         }
     }
-    let (schema, mut total) = (table.def.arrow_schema(), 0);
-    for (count, values) in parts {
+    let schema = table.def.arrow_schema();
+    let signed = |(count, values): (usize, Vec<ArrayRef>)| {
         let batch = batch_of(columns.iter().map(|at| schema.fields()[*at].clone()).zip(values).collect(), count)?;
-        cx.engine.held_rows.push(rows, with_integers(&batch, SqlType::Int8, vec![sign; count])?)?;
-        total += count as u64;
-    }
-    Ok(total)
+        with_integers(&batch, SqlType::Int8, vec![sign; count])
+    };
+    parts.into_iter().map(signed).collect()
 }

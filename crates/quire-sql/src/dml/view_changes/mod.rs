@@ -5,6 +5,7 @@
 //! view's rows. For other aggregates they tell which groups to recompute.
 
 pub(crate) mod changed_rows;
+pub(crate) mod prepared;
 mod queries;
 pub(crate) mod shape;
 pub(crate) mod writing;

@@ -13,9 +13,10 @@ use quire_types::{Catalog, TableDef};
 
 use crate::SqlError;
 use crate::dml::own_queries::{
-    binary, case, derived, from_item, new_columns, not_distinct, query_of, select, staged_rows, stored_rows, unnamed_column,
+    binary, case, derived, exists, from_item, new_columns, not_distinct, query_of, select, stored_rows, unnamed_column,
 };
 use crate::dml::view_changes::shape::{Shape, Sums};
+use crate::program::prepared_query::STAGED;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 
 /// The number of columns that [`added_sums`] returns before those of the view.
@@ -23,14 +24,15 @@ pub(super) const LEADING_COLUMNS: usize = 3;
 
 /// The results of [`changes_of_table`] for all changed tables.
 pub(super) struct GroupChanges {
-    pub(super) rows: EphemeralRelation,
+    /// The number of the ephemeral relation that has them.
+    pub(super) rows: u64,
     /// For each grouping key, whether it is NULL in any of the rows.
     pub(super) has_nulls: Vec<bool>,
 }
 
-/// Builds the view's query over the signed rows of the relation `changed`. That relation and those that read the old snapshot are in
-/// `sources`. The query returns the grouping keys, and for a view of sums also the sign and the aggregates of the rows with that sign.
-pub(super) fn changes_of_table(binder: &mut Binder<'_>, shape: &Shape, changed: Id, sources: &HashMap<Id, EphemeralRelation>) -> Query {
+/// Builds the view's query over the signed rows of the relation `changed`, which it reads as [`STAGED`]. The relations in `old_rows` read the
+/// old snapshot. The query returns the grouping keys, and for a view of sums also the sign and the aggregates of the rows with that sign.
+pub(super) fn changes_of_table(binder: &mut Binder<'_>, shape: &Shape, changed: Id, old_rows: &HashMap<Id, EphemeralRelation>) -> Query {
     let sign = unnamed_column(binder.new_id(), Type::INT8);
     let mut grouping = Grouping { keys: shape.grouping.keys.clone(), ..Grouping::default() };
     if shape.sums.is_some() {
@@ -39,14 +41,14 @@ pub(super) fn changes_of_table(binder: &mut Binder<'_>, shape: &Shape, changed: 
     }
     let mut over_changes = grouped(shape.select.from.clone(), shape.select.filter.clone(), grouping);
     over_changes.walk_mut(&mut |node| {
-        if let NodeMut::Relation(relation) = node
-            && let Some(rows) = sources.get(&relation.id)
-        {
-            relation.source = Source::Ephemeral(rows.number);
-            if relation.id == changed {
+        match node {
+            NodeMut::Relation(relation) if relation.id == changed => {
+                relation.source = Source::Ephemeral(STAGED);
                 relation.columns.retain(|column| shape.read.contains(&column.id));
                 relation.columns.push(sign.clone());
             }
+            NodeMut::Relation(relation) if let Some(rows) = old_rows.get(&relation.id) => relation.source = Source::Ephemeral(rows.number),
+            _ => {}
         }
         true
     });
@@ -60,24 +62,29 @@ fn grouped(from: Vec<FromItem>, filter: Option<Expr>, grouping: Grouping) -> Sel
     Select { from, filter, grouping: Some(grouping), targets, ..Select::default() }
 }
 
+/// Creates a relation over the rows of `changes`.
+fn change_rows(binder: &mut Binder<'_>, shape: &Shape, changes: &GroupChanges) -> Relation {
+    let parts = shape.grouping.aggregates.iter().map(|(_, aggregate)| aggregate.ty);
+    let signed_parts = std::iter::once(Type::INT8).chain(parts).filter(|_| shape.sums.is_some());
+    let columns = new_columns(binder, shape.grouping.keys.iter().map(|(_, key)| key.ty).chain(signed_parts));
+    Relation { columns, ..binder.new_relation("rows", vec![], Source::Ephemeral(changes.rows)) }
+}
+
 /// Creates a relation with one row for each changed group: its keys, and for a view of sums the `numeric` difference of each aggregate.
 fn changed_groups(binder: &mut Binder<'_>, shape: &Shape, changes: &GroupChanges) -> Result<Relation, SqlError> {
-    let mut columns = new_columns(binder, shape.grouping.keys.iter().map(|(_, key)| key.ty));
-    let mut grouping = Grouping { keys: columns.iter().map(|key| (binder.new_id(), key.expr())).collect(), ..Grouping::default() };
-    if shape.sums.is_some() {
+    let rows = change_rows(binder, shape, changes);
+    let (keys, signed_parts) = rows.columns.split_at(shape.key_columns.len());
+    let mut grouping = Grouping { keys: keys.iter().map(|key| (binder.new_id(), key.expr())).collect(), ..Grouping::default() };
+    if let [sign, parts @ ..] = signed_parts {
         let sum = builtins::function("sum", &[Type::NUMERIC]).ok_or_else(|| SqlError::internal("there is no sum of numeric"))?;
-        let sign = unnamed_column(binder.new_id(), Type::INT8);
-        columns.push(sign.clone());
-        for part in new_columns(binder, shape.grouping.aggregates.iter().map(|(_, aggregate)| aggregate.ty)) {
+        for part in parts {
             let value = binder.cast(part.expr(), Type::NUMERIC)?;
             let call = Call::new(Function::Builtin(sum), vec![binary(binder, value, "*", sign.expr())?]);
             let total = Aggregate { call, ty: Type::NUMERIC, distinct: false, order: vec![], filter: None, ignores_nulls: false };
             grouping.aggregates.push((binder.new_id(), total));
-            columns.push(part);
         }
     }
-    let from = vec![from_item(staged_rows(binder, &changes.rows, columns))];
-    let query = query_of(binder, grouped(from, None, grouping));
+    let query = query_of(binder, grouped(vec![from_item(rows)], None, grouping));
     Ok(derived(binder, query, None))
 }
 
@@ -92,6 +99,17 @@ fn in_group(binder: &mut Binder<'_>, keys: Vec<Expr>, groups: &Relation, changes
 
 fn stored_keys(shape: &Shape, stored: &Relation) -> Vec<Expr> {
     shape.key_columns.iter().map(|at| stored.columns[*at].expr()).collect()
+}
+
+/// Creates a relation with the view's rows in the changed groups: the view's columns, and then the row id.
+fn touched_rows(binder: &mut Binder<'_>, shape: &Shape, table: &Arc<TableDef>, changes: &GroupChanges) -> Result<Relation, SqlError> {
+    let (rows, stored) = (change_rows(binder, shape, changes), stored_rows(binder, table));
+    let is_changed = in_group(binder, stored_keys(shape, &stored), &rows, changes)?;
+    let targets = stored.columns.iter().map(Column::expr).chain([stored.hidden(HiddenColumn::RowId)]).collect();
+    let is_touched = exists(binder, rows, is_changed);
+    // OFFSET keeps the subquery apart, so that a join builds its hash table from these rows and not from the whole view.
+    let query = Query { offset: Some(Expr::integer(0, Type::INT8)), ..select(binder, targets, vec![stored], Some(is_touched)) };
+    Ok(derived(binder, query, None))
 }
 
 /// Builds the query for the ids of all the view's rows.
@@ -125,7 +143,7 @@ pub(super) fn added_sums(
     (table, catalog): (&Arc<TableDef>, &Catalog),
     changes: &GroupChanges,
 ) -> Result<Query, SqlError> {
-    let (groups, stored) = (changed_groups(binder, shape, changes)?, stored_rows(binder, table));
+    let (groups, stored) = (changed_groups(binder, shape, changes)?, touched_rows(binder, shape, table, changes)?);
     let (keys, differences) = groups.columns.split_at(shape.key_columns.len());
     let zero = binder.cast(Expr::integer(0, Type::INT4), Type::NUMERIC)?;
     let or_zero = |value: Expr| Expr::new(ExprKind::Choice(Choice::Coalesce, vec![value, zero.clone()]), Type::NUMERIC);
@@ -134,7 +152,9 @@ pub(super) fn added_sums(
         let old = binder.cast(stored.columns[*at].expr(), Type::NUMERIC)?;
         let total = binary(binder, or_zero(old), "+", or_zero(difference.expr()))?;
         differs.push(binary(binder, difference.expr(), "<>", zero.clone())?);
-        is_nan.push(binary(binder, total.clone(), "=", Expr::text("NaN", Type::NUMERIC))?);
+        if stored.columns[*at].ty.is(Type::NUMERIC) {
+            is_nan.push(binary(binder, total.clone(), "=", Expr::text("NaN", Type::NUMERIC))?);
+        }
         totals.push(total);
     }
     let mut values: HashMap<Id, Expr> = shape.grouping.keys.iter().map(|(id, _)| *id).zip(keys.iter().map(Column::expr)).collect();
@@ -148,8 +168,8 @@ pub(super) fn added_sums(
         values.insert(*id, value);
     }
     // Without GROUP BY the view has its one row also when the tables have none.
-    let exists = if keys.is_empty() { Expr::boolean(true) } else { binary(binder, totals[sums.rows].clone(), ">", zero.clone())? };
-    let leading: [Expr; LEADING_COLUMNS] = [stored.hidden(HiddenColumn::RowId), exists, Expr::or(is_nan)];
+    let has_rows = if keys.is_empty() { Expr::boolean(true) } else { binary(binder, totals[sums.rows].clone(), ">", zero.clone())? };
+    let leading: [Expr; LEADING_COLUMNS] = [stored.columns[table.columns.len()].expr(), has_rows, Expr::or(is_nan)];
     let targets = leading.into_iter().chain(shape.select.targets.iter().map(|target| target.with_columns(&values))).collect();
     let condition = Some(in_group(binder, stored_keys(shape, &stored), &groups, changes)?);
     let join = Join { kind: JoinKind::Left, left: from_item(groups), right: from_item(stored), condition, using: vec![] };

@@ -1,29 +1,30 @@
 //! Runs the queries of a refresh and writes the view's rows. Old rows are deleted and not truncated, so that no reader has to wait.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
-use quire_binder::tree::{Id, Query};
+use quire_binder::tree::Id;
 use quire_client::View;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{RowSet, SqlType, TableDef, TableId};
+use quire_types::{RowSet, TableDef, TableId};
 
 use crate::SqlError;
-use crate::base::row_value::RowValue;
 use crate::dml::batches::insert::insert_query;
 use crate::dml::batches::row_sink::{finish_rows, row_sink};
 use crate::dml::column_defaults::complete_rows;
-use crate::dml::own_queries::{batch_of, compose, compose_after, hold_rows, stage};
+use crate::dml::own_queries::{compose, compose_after, hold_rows, stage};
 use crate::dml::view_changes::changed_rows::{RowsMark, signed_rows, table_at};
+use crate::dml::view_changes::prepared::{PreparedView, Programs, few_rows};
 use crate::dml::view_changes::queries::{self, GroupChanges, LEADING_COLUMNS};
 use crate::dml::view_changes::shape::Shape;
 use crate::dml::write_context::WriteContext;
 use crate::planner::query;
-use crate::program::prepared_query::PreparedQuery;
+use crate::program::prepared_query::{PreparedQuery, STAGED};
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "REFRESH MATERIALIZED VIEW";
@@ -39,16 +40,6 @@ pub(crate) enum Way {
     Full(&'static str),
 }
 
-/// The bound query of a materialized view.
-#[derive(PartialEq, Eq)]
-pub(crate) struct ViewQuery {
-    pub(crate) query: Query,
-    /// The last id that the query uses.
-    pub(crate) last_id: Id,
-    /// Whether a collation other than the default affects the query.
-    pub(crate) is_collated: bool,
-}
-
 /// The snapshot at which a view equals its query.
 pub(crate) struct Basis<'a> {
     pub(crate) view: &'a View,
@@ -61,13 +52,12 @@ pub(crate) struct Basis<'a> {
 pub(crate) async fn bring_up_to_date(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    bound: &ViewQuery,
+    PreparedView { bound, shape, programs, .. }: &mut PreparedView,
     basis: Result<Basis<'_>, &'static str>,
     transaction: &mut Transaction,
 ) -> Result<(Way, RowsMark), SqlError> {
-    let shape = if bound.is_collated { Err("the query uses a collation") } else { Shape::of(&bound.query, transaction.catalog()) };
-    let reason = match basis.and_then(|basis| Ok((basis, shape?))) {
-        Ok((basis, shape)) => match Box::pin(changed_groups(cx, table, (&shape, bound.last_id), &basis, transaction)).await? {
+    let reason = match basis.and_then(|basis| Ok((basis, shape.as_ref().map_err(|reason| *reason)?))) {
+        Ok((basis, shape)) => match Box::pin(changed_groups(cx, table, (shape, bound.last_id), programs, &basis, transaction)).await? {
             Ok([outdated, rows]) => {
                 let deleted = delete(table, &outdated, transaction)?;
                 let inserted = Box::pin(insert(cx, table, &rows, transaction)).await?;
@@ -92,11 +82,12 @@ async fn changed_groups(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
     (shape, last_id): (&Shape, Id),
+    programs: &mut Programs,
     basis: &Basis<'_>,
     transaction: &mut Transaction,
 ) -> Result<Result<[Vec<RecordBatch>; 2], &'static str>, SqlError> {
-    let (now, mut terms, mut sources) = (transaction.view().clone(), Vec::<RecordBatch>::new(), HashMap::new());
-    // From the right, so that `sources` has the old rows of the changed tables after the current one.
+    let (now, mut terms, mut old_rows) = (transaction.view().clone(), Vec::<RecordBatch>::new(), HashMap::new());
+    // From the right, so that `old_rows` has the old rows of the changed tables after the current one.
     for (relation, read) in shape.tables.iter().rev() {
         if RowsMark::of(basis.view, read.def.id) == RowsMark::of(&now, read.def.id) {
             continue;
@@ -108,23 +99,40 @@ async fn changed_groups(
             Ok(rows) => rows,
             Err(reason) => return Ok(Err(reason)),
         };
-        sources.insert(relation.id, stage(cx, &rows)?);
-        let term = compose_after(cx, last_id, |binder| Ok(queries::changes_of_table(binder, shape, relation.id, &sources)))?;
-        terms.extend(few_rows(cx, term, transaction).await?.into_iter().filter(|rows| rows.num_rows() > 0));
+        let prepare = || {
+            let term = compose_after(cx, last_id, |binder| Ok(queries::changes_of_table(binder, shape, relation.id, &old_rows)))?;
+            Ok::<_, SqlError>(PreparedQuery::new(cx, term))
+        };
+        let term = match programs.terms.entry(relation.id) {
+            _ if !old_rows.is_empty() => &prepare()?,
+            Entry::Occupied(kept) => &*kept.into_mut(),
+            Entry::Vacant(place) => &*place.insert(prepare()?),
+        };
+        terms.extend(few_rows(cx, term, &rows, transaction).await?.into_iter().filter(|rows| rows.num_rows() > 0));
         let old = table_at(cx, read, basis.view).await?;
-        sources.insert(relation.id, cx.cell.ephemeral.add(Arc::new(old)));
+        old_rows.insert(relation.id, cx.cell.ephemeral.add(Arc::new(old)));
     }
     if terms.is_empty() {
         return Ok(Ok([vec![], vec![]]));
     }
-    let has_nulls = (0..shape.key_columns.len()).map(|at| terms.iter().any(|rows| rows.column(at).logical_null_count() > 0)).collect();
-    let changes = GroupChanges { rows: stage(cx, &terms)?, has_nulls };
+    let has_nulls: Vec<bool> =
+        (0..shape.key_columns.len()).map(|at| terms.iter().any(|rows| rows.column(at).logical_null_count() > 0)).collect();
     let Some(sums) = &shape.sums else {
+        let staged = stage(cx, &terms)?;
+        let changes = GroupChanges { rows: staged.number, has_nulls };
         let [outdated, rows] = compose_after(cx, last_id, |binder| queries::recomputed_groups(binder, shape, table, &changes))?;
         return Ok(Ok([hold_rows(cx, outdated, transaction).await?, hold_rows(cx, rows, transaction).await?]));
     };
-    let added = compose_after(cx, last_id, |binder| queries::added_sums(binder, (shape, sums), (table, &now.catalog), &changes))?;
-    let added = few_rows(cx, added, transaction).await?;
+    let kept = match programs.added_sums.take() {
+        Some(kept) if kept.0 == has_nulls => kept,
+        _ => {
+            let changes = GroupChanges { rows: STAGED, has_nulls };
+            let query = compose_after(cx, last_id, |binder| queries::added_sums(binder, (shape, sums), (table, &now.catalog), &changes))?;
+            (changes.has_nulls, PreparedQuery::new(cx, query))
+        }
+    };
+    let (_, adding) = programs.added_sums.insert(kept);
+    let added = few_rows(cx, adding, &terms, transaction).await?;
     if added.iter().any(|rows| rows.column(2).as_boolean().true_count() > 0) {
         return Ok(Err("a sum is or was NaN"));
     }
@@ -132,20 +140,6 @@ async fn changed_groups(
     let existing = added.iter().map(|rows| filter_record_batch(&rows.project(&own)?, rows.column(1).as_boolean()));
     let existing = existing.collect::<Result<Vec<_>, _>>().map_err(arrow_error)?;
     Ok(Ok([added, existing]))
-}
-
-/// Runs a query over changed rows, as a row program if it can be one. DataFusion takes longer to plan such a query than a program takes to
-/// run it.
-async fn few_rows(cx: &mut WriteContext, query: Query, transaction: &mut Transaction) -> Result<Vec<RecordBatch>, SqlError> {
-    let query = PreparedQuery::new(cx, query);
-    let values = Box::pin(query.values(cx, transaction, &[], None)).await?;
-    let (catalog, mut columns, mut rows) = (cx.cell.catalog(), vec![], vec![]);
-    for (at, column) in query.columns().iter().enumerate() {
-        let ty = column.ty.sql_type(&catalog).unwrap_or(SqlType::Text);
-        columns.push((Arc::new(ty.field(&column.name, true)), RowValue::array_of(values.iter().map(|row| &row[at]), ty)?));
-    }
-    cx.engine.held_rows.push(&mut rows, batch_of(columns, values.len())?)?;
-    Ok(rows)
 }
 
 /// Deletes the rows whose ids are in the first column of `batches`, skipping NULL, and returns their number.

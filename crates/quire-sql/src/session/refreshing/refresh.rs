@@ -10,10 +10,11 @@ use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDe
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::ddl::materialized_views::{bind_as_owner, resume_after_query};
+use crate::ddl::materialized_views::{allow_owner, bind_as_owner, resume_after_query};
 use crate::dml::view_changes::changed_rows::{RowsMark, purged_rows};
+use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
 use crate::dml::view_changes::shape::deciding_tables;
-use crate::dml::view_changes::writing::{Basis, ViewQuery, Way, bring_up_to_date};
+use crate::dml::view_changes::writing::{Basis, Way, bring_up_to_date};
 use crate::dml::write_context::WriteContext;
 use crate::names::materialized_views::query_of;
 use crate::planner::engine::Engine;
@@ -28,7 +29,7 @@ const APPLICATION: &str = "quire refresh_every";
 pub(super) struct Refreshed {
     /// The snapshot at which the view equals its query.
     pub(super) view: Arc<View>,
-    bound: ViewQuery,
+    bound: Arc<ViewQuery>,
     /// The tables whose rows decide the query's result. `None` if the result may change without them.
     tables: Option<BTreeSet<TableId>>,
     /// For each of these tables, the purged rows that the node knew at the refresh. They are not among the later changes.
@@ -44,7 +45,7 @@ impl Refreshed {
     }
 
     /// Returns the reason why a query that is bound at `view` cannot build on this refresh, if there is one.
-    fn obstacle(&self, view: &View, table: TableId, bound: &ViewQuery, tables: Option<&BTreeSet<TableId>>) -> Option<&'static str> {
+    fn obstacle(&self, view: &View, table: TableId, bound: &Arc<ViewQuery>, tables: Option<&BTreeSet<TableId>>) -> Option<&'static str> {
         let (old, new) = (&self.view.catalog, &view.catalog);
         // A function may call others, which the bound query does not show.
         let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
@@ -69,11 +70,15 @@ impl Refreshed {
 }
 
 /// A session that refreshes a view. Opening one takes milliseconds, so it is kept between refreshes. Dropping it closes it.
-pub(super) struct OwnerSession(Box<Session>);
+pub(super) struct OwnerSession {
+    session: Box<Session>,
+    /// The context of the last refresh's security-restricted operation, and what was prepared in it.
+    operation: Option<(Box<WriteContext>, PreparedView)>,
+}
 
 impl Drop for OwnerSession {
     fn drop(&mut self) {
-        self.0.close();
+        self.session.close();
     }
 }
 
@@ -105,7 +110,7 @@ pub(super) async fn refresh(
     let Some(table) = view.catalog.tables.get(&id).filter(|_| is_wanted(&view)).cloned() else { return Ok(None) };
     // The catalog has the owner and the settings that the session was opened with.
     let has_same_catalog = last.as_ref().is_ok_and(|last| Arc::ptr_eq(&last.view.catalog, &view.catalog));
-    idle.take_if(|session| !has_same_catalog || session.0.is_to_end().now_or_never().is_some());
+    idle.take_if(|kept| !has_same_catalog || kept.session.is_to_end().now_or_never().is_some());
     let last = match last {
         Ok(last) if has_same_catalog && last.mark == RowsMark::of(&view, id) && last.has_same_input(&view) => {
             return Ok(Some((Refreshed { view, ..last }, None)));
@@ -113,21 +118,21 @@ pub(super) async fn refresh(
         last => last,
     };
     let owner = view.catalog.access.name_of(view.catalog.owner_of(RightsTarget::Relation(id)));
-    let mut session = match idle.take() {
-        Some(session) => session,
-        None => OwnerSession(Box::new(background_session(engine, &name, &owner, APPLICATION).await?)),
+    let mut kept = match idle.take() {
+        Some(kept) => kept,
+        None => OwnerSession { session: Box::new(background_session(engine, &name, &owner, APPLICATION).await?), operation: None },
     };
-    let is_to_end = session.0.is_to_end();
+    let is_to_end = kept.session.is_to_end();
     let last = last.as_ref().map(|last| (last, &purged)).map_err(|reason| *reason);
     let done = tokio::select! {
         biased;
         error = is_to_end => Err(error),
-        done = Box::pin(in_transaction(&mut session.0, &table, view, last)) => done,
+        done = Box::pin(in_transaction(&mut kept, &table, view, last)) => done,
     };
     // Only an immutable query is refreshed from changes, and that leaves nothing behind in its session.
     if matches!(done, Ok((_, Some(Way::Changes | Way::Groups)))) {
-        rest(&mut session.0);
-        *idle = Some(session);
+        rest(&mut kept.session);
+        *idle = Some(kept);
     }
     done.map(Some)
 }
@@ -137,7 +142,7 @@ type Last<'a> = Result<(&'a Refreshed, &'a BTreeMap<TableId, RowSet>), &'static 
 
 /// Refreshes a view in one transaction with one snapshot, as a security-restricted operation, and commits if a row has changed.
 async fn in_transaction(
-    session: &mut Session,
+    OwnerSession { session, operation: kept }: &mut OwnerSession,
     table: &Arc<TableDef>,
     view: Arc<View>,
     last: Last<'_>,
@@ -149,10 +154,15 @@ async fn in_transaction(
     let cx = &mut session.statement;
     cx.cell.moments.begin_statement();
     cx.cell.set(transaction.scope());
-    let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(table.id, &transaction)?));
-    let written = Box::pin(write_rows(&mut operation, table, last, &mut transaction)).await;
+    let (mut operation, prepared) = match kept.take() {
+        Some((operation, prepared)) => (operation, Some(prepared)),
+        None => (Box::new(WriteContext::new(*cx.as_owner_of(table.id, &transaction)?)), None),
+    };
+    operation.cell.set(transaction.scope());
+    let written = Box::pin(write_rows(&mut operation, table, prepared, last, &mut transaction)).await;
     cx.end_restricted(&mut operation);
-    let written = written?;
+    let (written, prepared) = written?;
+    *kept = Some((operation, prepared));
     resume_after_query(cx, &mut transaction)?;
     transaction.notifications.extend(cx.cell.pending_notifications.lock().drain(..));
     transaction.locks().end_statement();
@@ -163,13 +173,22 @@ async fn in_transaction(
 async fn write_rows(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
+    prepared: Option<PreparedView>,
     last: Last<'_>,
     transaction: &mut Transaction,
-) -> Result<(Refreshed, Option<Way>), SqlError> {
+) -> Result<((Refreshed, Option<Way>), PreparedView), SqlError> {
     // Readers go on, and REFRESH MATERIALIZED VIEW gets its turn.
     let scope = transaction.scope();
     scope.lock_table(table.id, LockMode::RowExclusive).await?;
-    let (bound, view) = (Box::pin(bind_as_owner(cx, table, transaction)).await?, scope.view);
+    let mut prepared = match prepared {
+        Some(prepared) => {
+            allow_owner(cx, table, transaction).await?;
+            cx.admit_nested(&prepared.findings, transaction).await?;
+            prepared
+        }
+        None => Box::pin(bind_as_owner(cx, table, transaction)).await?,
+    };
+    let (bound, view) = (prepared.bound.clone(), scope.view);
     let tables = deciding_tables(&bound.query, &view.catalog);
     let known_purged = tables.iter().flatten().map(|id| (*id, purged_rows(&cx.engine.client, *id, view.lsn))).collect();
     let last = last.and_then(|(last, purged)| last.obstacle(&view, table.id, &bound, tables.as_ref()).map_or(Ok((last, purged)), Err));
@@ -177,9 +196,9 @@ async fn write_rows(
         Ok((last, _)) if last.has_same_input(&view) => (None, last.mark),
         last => {
             let basis = last.map(|(last, purged)| Basis { view: &last.view, purged });
-            let (way, mark) = Box::pin(bring_up_to_date(cx, table, &bound, basis, transaction)).await?;
+            let (way, mark) = Box::pin(bring_up_to_date(cx, table, &mut prepared, basis, transaction)).await?;
             (Some(way), mark)
         }
     };
-    Ok((Refreshed { view, bound, tables, purged: known_purged, mark }, way))
+    Ok(((Refreshed { view, bound, tables, purged: known_purged, mark }, way), prepared))
 }
