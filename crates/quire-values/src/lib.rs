@@ -51,6 +51,7 @@ pub use letters::{lower_letter, upper_letter, without_accents, without_case};
 mod hash;
 pub use hash::hash_bytes;
 
+mod shortest;
 mod text;
 pub use text::{write_styled, write_text};
 

@@ -1,7 +1,5 @@
 //! The output functions, which format values as text.
 
-use std::fmt::Arguments;
-
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNanoType,
@@ -15,6 +13,7 @@ use crate::interval_text::write_interval;
 use crate::nested::write_row;
 use crate::network::write_network;
 use crate::numeric::{write_decimal, write_float};
+use crate::shortest::Shortest;
 use crate::style::{BytesForm, Style};
 use crate::timetz::ZonedTime;
 use crate::{exact, money, ranges, tid, vectors};
@@ -43,11 +42,11 @@ impl Style {
             SqlType::Int8 | SqlType::Oid | SqlType::Reg(_) => write_int(array.as_primitive::<Int64Type>().value(row), out),
             SqlType::Float4 => {
                 let value = array.as_primitive::<Float32Type>().value(row);
-                self.write_float(value.into(), format_args!("{value:e}"), 6, out);
+                self.write_float(value.into(), 6, out);
             }
             SqlType::Float8 => {
                 let value = array.as_primitive::<Float64Type>().value(row);
-                self.write_float(value, format_args!("{value:e}"), 15, out);
+                self.write_float(value, 15, out);
             }
             SqlType::Numeric { scale, .. } => write_decimal(array.as_primitive::<Decimal128Type>().value(row), scale, out),
             SqlType::Xml => crate::xml::write(array.as_string_view().value(row), out),
@@ -103,11 +102,11 @@ impl Style {
         }
     }
 
-    /// Appends a float according to `extra_float_digits`. `sure` is the type's significant digits (6 or 15), and `shortest` is its
-    /// round-trip text in scientific notation.
-    pub fn write_float(self, value: f64, shortest: Arguments<'_>, sure: i32, out: &mut Vec<u8>) {
+    /// Appends a float according to `extra_float_digits`. `sure` is the type's significant digits: 6 for `real`, or 15.
+    pub fn write_float(self, value: f64, sure: i32, out: &mut Vec<u8>) {
         if self.extra_float_digits > 0 {
-            return write_float(value, shortest, sure, out);
+            let shortest = if sure == f32::DIGITS as i32 { Shortest::Single(value as f32) } else { Shortest::Double(value) };
+            return write_float(value, format_args!("{shortest}"), sure, out);
         }
         let digits = (sure + self.extra_float_digits).max(1);
         write_float(value, format_args!("{value:.*e}", digits as usize - 1), digits, out);

@@ -6,6 +6,7 @@ use quire_types::{Figure, SqlType};
 use super::near::is_zero;
 use super::{Circle, Line, POINTS_MAX, Path, Point, Polygon, Rectangle, Segment, Shape};
 use crate::numeric::write_float;
+use crate::shortest::Shortest;
 use crate::{ValueError, is_blank, trimmed};
 
 /// A parser for the text of a geometric value.
@@ -128,7 +129,7 @@ fn float_length(text: &str) -> usize {
 }
 
 fn write_number(value: f64, out: &mut Vec<u8>) {
-    write_float(value, format_args!("{value:e}"), 15, out);
+    write_float(value, format_args!("{}", Shortest::Double(value)), 15, out);
 }
 
 fn write_point(point: &Point, out: &mut Vec<u8>) {

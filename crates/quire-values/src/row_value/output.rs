@@ -64,8 +64,8 @@ impl RowValue {
             (RowValue::Int(micros), SqlType::Timestamp) => write_timestamp(*micros, None, style, out),
             (RowValue::Int(micros), SqlType::Timestamptz) => write_timestamp(*micros, Some(zone), style, out),
             (RowValue::Int(number), _) => out.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes()),
-            (RowValue::Float(number), SqlType::Float4) => style.write_float(*number, format_args!("{:e}", *number as f32), 6, out),
-            (RowValue::Float(number), _) => style.write_float(*number, format_args!("{number:e}"), 15, out),
+            (RowValue::Float(number), SqlType::Float4) => style.write_float(*number, 6, out),
+            (RowValue::Float(number), _) => style.write_float(*number, 15, out),
             (RowValue::Decimal(unscaled, scale), _) => write_decimal(*unscaled, *scale, out),
             (RowValue::Text(text), SqlType::Char(length)) => {
                 out.extend_from_slice(text.as_bytes());

@@ -6,6 +6,7 @@ use quire_types::VectorKind;
 use super::{Sparse, check_non_zeros, checked_dimensions, checked_indices, dense, fits, not_finite, out_of_range, stored_dense};
 use crate::is_blank;
 use crate::numeric::write_float;
+use crate::shortest::Shortest;
 
 /// Parses a value of the type, which must have the `declared` number of dimensions, and returns its stored bytes.
 pub fn parse(kind: VectorKind, text: &str, declared: Option<u32>) -> Result<Vec<u8>, SqlError> {
@@ -211,6 +212,6 @@ pub(super) fn write_element(value: f32, out: &mut Vec<u8>) {
         let numeral = buffer.format_finite(value).as_bytes();
         out.extend_from_slice(numeral.strip_suffix(b".0").unwrap_or(numeral));
     } else {
-        write_float(value.into(), format_args!("{value:e}"), 6, out);
+        write_float(value.into(), format_args!("{}", Shortest::Single(value)), 6, out);
     }
 }

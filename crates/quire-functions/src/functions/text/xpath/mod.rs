@@ -130,7 +130,7 @@ fn elements(tree: &Tree<'_>, value: &Value, room: &CallMemory<'_>) -> Row<Vec<Op
         Value::Bool(truth) => truth.to_string(),
         Value::Number(number) => {
             let mut digits = vec![];
-            Style::default().write_float(*number, format_args!("{number:e}"), 15, &mut digits);
+            Style::default().write_float(*number, 15, &mut digits);
             String::from_utf8_lossy(&digits).into_owned()
         }
         Value::Text(text) => {
