@@ -5,7 +5,7 @@ const SAMPLES: usize = 1024;
 /// The expected number of rows of the first round, which is enough for a common LIMIT without a filter.
 const FIRST_ROWS: usize = 256;
 /// The factor by which each round is larger than the one before. A round reads all scores.
-const GROWTH: usize = 3;
+const GROWTH: usize = 2;
 
 /// The numbers of rows in ascending order of their scores. Equal scores come in the order of the rows, and NaN counts as infinite.
 #[derive(Default)]

@@ -32,6 +32,8 @@ const FIRST_CANDIDATES: usize = 128;
 /// Consecutive rows of the table. All rows are numbered through the parts.
 struct Part {
     first: u32,
+    /// Whether any of the rows may be deleted. Otherwise a candidate's id is not read.
+    has_deleted: bool,
     rows: PartRows,
 }
 
@@ -60,8 +62,8 @@ pub struct NearestRows {
     round_rows: usize,
     candidates: Level,
     chosen: Level,
-    /// The number and the id of the row that the last step has found.
-    current: (u32, u64),
+    /// The number of the row that the last step has found, and its id if that was read.
+    current: (u32, Option<u64>),
     values: Vec<RowValue>,
 }
 
@@ -69,8 +71,13 @@ impl NearestRows {
     /// Creates a search that reads the columns at the positions `tested` of each candidate, and those at `read` of each chosen row.
     pub fn new(table: Arc<OpenTable>, run: CodeRun, tested: Arc<[usize]>, read: Arc<[usize]>) -> Result<NearestRows, SqlError> {
         let (mut parts, mut total) = (vec![], 0_u64);
+        let has_deleted = |segment: &SegmentMeta| {
+            let mut deleted = std::iter::once(&table.committed.view.deleted).chain(table.own.iter().map(|own| &own.deleted));
+            deleted.any(|rows| rows.count_in(segment.row_id_min..=segment.row_id_max) > 0)
+        };
         let mut add = |rows: PartRows, count: u64| {
-            parts.push(Part { first: total as u32, rows });
+            let has_deleted = if let PartRows::Group { segment, .. } = &rows { has_deleted(segment) } else { true };
+            parts.push(Part { first: total as u32, has_deleted, rows });
             total += count;
         };
         for segment in scores::segments(&table) {
@@ -105,7 +112,7 @@ impl NearestRows {
             round_rows: FIRST_CHOSEN,
             candidates: level(tested),
             chosen: level(read),
-            current: (0, 0),
+            current: (0, None),
             values: vec![],
         })
     }
@@ -159,15 +166,15 @@ impl NearestRows {
         let NearestRows { table, parts, reader, candidates, chosen, current, values, .. } = self;
         let level = if is_chosen { chosen } else { candidates };
         while let Some(&row) = level.rows.front() {
-            let Some(id) = read(table, reader, part_of(parts, row), &level.columns, values)? else {
+            let Some(id) = read(table, reader, part_of(parts, row), (&level.columns, is_chosen), values)? else {
                 // The later rows record what they lack too, so that one request fetches all of it.
                 for later in level.rows.iter().skip(1) {
-                    read(table, reader, part_of(parts, *later), &level.columns, values)?;
+                    read(table, reader, part_of(parts, *later), (&level.columns, is_chosen), values)?;
                 }
                 return Ok(Step::Load);
             };
             level.rows.pop_front();
-            if !table.is_dead(id) && !table.is_deleted_by_transaction(id) {
+            if id.is_none_or(|id| !table.is_dead(id) && !table.is_deleted_by_transaction(id)) {
                 *current = (row, id);
                 return Ok(Step::Row);
             }
@@ -183,14 +190,15 @@ impl NearestRows {
         Ok(())
     }
 
-    /// Returns the row id of the current row.
+    /// Returns the row id of the current chosen row.
     pub fn id(&self) -> u64 {
-        self.current.1
+        self.current.1.expect("the id of a chosen row is read")
     }
 
     /// Takes the values of the current row, in the order of the columns that its level reads.
+    #[inline]
     pub fn values(&mut self) -> impl Iterator<Item = RowValue> {
-        self.values.drain(..)
+        self.values.iter_mut().map(std::mem::take)
     }
 
     pub fn counts(&self) -> CursorCounts {
@@ -204,33 +212,38 @@ impl NearestRows {
 }
 
 /// Returns the part that has a row, and the row's offset in it.
-fn part_of(parts: &mut [Part], row: u32) -> (&mut PartRows, u32) {
+#[inline]
+fn part_of(parts: &mut [Part], row: u32) -> (&mut Part, u32) {
     let part = &mut parts[parts.partition_point(|part| part.first <= row) - 1];
-    (&mut part.rows, row - part.first)
+    let offset = row - part.first;
+    (part, offset)
 }
 
-/// Reads a row's values in the columns at `positions`, and returns its id. Returns `None` if data must be fetched first.
+/// Reads a row's values in the columns at `positions`. Returns `None` if data must be fetched first, and otherwise the row's id, if that is
+/// wanted or the row may be deleted.
+#[inline]
 fn read(
     table: &OpenTable,
     reader: &mut RowReader,
-    (rows, offset): (&mut PartRows, u32),
-    positions: &[usize],
+    (part, offset): (&mut Part, u32),
+    (positions, wants_id): (&[usize], bool),
     values: &mut Vec<RowValue>,
-) -> Result<Option<u64>, SqlError> {
+) -> Result<Option<Option<u64>>, SqlError> {
     let defined = &table.def().columns;
     values.clear();
-    match rows {
+    match &mut part.rows {
         PartRows::Batch(batch, first) => {
             values.extend(positions.iter().map(|at| RowValue::from_array(batch.column(*at), offset as usize, defined[*at].ty)));
-            Ok(Some(*first + u64::from(offset)))
+            Ok(Some(Some(*first + u64::from(offset))))
         }
         PartRows::Group { segment, start, ids, columns } => {
             let position = *start + offset;
-            let id = reader.row_id(ids, segment, position);
+            let id = if wants_id || part.has_deleted { reader.row_id(ids, segment, position).map(Some) } else { Some(None) };
             for at in positions {
                 reader.reach(&mut columns[*at], segment, &defined[*at], position)?;
-                let cell = columns[*at].as_ref().map(|window| window.cell(position));
-                values.extend(cell.map(|(page, row)| RowValue::from_array(page, row, defined[*at].ty)));
+                if let Some((page, row)) = columns[*at].as_ref().map(|window| window.cell(position)) {
+                    values.push(RowValue::from_array(page, row, defined[*at].ty));
+                }
             }
             Ok(id.filter(|_| values.len() == positions.len()))
         }
