@@ -82,7 +82,7 @@ fn can_compact(rows: &TableView, compact: &Compact) -> bool {
     !inputs.is_empty()
         && inputs.len() == compact.inputs.len()
         && found.len() == inputs.len()
-        && are_outputs(compact.table, &compact.outputs)
+        && (are_outputs(compact.table, &compact.outputs) || is_copy(compact, &found))
         && compact.outputs.iter().all(|s| within(s.row_id_min, s.row_id_max))
         && accounts_for(stored, &compact.outputs, &compact.dropped)
         && rows.deleted.is_superset(&compact.dropped)
@@ -92,6 +92,12 @@ fn can_compact(rows: &TableView, compact: &Compact) -> bool {
 /// hidden column.
 fn are_outputs(table: TableId, segments: &[SegmentMeta]) -> bool {
     segments.iter().all(|s| s.table == table && s.row_ids == RowIds::Column && s.rows > 0)
+}
+
+/// Whether a compaction replaces one segment by a copy with the same row ids, which then need no column.
+fn is_copy(compact: &Compact, inputs: &[&Arc<SegmentMeta>]) -> bool {
+    let ids = |segment: &SegmentMeta| (segment.row_ids, segment.row_id_min, segment.row_id_max, segment.rows);
+    matches!((inputs, &compact.outputs[..]), ([input], [output]) if output.table == compact.table && ids(input) == ids(output))
 }
 
 fn accounts_for(stored: u64, segments: &[SegmentMeta], dropped: &RowSet) -> bool {

@@ -49,6 +49,44 @@ fn prepared(index: &VectorIndex, (kind, stored): (VectorKind, &[u8]), mut scale:
     })
 }
 
+/// The sum and the bounding box of some vectors, from which their codebook is made.
+pub struct Extent {
+    index: VectorIndex,
+    count: u32,
+    sum: Vec<f64>,
+    least: Vec<f32>,
+    most: Vec<f32>,
+}
+
+impl Extent {
+    pub fn new(index: &VectorIndex) -> Extent {
+        let [least, most] = [f32::INFINITY, f32::NEG_INFINITY].map(|bound| vec![bound; index.dimensions as usize]);
+        Extent { index: *index, count: 0, sum: vec![0.0; least.len()], least, most }
+    }
+
+    /// Adds stored vectors.
+    pub fn add<'v>(&mut self, rows: impl Iterator<Item = &'v [u8]>) {
+        for vector in rows.filter_map(|row| prepared(&self.index, (self.index.kind, row), 1.0)) {
+            self.sum.iter_mut().zip(&vector).for_each(|(sum, value)| *sum += f64::from(*value));
+            self.least.iter_mut().zip(&vector).for_each(|(least, value)| *least = least.min(*value));
+            self.most.iter_mut().zip(&vector).for_each(|(most, value)| *most = most.max(*value));
+            self.count += 1;
+        }
+    }
+
+    /// Returns the stored form of the vectors' codebook: the scale, and then the scaled mean.
+    pub fn header(self) -> Vec<u8> {
+        let Extent { index, count, sum, least, most } = self;
+        let mean: Vec<f64> = sum.iter().map(|sum| sum / f64::from(count.max(1))).collect();
+        // No vector is farther from the mean than the diagonal of their bounding box is long.
+        let diagonal: f64 = least.iter().zip(&most).map(|(least, most)| (f64::from(*most) - f64::from(*least)).max(0.0).powi(2)).sum();
+        let of_mean: f64 = mean.iter().map(|value| value * value).sum();
+        let squared = if index.metric == Metric::InnerProduct { diagonal.max((diagonal * of_mean).sqrt()) } else { diagonal };
+        let scale = Some((SQUARED_LENGTH_MAX / squared).sqrt() as f32).filter(|scale| scale.is_normal()).unwrap_or(1.0);
+        std::iter::once(scale).chain(mean.iter().map(|value| *value as f32 * scale)).flat_map(f32::to_le_bytes).collect()
+    }
+}
+
 /// The mean and the scale of some vectors, by which they are encoded and their codes are read.
 pub struct Codebook {
     index: VectorIndex,
@@ -58,27 +96,7 @@ pub struct Codebook {
 }
 
 impl Codebook {
-    /// Returns the stored form of the codebook for some vectors: the scale, and then the scaled mean.
-    pub fn header(index: &VectorIndex, rows: &[Option<&[u8]>]) -> Vec<u8> {
-        let vectors = || rows.iter().flatten().filter_map(|row| prepared(index, (index.kind, row), 1.0));
-        let (mut mean, mut count) = (vec![0.0; index.dimensions as usize], 0_u32);
-        let (mut least, mut most) = (vec![f32::INFINITY; mean.len()], vec![f32::NEG_INFINITY; mean.len()]);
-        for vector in vectors() {
-            mean.iter_mut().zip(&vector).for_each(|(sum, value)| *sum += f64::from(*value));
-            least.iter_mut().zip(&vector).for_each(|(least, value)| *least = least.min(*value));
-            most.iter_mut().zip(&vector).for_each(|(most, value)| *most = most.max(*value));
-            count += 1;
-        }
-        mean.iter_mut().for_each(|sum| *sum /= f64::from(count.max(1)));
-        // No vector is farther from the mean than the diagonal of their bounding box is long.
-        let diagonal: f64 = least.iter().zip(&most).map(|(least, most)| (f64::from(*most) - f64::from(*least)).max(0.0).powi(2)).sum();
-        let of_mean: f64 = mean.iter().map(|value| value * value).sum();
-        let squared = if index.metric == Metric::InnerProduct { diagonal.max((diagonal * of_mean).sqrt()) } else { diagonal };
-        let scale = Some((SQUARED_LENGTH_MAX / squared).sqrt() as f32).filter(|scale| scale.is_normal()).unwrap_or(1.0);
-        std::iter::once(scale).chain(mean.iter().map(|value| *value as f32 * scale)).flat_map(f32::to_le_bytes).collect()
-    }
-
-    /// Opens a codebook from its [`Codebook::header`]. Returns `None` if the header does not fit the index.
+    /// Opens a codebook from its [`Extent::header`]. Returns `None` if the header does not fit the index.
     pub fn open(index: &VectorIndex, header: &[u8]) -> Option<Codebook> {
         let numbers = floats(VectorKind::Single, header);
         let (scale, mean) = numbers.split_first().filter(|(_, mean)| mean.len() == index.dimensions as usize)?;

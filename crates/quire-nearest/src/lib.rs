@@ -4,12 +4,18 @@
 //! [`Ranking`] then yields the rows in the order of their estimates. Vectors are passed as their stored bytes.
 #![forbid(unsafe_code)]
 
-/// Runs a closure with AVX2 if the processor has it. Only code that is inlined into the closure benefits.
+/// Runs a closure with AVX-512, which can count bits, or else AVX2, if the processor has it. Only code that is inlined benefits.
 #[inline(always)]
 fn vectorized<R>(work: impl FnOnce() -> R) -> R {
     #[cfg(target_arch = "x86_64")]
-    if let Some(avx2) = fearless_simd::Level::new().as_avx2() {
-        return fearless_simd::Simd::vectorize(avx2, work);
+    {
+        let level = fearless_simd::Level::new();
+        if let Some(avx512) = level.as_avx512() {
+            return fearless_simd::Simd::vectorize(avx512, work);
+        }
+        if let Some(avx2) = level.as_avx2() {
+            return fearless_simd::Simd::vectorize(avx2, work);
+        }
     }
     work()
 }
@@ -18,7 +24,7 @@ mod distances;
 pub use distances::{Target, cosine_distance, floats, inner_product, l1, squared_l2};
 
 mod codes;
-pub use codes::Codebook;
+pub use codes::{Codebook, Extent};
 
 mod estimates;
 pub use estimates::Estimator;

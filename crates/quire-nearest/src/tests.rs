@@ -26,8 +26,14 @@ fn index(metric: Metric) -> VectorIndex {
     VectorIndex { column: ColumnId(1), kind: VectorKind::Single, dimensions: DIMENSIONS, metric }
 }
 
+fn header(index: &VectorIndex, rows: &[Option<&[u8]>]) -> Vec<u8> {
+    let mut extent = crate::Extent::new(index);
+    extent.add(rows.iter().copied().flatten());
+    extent.header()
+}
+
 fn estimates(index: &VectorIndex, rows: &[Option<&[u8]>], target: &Target) -> Vec<f32> {
-    let book = Codebook::open(index, &Codebook::header(index, rows)).expect("the header fits");
+    let book = Codebook::open(index, &header(index, rows)).expect("the header fits");
     let (mut codes, mut scores) = (vec![], vec![]);
     rows.iter().for_each(|row| book.encode(*row, &mut codes));
     book.estimator(target).estimate(&codes, &mut scores);
@@ -70,7 +76,7 @@ fn estimates_equal_those_of_the_library() {
     for metric in [Metric::L2, Metric::InnerProduct] {
         let (index, vectors) = (index(metric), (0..50).map(|number| clustered(number, 1.0)).collect::<Vec<_>>());
         let rows: Vec<Option<&[u8]>> = vectors.iter().map(|vector| Some(&vector[..])).collect();
-        let book = Codebook::open(&index, &Codebook::header(&index, &rows)).expect("the header fits");
+        let book = Codebook::open(&index, &header(&index, &rows)).expect("the header fits");
         let target = Target::new(metric, VectorKind::Single, &clustered(5007, 1.0));
         for (row, own) in rows.iter().zip(estimates(&index, &rows, &target)) {
             let mut code = vec![];
@@ -93,7 +99,7 @@ fn rows_without_a_distance_come_last() {
 #[test]
 fn codes_keep_their_bytes() {
     let (index, vectors) = (index(Metric::L2), [clustered(1, 1.0), clustered(2, 1.0)]);
-    let book = Codebook::open(&index, &Codebook::header(&index, &[Some(&vectors[0]), Some(&vectors[1])])).expect("the header fits");
+    let book = Codebook::open(&index, &header(&index, &[Some(&vectors[0]), Some(&vectors[1])])).expect("the header fits");
     let mut code = vec![];
     book.encode(Some(&vectors[0]), &mut code);
     assert_eq!(

@@ -251,7 +251,7 @@ fn row_ids(rows: &RecordBatch, options: EncodeOptions) -> (RowIds, RowId, RowId)
 }
 
 /// The thrift `FileMetaData` at the end of a Parquet file, without its length and the magic.
-fn footer(file: &Bytes) -> Result<Bytes, SegmentError> {
+pub(crate) fn footer(file: &Bytes) -> Result<Bytes, SegmentError> {
     let broken = || SegmentError::Inconsistent("the encoded file has no footer".into());
     let tail = file.len().checked_sub(8).ok_or_else(broken)?;
     let length = <[u8; 4]>::try_from(&file[tail..tail + 4]).map(u32::from_le_bytes).map_err(|_| broken())? as usize;

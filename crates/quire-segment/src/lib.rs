@@ -52,6 +52,9 @@ mod lists;
 mod missing;
 pub use missing::{missing_datum, missing_values};
 
+mod append;
+pub use append::with_runs;
+
 mod rows;
 pub use rows::{RowDecoder, encode_rows};
 

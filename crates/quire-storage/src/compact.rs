@@ -27,6 +27,7 @@ use crate::put;
 use crate::replica::{ProposeError, Replica};
 
 pub(crate) mod choose;
+pub(crate) mod coding;
 mod indexing;
 pub(crate) mod merge;
 mod overlap;
@@ -41,6 +42,8 @@ use runs::NewRuns;
 const COUNTS_AT_ONCE: usize = 2;
 /// The maximum pause after the leader has indexed a segment itself. It pauses for as long as it worked, to leave time for commits.
 const REST_MAX: Duration = Duration::from_secs(1);
+/// A change of the catalog may be a new index, and brings the next pass forward, up to this many passes in a tick.
+const PASSES_PER_TICK_MAX: u32 = 10;
 /// The initial backoff before a table's failed compaction is retried.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -143,16 +146,20 @@ impl Drop for Begun<'_> {
 
 /// Compacts until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown) {
-    let (mut running, mut next_pass) = (FuturesUnordered::new(), clock::now() + compactor.tick);
+    let (mut running, mut last_pass, mut pause) = (FuturesUnordered::new(), clock::now(), compactor.tick);
     loop {
         let table = tokio::select! {
             biased;
             // a compaction given up in the middle leaves an orphan at worst
             () = shutdown.triggered() => return,
-            () = clock::sleep(next_pass.saturating_duration_since(clock::now())) => {
-                next_pass = clock::now() + compactor.tick;
+            () = clock::sleep(pause.saturating_sub(clock::since(last_pass))) => {
+                (last_pass, pause) = (clock::now(), compactor.tick);
                 compactor.pass.fetch_add(1, Ordering::Relaxed);
                 None
+            }
+            () = compactor.replica.published().catalog_changed() => {
+                pause = compactor.tick / PASSES_PER_TICK_MAX;
+                continue;
             }
             Some(table) = running.next() => table,
         };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use quire_iceberg::{DataWriter, IcebergError, Scales, as_published};
 use quire_kit::{random, task};
 use quire_objects::{ObjectError, Objects};
@@ -14,6 +15,7 @@ use quire_segment::Footer;
 use quire_types::{ColumnDef, RowSet, SegmentId, SegmentMeta, TableDef, Term};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::compact::coding::Coding;
 use crate::compact::key;
 use crate::compact::merge::{Merge, MergeError};
 use crate::compact::runs::NewRuns;
@@ -25,6 +27,9 @@ pub(crate) mod budget;
 pub(crate) mod workers;
 
 use budget::JobSize;
+
+/// The number of row groups whose vectors one job encodes at once.
+const CODING_THREADS: usize = 2;
 
 /// The input of one job.
 pub(crate) enum Work {
@@ -111,7 +116,14 @@ impl Executor {
 
     async fn merge(&self, MergeJob { def, inputs, deleted, term, new, is_recluster }: MergeJob, room: Room) -> Result<Stored, JobError> {
         let reads: Vec<_> = inputs.iter().map(|segment| self.object(segment)).collect();
-        let objects = inputs.iter().cloned().zip(try_join_all(reads).await?).collect();
+        let objects: Vec<_> = inputs.iter().cloned().zip(try_join_all(reads).await?).collect();
+        if let ([only], None) = (&objects[..], &new)
+            && let Some(coding) = Coding::plan(&def, only, &deleted)
+        {
+            drop(objects);
+            let copy = Box::pin(with_codes(coding, term, &room)).await?;
+            return Ok(Stored { outputs: put::all(&self.objects, vec![copy], "compact").await?, dropped: RowSet::default() });
+        }
         let merge = holding(&room, move || Merge::plan(def, objects, &deleted, (new.as_ref(), is_recluster))).await?;
         let mut outputs = vec![];
         for output in 0..merge.outputs() {
@@ -137,6 +149,24 @@ impl Executor {
         metrics::counter!("quire_storage_written_bytes_total", "by" => "iceberg").increment(bytes.len() as u64);
         Ok(self.objects.put_if_absent(&key, bytes).await.map(drop)?)
     }
+}
+
+/// Returns the copy of a segment that has the codes which it lacks.
+async fn with_codes(coding: Arc<Coding>, term: Term, room: &Room) -> Result<(SegmentMeta, Bytes), MergeError> {
+    let mut runs = vec![];
+    for run in coding.runs.clone() {
+        let reader = coding.clone();
+        let header = Arc::new(holding(room, move || reader.header(&run)).await?);
+        let of_group = |row_group: usize| {
+            let (coding, header) = (coding.clone(), header.clone());
+            holding(room, move || coding.codes(&run, &header, row_group))
+        };
+        let groups: Vec<_> = (0..coding.segment.row_groups.len()).map(of_group).collect();
+        let codes: Vec<u8> = stream::iter(groups).buffered(CODING_THREADS).try_concat().await?;
+        runs.push(holding(room, move || run.assemble(&header, &codes)).await?);
+    }
+    let id = SegmentId(random::u64());
+    holding(room, move || coding.finish(&runs, id, term)).await
 }
 
 /// Runs `work` off the runtime's threads.

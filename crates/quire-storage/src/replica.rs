@@ -43,6 +43,7 @@ const CONFIRM_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct PublishedState {
     inner: Mutex<PublishedView>,
     advanced: tokio::sync::Notify,
+    redefined: tokio::sync::Notify,
     agreed: SharedLogStatus,
     members: Mutex<Members>,
     lock_connections: Mutex<BTreeSet<u64>>,
@@ -122,9 +123,17 @@ impl PublishedState {
             let Some(forgotten) = shown.recent.pop_front() else { break };
             shown.recent_changes -= forgotten.changes.len();
         }
+        if !Arc::ptr_eq(&shown.view.catalog, &view.catalog) {
+            self.redefined.notify_one();
+        }
         shown.view = Arc::new(view);
         drop(shown);
         self.advanced.notify_waiters();
+    }
+
+    /// Waits until the catalog has changed since this function last returned. Only one task may call it.
+    pub(crate) async fn catalog_changed(&self) {
+        self.redefined.notified().await;
     }
 
     pub(crate) fn name(&self, log_name: Option<String>) {

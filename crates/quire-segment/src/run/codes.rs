@@ -1,8 +1,8 @@
 //! Runs of codes: what an `hnsw` or `ivfflat` index stores in a segment. The first leaf is the codebook, and the others have a code for
 //! each row, in the order of the rows.
 
-use arrow::array::{ArrayRef, AsArray};
-use quire_nearest::Codebook;
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
+use quire_nearest::{Codebook, Extent};
 use quire_types::{IndexForm, TableDef, VectorIndex};
 
 use super::writer::RunWriter;
@@ -42,16 +42,33 @@ impl CodeRun {
 
     /// Builds the run from the values of the indexed column.
     pub fn encode(&self, values: &ArrayRef) -> Result<EncodedRun, SegmentError> {
-        let rows: Vec<Option<&[u8]>> = values.as_binary_view_opt().ok_or_else(|| malformed("column"))?.iter().collect();
-        let header = Codebook::header(&self.index, &rows);
-        let book = self.codebook(&header)?;
-        let (mut writer, mut codes) = (RunWriter::new(block::CODES, rows.len() * book.row_bytes() + 2 * header.len()), vec![]);
-        writer.leaf(&[&[]], &[&header], 0);
-        for rows in rows.chunks(LEAF_BYTES / book.row_bytes()) {
-            codes.clear();
-            rows.iter().for_each(|row| book.encode(*row, &mut codes));
-            writer.leaf(&[&[]], &[&codes], rows.len());
+        let header = self.header([Ok(values.clone())])?;
+        self.assemble(&header, &self.codes(&header, values)?)
+    }
+
+    /// Computes the stored form of the codebook from all values of the indexed column, which may come in parts.
+    pub fn header(&self, parts: impl IntoIterator<Item = Result<ArrayRef, SegmentError>>) -> Result<Vec<u8>, SegmentError> {
+        let mut extent = Extent::new(&self.index);
+        for values in parts {
+            extent.add(vectors(&values?)?.iter().flatten());
         }
+        Ok(extent.header())
+    }
+
+    /// Returns the codes of some rows.
+    pub fn codes(&self, header: &[u8], values: &ArrayRef) -> Result<Vec<u8>, SegmentError> {
+        let book = self.codebook(header)?;
+        let mut codes = Vec::with_capacity(values.len() * book.row_bytes());
+        vectors(values)?.iter().for_each(|row| book.encode(row, &mut codes));
+        Ok(codes)
+    }
+
+    /// Builds the run from the codes of all rows.
+    pub fn assemble(&self, header: &[u8], codes: &[u8]) -> Result<EncodedRun, SegmentError> {
+        let row_bytes = self.codebook(header)?.row_bytes();
+        let mut writer = RunWriter::new(block::CODES, codes.len() + 2 * header.len());
+        writer.leaf(&[&[]], &[header], 0);
+        codes.chunks(LEAF_BYTES / row_bytes * row_bytes).for_each(|leaf| writer.leaf(&[&[]], &[leaf], leaf.len() / row_bytes));
         Ok(EncodedRun { id: self.id, bytes: writer.finish() })
     }
 
@@ -59,4 +76,8 @@ impl CodeRun {
     pub fn codebook(&self, header: &[u8]) -> Result<Codebook, SegmentError> {
         Codebook::open(&self.index, header).ok_or_else(|| malformed("codebook"))
     }
+}
+
+fn vectors(values: &ArrayRef) -> Result<&BinaryViewArray, SegmentError> {
+    values.as_binary_view_opt().ok_or_else(|| malformed("column"))
 }

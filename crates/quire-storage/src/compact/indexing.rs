@@ -10,7 +10,7 @@ use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, KeySpan, RUN_ROWS_MIN};
 use quire_types::{SegmentId, SegmentMeta, TableDef, TableId, TableView};
 
 use super::choose::{Job, is_small};
-use super::runs::{NewRuns, lacks_codes, lacks_filters, lacks_plain_run};
+use super::runs::{NewRuns, lacking_codes, lacks_keys, span_in_order};
 use super::{CompactError, Compactor, overlap};
 
 /// How long one builder has the exclusive right to build a segment's index data. A builder that takes longer only risks wasted work.
@@ -87,14 +87,9 @@ impl Seen {
                 return Seen::Complete(None);
             }
         };
-        let order: Vec<_> =
-            def.clustering.iter().copied().filter(|id| def.is_clustered() && segment.column_ordinal(*id).is_some()).collect();
-        let span = footer.key_span().filter(|span| span.columns == order);
-        let lacks_keys = segment.rows >= RUN_ROWS_MIN
-            && (!order.is_empty() && span.is_none() || lacks_plain_run(def, segment, &footer) || lacks_filters(def, segment, &footer));
-        match lacks_keys || !is_indexed && lacks_codes(def, segment, &footer) {
+        match lacks_keys(def, segment, &footer) || !is_indexed && !lacking_codes(def, segment, &footer).is_empty() {
             true => Seen::Incomplete,
-            false => Seen::Complete(span.cloned()),
+            false => Seen::Complete(span_in_order(def, segment, &footer).cloned()),
         }
     }
 }

@@ -236,12 +236,12 @@ impl Merge {
     }
 }
 
-fn page_in(object: &Bytes, read: &PageRead) -> Option<Bytes> {
+pub(super) fn page_in(object: &Bytes, read: &PageRead) -> Option<Bytes> {
     object.get(usize::try_from(read.offset).ok()?..)?.get(..read.length as usize).map(|page| object.slice_ref(page))
 }
 
 /// Verifies the checksums of the pages that a merge reads.
-fn check_pages(segment: &SegmentMeta, columns: &[ColumnId], object: &Bytes) -> Result<(), MergeError> {
+pub(super) fn check_pages(segment: &SegmentMeta, columns: &[ColumnId], object: &Bytes) -> Result<(), MergeError> {
     let of_group = |row_group| columns.iter().chain([&ROW_ID_COLUMN]).filter_map(move |column| segment.page_read(row_group, *column));
     let is_damaged = |read: &PageRead| page_in(object, read).is_none_or(|page| page_checksum(&page) != read.checksum);
     (0..segment.row_groups.len()).flat_map(of_group).find(is_damaged).map_or(Ok(()), |read| Err(damaged(segment, &read)))

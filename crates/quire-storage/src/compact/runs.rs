@@ -4,7 +4,7 @@
 
 use arrow::array::ArrayRef;
 use bytes::Bytes;
-use quire_segment::{CodeRun, EncodedRun, Footer, PlainRun, Run, RunBuilder, RunId, SegmentError, are_dense};
+use quire_segment::{CodeRun, EncodedRun, Footer, KeySpan, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId, SegmentError, are_dense};
 use quire_types::{ColumnId, Datum, ROW_ID_COLUMN, SegmentMeta, SqlType, TableDef};
 
 /// The index runs (an index's sorted keys) that a compute node has built for a segment, because they need SQL evaluation.
@@ -15,19 +15,30 @@ pub(crate) struct NewRuns {
     pub(crate) used: Vec<RunId>,
 }
 
-/// Whether a segment lacks the sorted keys of an index over bare columns, which a storage node can build itself.
-pub(super) fn lacks_plain_run(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
-    PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none())
+/// Returns the span of a segment's keys, if the segment is in the order of a clustered table.
+pub(super) fn span_in_order<'f>(def: &TableDef, segment: &SegmentMeta, footer: &'f Footer) -> Option<&'f KeySpan> {
+    footer.key_span().filter(|span| span.columns == stored_order(def, segment))
 }
 
-/// Whether a segment lacks the codes of a vector index. A segment from before the index's column was added needs none.
-pub(super) fn lacks_codes(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+fn stored_order(def: &TableDef, segment: &SegmentMeta) -> Vec<ColumnId> {
+    def.clustering.iter().copied().filter(|id| def.is_clustered() && segment.column_ordinal(*id).is_some()).collect()
+}
+
+/// Whether a segment lacks the table's order, Bloom filters, or the sorted keys of an index over bare columns.
+pub(super) fn lacks_keys(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+    let lacks_order = || !stored_order(def, segment).is_empty() && span_in_order(def, segment, footer).is_none();
+    let lacks_run = || PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none());
+    segment.rows >= RUN_ROWS_MIN && (lacks_order() || lacks_run() || lacks_filters(def, segment, footer))
+}
+
+/// Returns the runs of vector indexes that a segment lacks. A segment from before the index's column was added needs none.
+pub(super) fn lacking_codes(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> Vec<CodeRun> {
     let is_lacking = |run: &CodeRun| segment.column_ordinal(run.index.column).is_some() && footer.run(segment, run.id).is_none();
-    CodeRun::wanted(def, segment.rows).iter().any(is_lacking)
+    CodeRun::wanted(def, segment.rows).into_iter().filter(is_lacking).collect()
 }
 
 /// Whether a segment was written without Bloom filters, and has an index whose bounds cannot stand in for one.
-pub(super) fn lacks_filters(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
+fn lacks_filters(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
     let needs_filter = |index: PlainRun| !has_dense_integers(segment, index.columns[0].0.id);
     !footer.knows_filters() && (footer.run_ids().any(RunId::is_computed) || PlainRun::of_indexes(def).flatten().any(needs_filter))
 }
