@@ -661,6 +661,19 @@ fn a_compaction_swaps_segments_and_drops_deleted_rows() {
 }
 
 #[test]
+fn only_the_copy_of_a_loaded_segment_may_lack_a_column_of_row_ids() {
+    let mut state = State::new();
+    state.apply(create(1, 0, "t"));
+    state.apply(load(2, 1, 5));
+    let copy = SegmentMeta { id: SegmentId(9), ..SegmentMeta::clone(&state.view().tables[&T].segments[0]) };
+    let moved = SegmentMeta { row_ids: RowIds::Base(RowId(1)), ..copy.clone() };
+    assert_eq!(state.apply(compact(&[1], vec![moved], &[])).outcome, Outcome::Stale);
+    assert_eq!(state.apply(compact(&[1], vec![copy.clone()], &[])).outcome, Outcome::Committed(Lsn(3)));
+    let rows = &state.view().tables[&T];
+    assert_eq!((rows.row_count(), rows.next_row_id, &*rows.segments[0]), (5, RowId(5), &copy));
+}
+
+#[test]
 fn purged_rows_are_forgotten_by_count_and_then_old_snapshots_delete_nothing() {
     let mut state = State::new();
     state.apply(create(1, 0, "t"));

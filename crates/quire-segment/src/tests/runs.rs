@@ -133,6 +133,21 @@ fn a_large_segment_has_a_run_for_each_index_that_it_is_not_sorted_by() {
 }
 
 #[test]
+fn a_run_is_added_without_moving_pages_or_other_runs() {
+    let table = with_indexes(&[SqlType::Int8, SqlType::Int4], &[&[1]]);
+    let columns: Vec<ArrayRef> =
+        vec![Arc::new(Int64Array::from_iter_values(0..5000)), Arc::new(Int32Array::from_iter_values((0..5000).rev()))];
+    let old = encode(&table, &rows(&table, columns.clone()), SegmentId(7), EncodeOptions::default()).unwrap();
+    let new = crate::with_runs(&old.meta, &old.bytes, &[built(RunBuilder::of_keys(), &[vec![1], vec![2]])]).unwrap();
+    let footer = Footer::parse(&new.meta).unwrap();
+    assert_eq!(footer.run_ids().collect::<Vec<_>>(), [PlainRun::of(&table, &form(&[1])).unwrap().id, ID]);
+    assert!(footer.run_ids().all(|id| footer.run(&new.meta, id).unwrap().cut_from(&new.bytes, 5000).is_ok()));
+    assert!(footer.has_field_ids() && footer.knows_filters() && footer.sorted_by() == [ColumnId(10)]);
+    assert_eq!((&decoded(&new, 0, ColumnId(11), SqlType::Int4), new.meta.bytes), (&columns[1], new.bytes.len() as u64));
+    assert!(crate::with_runs(&old.meta, &old.bytes[..old.bytes.len() - 1], &[]).is_err());
+}
+
+#[test]
 fn the_run_of_one_column_has_the_entries_of_its_keys() {
     let numbers = || (0..5000_usize).map(|row| (!row.is_multiple_of(9)).then(|| scattered(row)));
     let columns: [(SqlType, ArrayRef); 4] = [
