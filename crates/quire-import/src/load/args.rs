@@ -1,5 +1,7 @@
 //! The command line of `quire load`.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use encoding_rs::Encoding;
@@ -10,7 +12,7 @@ use super::numbers::DecimalMark;
 /// The arguments of `quire load`.
 #[derive(Args, Clone, Debug)]
 pub struct LoadArgs {
-    /// Paths, globs, s3://, gs:// or az:// URLs, or - for standard input
+    /// Files, folders, globs, s3://, gs:// or az:// URLs, or - for standard input
     #[arg(value_name = "FILE", required = true)]
     pub(super) files: Vec<String>,
     /// Table to create or add to, as NAME or SCHEMA.NAME; by default the file's name
@@ -28,6 +30,15 @@ pub struct LoadArgs {
     /// Type of a column of the new table; may be repeated
     #[arg(long = "type", value_name = "COLUMN=TYPE", value_parser = column_type)]
     pub(super) types: Vec<(String, String)>,
+    /// Give the table and its columns names that need no quotes: Unit Price becomes unit_price
+    #[arg(long)]
+    pub(super) plain_names: bool,
+    /// Set bad rows aside in this CSV file, and load the rest
+    #[arg(long, value_name = "FILE")]
+    pub(super) rejects: Option<PathBuf>,
+    /// Sheet to load from a workbook
+    #[arg(long, value_name = "NAME")]
+    pub(super) sheet: Option<String>,
     /// Format of the files; by default their contents tell
     #[arg(long)]
     pub(super) format: Option<Format>,
@@ -43,6 +54,9 @@ pub struct LoadArgs {
     /// Read double quotes as ordinary characters
     #[arg(long)]
     pub(super) no_quotes: bool,
+    /// What stands before a quote inside a quoted field; by default the contents tell
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub(super) escape: Option<Escape>,
     /// Whether the first row has the names of the columns
     #[arg(long)]
     pub(super) header: Option<Header>,
@@ -52,6 +66,9 @@ pub struct LoadArgs {
     /// Lines to skip at the top of each file
     #[arg(long, value_name = "N")]
     pub(super) skip: Option<u64>,
+    /// Lines to skip at the end of each file
+    #[arg(long, value_name = "N")]
+    pub(super) skip_footer: Option<u16>,
     /// What to do with a last row that begins with "Total"
     #[arg(long)]
     pub(super) totals: Option<RowChoice>,
@@ -85,6 +102,15 @@ pub(super) enum Format {
     #[value(alias = "json")]
     Jsonl,
     Parquet,
+    Xlsx,
+    Arrow,
+}
+
+/// The character that marks a quote inside a quoted field as part of its text.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Escape {
+    Quote,
+    Backslash,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -114,10 +140,23 @@ impl LoadArgs {
             ("--separator", self.separator.is_some()),
             ("--quotes", self.quotes),
             ("--no-quotes", self.no_quotes),
+            ("--escape", self.escape.is_some()),
+            ("--skip-footer", self.skip_footer.is_some()),
             ("--header", self.header.is_some()),
             ("--header-lines", self.header_lines.is_some()),
             ("--totals", self.totals.is_some()),
             ("--empty-rows", self.empty_rows.is_some()),
+        ])
+    }
+
+    /// Returns the name of the first given command-line option about how text is split into fields, which a workbook has no use for.
+    pub(super) fn dialect_option(&self) -> Option<&'static str> {
+        first_given(&[
+            ("--encoding", self.encoding.is_some()),
+            ("--separator", self.separator.is_some()),
+            ("--escape", self.escape.is_some()),
+            ("--quotes", self.quotes),
+            ("--no-quotes", self.no_quotes),
         ])
     }
 

@@ -8,6 +8,9 @@ pub(super) const COLUMNS_MAX: usize = 1600;
 /// The maximum length of a value quoted in a message, so that the message fits a line or two.
 const EXCERPT_CHARS_MAX: usize = 60;
 
+/// Receives a bad row's line, its text and the error. Without `--rejects` it returns that error.
+pub(super) type Reject<'a> = dyn FnMut(u64, &str, anyhow::Error) -> anyhow::Result<()> + 'a;
+
 pub(super) struct Row<'a> {
     pub(super) line: u64,
     /// The column name of each cell. A position has the same name in all rows of a file, but rows may differ in length.
