@@ -55,6 +55,18 @@ async fn is_mended(quire: &Quire) -> Result<()> {
     until_lines(&dev, "SELECT tablename, state FROM quire_iceberg", &["orders|published"]).await
 }
 
+/// Checks that the tables which a rewind replaced can be read and cloned at the point in the clause `as_of`.
+async fn has_in_history(client: &Client, as_of: &str) -> Result<()> {
+    let replaced = "SELECT tablename FROM quire_history WHERE event = 'drop' ORDER BY 1";
+    assert_eq!(lines(client, replaced).await?, ["orders", "wrong"]);
+    client.batch_execute(&as_of.replace("AS OF", "SET quire.as_of =")).await?;
+    assert_eq!(lines(client, SUM).await?, ["49998|0"]);
+    assert_eq!(lines(client, "SELECT count(*) FROM wrong").await?, ["0"]);
+    each(client, &["RESET quire.as_of", &format!("CREATE TABLE replaced CLONE orders {as_of}")]).await?;
+    assert_eq!(lines(client, "SELECT count(*), sum(n) FROM replaced").await?, ["49998|0"]);
+    Ok(client.batch_execute("DROP TABLE replaced").await?)
+}
+
 #[tokio::test]
 async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> Result<()> {
     let mut quire = Quire::builder().compute_nodes(2).seal_age(Duration::from_secs(3600)).start().await?;
@@ -65,6 +77,7 @@ async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> R
     admin.batch_execute(&recipe(&before)?).await?;
     assert_eq!(lines(&elsewhere, SUM).await?, WHOLE);
     assert_eq!(lines(&elsewhere, "SELECT has_table_privilege('other', 'orders', 'SELECT')").await?, ["f"]);
+    has_in_history(&elsewhere, &broken).await?;
     is_mended(&quire).await?;
     quire.kill9()?;
     quire.restart().await?;
