@@ -550,3 +550,15 @@ async fn defaults_checks_and_triggers_of_a_copy_may_write() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn a_wrong_label_is_refused_with_the_name_of_its_enum() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE moods (one mood, many mood[])").await?;
+    for row in ["z\t{ok}\n", "ok\t{z}\n"] {
+        let error = fails(&client, "COPY moods FROM STDIN", row).await?;
+        ensure!(error.message == "invalid input value for enum mood: \"z\"", "{error:?}");
+    }
+    Ok(())
+}
