@@ -14,14 +14,21 @@ from contention.load import Failed
 from postgres import Postgres
 
 from .changes import kinds, large, schema_changes
-from .faults import connections, kills, steps
-from .guards import check, differences, logins, slots
+from .deployments import deployments, killed_deployments, missed_deployments, rewrites
+from .faults import connections, kills, shutdown, steps
+from .guards import causes, check, differences, logins, slots
 from .stage import Stage
 from .vectors import vectors
 
 PARTS: dict[str, Callable[[Stage], None]] = {
     part.__name__: part
-    for part in (check, kinds, vectors, schema_changes, differences, slots, logins, large, steps, connections, kills)
+    for parts in (
+        (check, causes, differences, slots, logins),
+        (kinds, vectors, schema_changes, large),
+        (rewrites, deployments, missed_deployments, killed_deployments),
+        (steps, connections, shutdown, kills),
+    )
+    for part in parts
 }
 # A part that fails leaves its slot behind.
 SETTINGS = {"wal_level": "logical", "fsync": "off", "max_replication_slots": 20}

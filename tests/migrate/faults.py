@@ -1,11 +1,14 @@
 """Each change arrives exactly once, although the command is killed or loses its servers."""
 
 import contextlib
+import os
 import random
 import time
 from collections.abc import Iterator
 
-from .stage import LARGE, SLOTS, Database, Run, Stage, expect
+from cluster import Process
+
+from .stage import LARGE, OTHER_SESSIONS, POLL_SECONDS, SLOTS, Database, Run, Stage, expect
 
 DOCUMENTS = """
     CREATE TABLE document (id int PRIMARY KEY, version int, body text);
@@ -18,17 +21,16 @@ UPDATE document SET version = version + 1, id = id * (:sign) WHERE abs(id) = :id
 """
 # The first runs are killed within so many seconds after they have said this.
 EARLY_KILLS = [("", 0.3), ("created the schema", 0.05), ("copied public.document", 0.3)]
-OTHER_SESSIONS = "pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+# PostgreSQL needs a checkpoint, and the command a moment to notice that the source is gone.
+STOP_SECONDS_MAX = 10
 
 
 def kills(stage: Stage) -> None:
     """pgbench runs throughout. Its history has no key, so a change that came twice would show."""
-    args, pgbench, rng = stage.args, stage.postgres.bin / "pgbench", random.Random(stage.args.seed)
-    stage.start(pgbench, "-iq", "-s", args.scale, "--foreign-keys", stage.source.url).ends(0)
+    args, rng = stage.args, random.Random(stage.args.seed)
+    stage.prepare_pgbench()
     stage.source.run(LARGE + DOCUMENTS)
-    (script := args.work / "edit.sql").write_text(EDIT)
-    scripts = ["-b", "tpcb-like@4", "-f", f"{script}@1"]
-    load = stage.start(pgbench, "-n", "-c", 4, "-T", 86400, "-R", args.rate, *scripts, stage.source.url)
+    load = stage.start_pgbench(EDIT)
     said = ""
     for number in range(args.kills):
         text, seconds = EARLY_KILLS[number] if number < len(EARLY_KILLS) else ("following changes", args.pause)
@@ -39,9 +41,7 @@ def kills(stage: Stage) -> None:
         run.kill()
         said += run.said()
     run = stage.follow()
-    load.kill()
-    expect("error" in load.said(), False, f"{load.last_words()}\npgbench has failed")
-    run.until("the end of pgbench", lambda: not stage.source.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND application_name = 'pgbench'"))
+    stage.stop_pgbench(load, run)
     stage.catch_up(run)
     stage.expect_equal()
     expect((said + run.said()).count("copied public.pgbench_history") <= 1, True, "the history was copied once")
@@ -62,8 +62,12 @@ def holding(database: Database, statement: str) -> Iterator[None]:
         yield
 
 
-def kill_at_lock(run: Run, database: Database) -> None:
+def reaches_lock(run: Run, database: Database) -> None:
     run.until("a lock", lambda: database.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND wait_event_type = 'Lock'"))
+
+
+def kill_at_lock(run: Run, database: Database) -> None:
+    reaches_lock(run, database)
     run.kill()
 
 
@@ -127,3 +131,32 @@ def connections(stage: Stage) -> None:
     stage.expect_equal()
     stage.finish()
     run.ends(0, "trying again", "takes over")
+
+
+def stops_in_time(server: Process) -> bool:
+    os.kill(server.pid, server.stop_signal)
+    end = time.monotonic() + STOP_SECONDS_MAX
+    while server.runs() and time.monotonic() < end:
+        time.sleep(POLL_SECONDS)
+    return not server.runs()
+
+
+def shutdown(stage: Stage) -> None:
+    """The source stops fast while the command waits for a lock in Quire and cannot confirm the changes that it has received."""
+    source, postgres = stage.source, stage.postgres
+    source.run("CREATE TABLE log (n int, t text)")
+    run = stage.follow()
+    # The second transaction is more than the sockets hold, so that the source is still sending when it is stopped.
+    for rows in (1, 50_000):
+        with holding(stage.target, "LOCK log IN SHARE MODE"):
+            source.run("INSERT INTO log VALUES (0)")
+            reaches_lock(run, stage.target)
+            source.run(f"INSERT INTO log SELECT n, repeat(md5(n::text), 16) FROM generate_series(1, {rows}) n")
+            source.run("CHECKPOINT")
+            is_down = stops_in_time(postgres.process)
+        postgres.stop()
+        postgres.start()
+        expect(is_down, True, f"the source is down {STOP_SECONDS_MAX} s after a fast shutdown")
+        stage.catch_up(run)
+        stage.expect_equal()
+    stage.finish()

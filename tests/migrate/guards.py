@@ -25,6 +25,26 @@ def check(stage: Stage) -> None:
     stage.expect_equal("page")
 
 
+def causes(stage: Stage) -> None:
+    """--check lists what Quire refuses, and not each statement that fails for want of it."""
+    stage.source.run(f"""
+        {TABLE}
+        CREATE TABLE page (id int PRIMARY KEY, x regoper);
+        CREATE INDEX page_by_id ON page (id);
+        COMMENT ON TABLE page IS 'a page';
+        GRANT SELECT ON page TO PUBLIC;
+        CREATE VIEW pages AS SELECT id FROM page;
+        COMMENT ON VIEW pages IS 'all pages';
+        CREATE VIEW first_pages AS SELECT min(id) FROM pages;
+        ALTER TABLE t ADD page int REFERENCES page;
+        CREATE RULE told AS ON DELETE TO t DO (NOTIFY a; NOTIFY b)
+    """)
+    said = stage.migrate("--check").ends(1, "CREATE TABLE public.page", "regoper", "CREATE RULE told")
+    listed = [text for text in ("does not exist", "COMMENT ON", "OWNER TO", "GRANT SELECT", "CREATE INDEX") if text in said]
+    expect(listed, [], f"{said}\nconsequences")
+    stage.expect_nothing_left()
+
+
 def differences(stage: Stage) -> None:
     """--finish finds a value that differs and a source that is still written to, and keeps the slot."""
     source, target = stage.source, stage.target

@@ -14,9 +14,20 @@ from contention.load import Failed
 from postgres import Postgres
 
 POLL_SECONDS = 0.02
+# The command reads the source's catalog every second. The rest is for a busy machine; larger scales get more, to copy a table again.
+NOTICE_SECONDS_MAX = 30
 OPTIONS = "-c TimeZone=UTC -c DateStyle=ISO,MDY -c IntervalStyle=postgres -c extra_float_digits=1 -c bytea_output=hex"
 TABLES = "SELECT oid::regclass::text FROM pg_class WHERE relkind = 'r' AND oid >= 16384"
 SLOTS = "pg_replication_slots WHERE database = current_database()"
+OTHER_SESSIONS = "pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+# The columns, partitions and enum labels of the schema `public`.
+SCHEMA = (
+    """SELECT concat_ws(' ', relname, attname, format_type(atttypid, atttypmod)) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+    WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped""",
+    """SELECT concat_ws(' ', inhparent::regclass, relname, pg_get_expr(relpartbound, oid)) FROM pg_inherits JOIN pg_class ON oid = inhrelid
+    WHERE relkind IN ('r', 'p')""",
+    "SELECT enumtypid::regtype || ' ' || string_agg(enumlabel, ' ' ORDER BY enumsortorder) FROM pg_enum GROUP BY enumtypid",
+)
 # 12,800 characters that do not compress, so PostgreSQL stores them out of line (TOAST).
 LARGE = """
     CREATE FUNCTION large(seed int) RETURNS text LANGUAGE sql
@@ -111,6 +122,20 @@ class Stage:
     def follow(self, *flags: str, source: str = "") -> Run:
         return self.migrate(*flags, source=source).says("following changes")
 
+    def prepare_pgbench(self) -> None:
+        self.start(self.postgres.bin / "pgbench", "-iq", "-s", self.args.scale, "--foreign-keys", self.source.url).ends(0)
+
+    def start_pgbench(self, script: str) -> Run:
+        """Starts pgbench on the source. A fifth of its transactions are this script."""
+        (path := self.args.work / f"{self.name}.sql").write_text(script)
+        scripts = ["-b", "tpcb-like@4", "-f", f"{path}@1"]
+        return self.start(self.postgres.bin / "pgbench", "-n", "-c", 4, "-T", 86400, "-R", self.args.rate, *scripts, self.source.url)
+
+    def stop_pgbench(self, load: Run, run: Run) -> None:
+        load.kill()
+        expect("error" in load.said(), False, f"{load.last_words()}\npgbench has failed")
+        run.until("the end of pgbench", lambda: not self.source.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND application_name = 'pgbench'"))
+
     def catch_up(self, run: Run) -> None:
         """Waits until the run has acknowledged all that the source has written."""
         [end] = self.source.values("SELECT pg_current_wal_lsn()")
@@ -126,6 +151,28 @@ class Stage:
             if wanted != found:
                 missing, extra = ([row for row, _ in rows][:5] for rows in (wanted - found, found - wanted))
                 raise Failed(f"{table} in Quire lacks {missing} and has {extra} too many")
+
+    def expect_same_schema(self) -> None:
+        for query in SCHEMA:
+            wanted, found = set(self.source.values(query)), set(self.target.values(query))
+            if wanted != found:
+                raise Failed(f"the schema in Quire lacks {sorted(wanted - found)} and has {sorted(found - wanted)} too many")
+
+    def soon(self, run: Run, check: Callable[[], None]) -> None:
+        """Repeats a check until it passes. The slot's position does not tell when the run has noticed a change of the schema."""
+        end = time.monotonic() + NOTICE_SECONDS_MAX * max(1, self.args.scale // 2)
+        while True:
+            try:
+                return check()
+            except (Failed, psycopg.Error) as error:
+                if not run.runs() or time.monotonic() > end:
+                    raise Failed(f"{error}\n{run.name} has said:\n{run.last_words()}") from None
+            time.sleep(10 * POLL_SECONDS)
+
+    def becomes_equal(self, run: Run) -> None:
+        self.soon(run, self.expect_same_schema)
+        self.catch_up(run)
+        self.soon(run, self.expect_equal)
 
     def expect_nothing_left(self) -> None:
         expect(self.source.values(f"SELECT slot_name FROM {SLOTS}"), [], "slots")
