@@ -1,0 +1,15 @@
+"""The parts of `make files`. Each flag can be a variable of the environment, too, as ONLY=text is --only text."""
+
+import harness
+import parts
+
+from .columnar import arrow, parquet
+from .containers import archives, folders, limits
+from .growth import growth
+from .text import arrays, rejects, text
+from .workbooks import workbooks
+
+if __name__ == "__main__":
+    parser = parts.parser("files", __doc__)
+    harness.option(parser, "rows", 20_000, type=int, help="of the smaller files of the part growth")
+    parts.run(parser, text, rejects, arrays, workbooks, parquet, arrow, folders, archives, limits, growth)

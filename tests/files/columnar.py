@@ -1,0 +1,85 @@
+"""Parquet files of unusual writers, and Arrow IPC."""
+
+import argparse
+import decimal
+import pathlib
+from collections.abc import Callable
+
+import duckdb
+import fastparquet
+import pandas
+import pyarrow
+import pyarrow.ipc
+
+from .loader import Loader, orders, run_cases
+
+
+def change_footer(path: pathlib.Path, change: Callable[[bytes], bytes]) -> None:
+    data = path.read_bytes()
+    start = len(data) - 8 - int.from_bytes(data[-8:-4], "little")
+    footer = change(data[start:-8])
+    path.write_bytes(data[:start] + footer + len(footer).to_bytes(4, "little") + b"PAR1")
+
+
+def dictionary_page_at_zero(loader: Loader) -> None:
+    """Some writers give 0 as the offset of the dictionary page of a column that has none."""
+    path = loader.folder / "t.parquet"
+    pandas.DataFrame({"n": range(39)}).to_parquet(path, engine="fastparquet", index=False)
+    metadata = fastparquet.ParquetFile(str(path)).fmd
+    metadata.row_groups[0].columns[0].meta_data.dictionary_page_offset = 0
+    change_footer(path, lambda _: bytes(metadata.to_bytes()))
+    loader.loads(duckdb.read_parquet(str(path)).df(), path)
+
+
+def durations_of_fastparquet(loader: Loader) -> None:
+    path = loader.folder / "t.parquet"
+    frame = pandas.DataFrame({"id": [1, 2, 3], "took": pandas.to_timedelta(["28h", "90s", None]).as_unit("ns")})
+    frame.to_parquet(path, engine="fastparquet", index=False)
+    loader.loads(pandas.read_parquet(path, engine="fastparquet"), path)
+
+
+def typed_orders() -> pandas.DataFrame:
+    return orders().assign(
+        kind=pandas.Categorical(["a", "b", None, "a"]),
+        at=pandas.to_datetime(["2024-01-31 10:30:15.5", None, "1969-12-31 23:59:59.0", "2024-07-01 00:00:00.0"], utc=True),
+        exact=[decimal.Decimal("1.10"), None, decimal.Decimal("-99999999999999999999.99"), decimal.Decimal("0.00")],
+        sizes=[[1, 2], [], None, [3]],
+        place=[{"city": "Bonn"}, {"city": "Rome"}, None, {"city": "Oslo"}],
+    )
+
+
+def written_by_pyarrow(loader: Loader) -> None:
+    path = loader.folder / "t.parquet"
+    typed_orders().to_parquet(path, engine="pyarrow")
+    loader.loads(pandas.read_parquet(path, engine="pyarrow"), path)
+
+
+def parquet(args: argparse.Namespace) -> str:
+    return run_cases(args, written_by_pyarrow, dictionary_page_at_zero, durations_of_fastparquet)
+
+
+def feather(compression: str) -> Callable[[Loader], None]:
+    def case(loader: Loader) -> None:
+        path = loader.folder / "t.feather"
+        typed_orders().to_feather(path, compression=compression, chunksize=3)
+        loader.loads(pandas.read_feather(path), path)
+
+    case.__name__ = f"feather_{compression}"
+    return case
+
+
+def stream(loader: Loader) -> None:
+    path, table = loader.folder / "t", pyarrow.Table.from_pandas(typed_orders())
+    with pyarrow.ipc.new_stream(str(path), table.schema) as writer:
+        writer.write_table(table, max_chunksize=3)
+    loader.loads(pyarrow.ipc.open_stream(path.read_bytes()).read_pandas(), path)
+
+
+def file_cut_short(loader: Loader) -> None:
+    path = loader.folder / "t.feather"
+    orders().to_feather(path)
+    loader.refuses(["t.feather", "Arrow"], loader.write(path.name, path.read_bytes()[:700]))
+
+
+def arrow(args: argparse.Namespace) -> str:
+    return run_cases(args, *map(feather, ("uncompressed", "lz4", "zstd")), stream, file_cut_short)

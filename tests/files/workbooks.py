@@ -1,0 +1,74 @@
+"""Workbooks. openpyxl writes texts into their cells; XlsxWriter shares them between cells, as Excel does."""
+
+import argparse
+import datetime
+
+import openpyxl
+import pandas
+from openpyxl.utils.datetime import CALENDAR_MAC_1904
+
+from .loader import Loader, orders, run_cases
+
+
+def usual_types(loader: Loader) -> None:
+    frame = orders().assign(
+        day=[datetime.date(2024, 1, 2), datetime.date(1999, 12, 31), None, datetime.date(1900, 3, 1)],
+        at=pandas.to_datetime(["2024-01-31 10:30:15", "2024-02-01 00:00:00", "2024-02-29 23:59:59", None]),
+        ratio=[1e-7, 1.234, 123456789012345.0, 1 / 3],
+        zip=["01234", "99999", "00001", "10115"],
+    )
+    for engine in ("openpyxl", "xlsxwriter"):
+        path = loader.folder / "t.xlsx"
+        frame.to_excel(path, index=False, engine=engine)
+        expected = pandas.read_excel(path, dtype={"zip": str})
+        loader.loads(expected, path)
+        loader.loads(expected, loader.write("t", path.read_bytes()))
+
+
+def times_and_dates_from_1904(loader: Loader) -> None:
+    path, book = loader.folder / "t.xlsx", openpyxl.Workbook()
+    book.epoch = CALENDAR_MAC_1904
+    book.active.append(["id", "day", "opens"])
+    book.active.append([1, datetime.date(2024, 1, 31), datetime.time(8, 30)])
+    book.active.append([2, datetime.date(1950, 6, 1), datetime.time(23, 59, 59)])
+    book.save(path)
+    loader.loads(pandas.read_excel(path), path)
+
+
+def table_below_a_title(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    with pandas.ExcelWriter(path, engine="xlsxwriter") as writer:
+        orders().to_excel(writer, sheet_name="Report", index=False, startrow=2)
+        writer.sheets["Report"].write(0, 0, "Orders of January")
+    loader.loads(pandas.read_excel(path, skiprows=2), path)
+
+
+def formulas(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    with pandas.ExcelWriter(path, engine="xlsxwriter") as writer:
+        pandas.DataFrame({"n": [2, 3], "twice": [0, 0]}).to_excel(writer, sheet_name="Data", index=False)
+        writer.sheets["Data"].write_formula("B2", "=A2*2", None, 4)
+        writer.sheets["Data"].write_formula("B3", "=A3*2", None, 6)
+    loader.loads(pandas.read_excel(path), path)
+
+
+def several_sheets(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    with pandas.ExcelWriter(path) as writer:
+        orders().to_excel(writer, sheet_name="Orders", index=False)
+        pandas.DataFrame({"city": ["Bonn"], "n": [3]}).to_excel(writer, sheet_name="Städte 2024", index=False)
+    loader.refuses(["--sheet", "Orders", "Städte 2024"], path)
+    loader.refuses(["Orders"], path, "--sheet", "Missing")
+    loader.loads(pandas.read_excel(path, sheet_name="Städte 2024"), path, "--sheet", "Städte 2024", "--table", "t")
+
+
+def empty_sheets(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    with pandas.ExcelWriter(path) as writer:
+        pandas.DataFrame().to_excel(writer, sheet_name="Empty")
+        orders().to_excel(writer, sheet_name="Orders", index=False)
+    loader.loads(pandas.read_excel(path, sheet_name="Orders"), path)
+
+
+def workbooks(args: argparse.Namespace) -> str:
+    return run_cases(args, usual_types, times_and_dates_from_1904, table_below_a_title, formulas, several_sheets, empty_sheets)
