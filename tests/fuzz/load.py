@@ -4,7 +4,9 @@ A file may be refused. A finding is a crash, no answer, an internal error, or a 
 """
 
 import bz2
+import csv
 import gzip
+import io
 import lzma
 import os
 import pathlib
@@ -12,13 +14,15 @@ import random
 import re
 import subprocess
 import tempfile
+import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 
 from clients.servers import Failed, Quire, running
 
-from .mutation import mutated
+from .load_samples import ARROW, WORKBOOK
+from .mutation import mutated, overwritten
 from .standalone import Target
 from .targets import Case
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection, Silence
@@ -27,11 +31,26 @@ CSV = 'id,name,price,at,ok\n1,"Lee, ""Ann""\nJosé","1,234.50",2024-01-31T10:30:
 SPREADSHEET = "sep=;\r\nReport;;;\r\n\r\nZip;Größe;Tag;\r\n01234;1.234,5;31.01.2024;\r\n99999;1,5E-03;3rd Feb 2024;\r\n"
 TSV = "1\t07:00:01\t123e4567-e89b-12d3-a456-426614174000\t9223372036854775807\r"
 JSON_LINES = b'{"id":1,"name":"Jos\\u00e9","price":1.50,"day":"2024-01-31"}\n{"id":-2e3,"tags":[1,{"a":null}],"ok":true}\n'
+JSON_ARRAYS = [b"[" + JSON_LINES.replace(b"}\n{", b"},{") + b"]", b' [\r\n  {"a": "],\\"{"},\r\n  {}\r\n]\r\n']
+ESCAPED = [b'id,said\n1,"say \\"hi\\", Bo"\n2,"C:\\\\"\n3,"a\nb"\n', b'"a","b"\n"1",1,"\\""\n"2",2,""\n\n(2 rows affected)\n']
+BAD_ROWS = [
+    b'id,n,name\n1,1,a\n1,2,"b\nc"\n2,99999,d\n3\n4,x,e\n,5,f\n6,6,g,h\n7,7,i\n8,8,j\n',
+    b'{"id":1,"n":1}\n{"id":1}\n{"id":\n{"id":2,"n":99999}\n[3]\n{"id":4,"n":4}\n',
+    b'[{"id":1,"n":1},{"id":1},{"id":2,"n":99999},{"id":4,"n":4}]',
+]
+ARCHIVED = {"a/k=1/0.csv": CSV.encode(), "a/k=2/0.csv": CSV.encode(), "a/_SUCCESS": b"", "__MACOSX/a/._0.csv": b"\0\5"}
+REJECTS = "rejects.csv"
+EDGE_NUMBERS = b"0 -1 60 0.999999999 1048576 1048577 2958466 4294967295 4294967296 99999999999 1e18 -1e308 1e400 NaN ZZZZZZZ1".split()
 FOLDERS = [b"year=2024", b"ield=1.0", b"at=2024-01-31%2010%3A30%3A00", b"name=Jos%C3%A9", b"k=__HIVE_DEFAULT_PARTITION__"]
 # File systems allow 255.
 FOLDER_BYTES_MAX = 200
 # The contents of a nested JSON value are the server's to check.
 WRONG = re.compile(r"internal error|is not a (number|date)|invalid input syntax for type (?!json)|out of range|numeric field overflow")
+# For loads whose types are not inferred from the values.
+INTERNAL = re.compile(r"internal error")
+
+# Takes the samples, and makes an input.
+Change = Callable[[list[bytes], random.Random], bytes]
 
 
 def text_samples(_: Connection) -> list[bytes]:
@@ -44,9 +63,64 @@ def parquet_samples(connection: Connection) -> list[bytes]:
     return [bytes(connection.run(f"COPY ({query}) TO STDOUT (FORMAT parquet)").copied)]
 
 
+def zipped(members: dict[str, bytes], compression: int = zipfile.ZIP_DEFLATED) -> bytes:
+    out = io.BytesIO()
+    with zipfile.ZipFile(out, "w") as archive:
+        for name, content in members.items():
+            archive.writestr(zipfile.ZipInfo(name), content, compression)
+    return out.getvalue()
+
+
+def any_change(samples: list[bytes], rng: random.Random) -> bytes:
+    return mutated(rng.choice(samples), samples, rng)
+
+
+def binary_change(samples: list[bytes], rng: random.Random) -> bytes:
+    """Mostly keeps the length, since a shifted offset ends the reading early."""
+    return any_change(samples, rng) if rng.random() < 0.2 else overwritten(rng.choice(samples), rng)
+
+
+def member_change(members: dict[str, bytes], samples: list[bytes], rng: random.Random) -> bytes:
+    """Mostly changes a member or its name and packs it again, so that its checksum is right and its parser is reached."""
+    changed, name = dict(members), rng.choice(list(members))
+    content = changed.pop(name)
+    match rng.randrange(6):
+        case 0:
+            return binary_change(samples, rng)
+        case 1:
+            name = mutated(name.encode(), [other.encode() for other in members], rng)[:FOLDER_BYTES_MAX].decode(errors="replace")
+        case 2 | 3 if numbers := list(re.finditer(rb'(?<=[">A-Z])[\d.]+(?=["<:])', content)):
+            # This keeps XML well-formed: the number is a cell's value, its place, a count or an index.
+            start, end = rng.choice(numbers).span()
+            content = content[:start] + rng.choice(EDGE_NUMBERS) + content[end:]
+        case _:
+            content = mutated(content, list(members.values()), rng)
+    return zipped(changed | {name: content})
+
+
+def archives(members: dict[str, bytes]) -> Target:
+    samples = [zipped(members), zipped(members, zipfile.ZIP_STORED)]
+    return partial(files, lambda _: samples, ["--table", "loaded"], change=partial(member_change, members))
+
+
+def malformed_rejects(path: pathlib.Path) -> str | None:
+    if not path.exists():
+        return None
+    with path.open(newline="", errors="replace") as file:
+        rows = list(csv.reader(file))
+    wrong = [row for row in rows[1:] if len(row) != 4 or not row[1].isdigit() or not row[2]]
+    return f"the file of rejects has {wrong[0]}" if wrong else None
+
+
 @contextmanager
 def files(
-    make_samples: Callable[[Connection], list[bytes]], options: list[str], quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path
+    make_samples: Callable[[Connection], list[bytes]],
+    options: list[str],
+    quire: pathlib.Path,
+    work: pathlib.Path,
+    log: pathlib.Path,
+    change: Change = any_change,
+    wrong: re.Pattern[str] = WRONG,
 ) -> Iterator[Case]:
     with running(Quire(quire), 1, log.parent, False) as [server], closing(Connection(server.port, ANSWER_SECONDS_MAX)) as connection:
         samples, file = make_samples(connection), work / "loaded"
@@ -54,17 +128,20 @@ def files(
 
         def load(data: bytes) -> tuple[int, str]:
             file.write_bytes(data)
+            (work / REJECTS).unlink(missing_ok=True)
             connection.run("DROP TABLE IF EXISTS loaded")
             try:
-                done = subprocess.run(command, env={}, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
+                done = subprocess.run(command, cwd=work, env={}, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
             except subprocess.TimeoutExpired as error:
                 raise Silence from error
             return done.returncode, done.stderr.decode(errors="replace")
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
-            data = mutated(rng.choice(samples), samples, rng)
+            data = change(samples, rng)
             status, errors = load(data)
-            return data, f"exit status {status}: {errors}" if status not in (0, 1) or WRONG.search(errors) else None
+            if status not in (0, 1) or wrong.search(errors):
+                return data, f"exit status {status}: {errors}"
+            return data, malformed_rejects(work / REJECTS)
 
         for status, errors in map(load, set(samples)):
             if status != 0:
@@ -94,4 +171,10 @@ LOAD_TARGETS: dict[str, Target] = {
     "load-text": partial(files, text_samples, []),
     "load-folders": folders,
     "load-parquet-footers": partial(files, parquet_samples, ["--dry-run"]),
+    "load-json-arrays": partial(files, lambda _: JSON_ARRAYS, []),
+    "load-escapes": partial(files, lambda _: ESCAPED, []),
+    "load-rejects": partial(files, lambda _: BAD_ROWS, ["--rejects", REJECTS, "--primary-key", "id", "--type", "n=smallint"], wrong=INTERNAL),
+    "load-workbooks": archives(WORKBOOK),
+    "load-archives": archives(ARCHIVED),
+    "load-arrow": partial(files, lambda _: ARROW, ["--dry-run"], change=binary_change, wrong=INTERNAL),
 }

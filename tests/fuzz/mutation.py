@@ -41,8 +41,18 @@ def mutated(sample: bytes, samples: list[bytes], rng: random.Random) -> bytes:
     return bytes(out[:BYTES_MAX])
 
 
+def overwritten(sample: bytes, rng: random.Random) -> bytes:
+    """A sample with a few changes that keep its length, for formats with offsets."""
+    out = bytearray(sample)
+    for _ in range(rng.randint(1, CHANGES_MAX)):
+        at = rng.randrange(len(out))
+        new = rng.choice([bytes([out[at] ^ 1 << rng.randrange(8)]), rng.randbytes(1), b"\0", b"\xff" * 4, b"\xff\xff\xff\x7f"])
+        out[at : at + len(new)] = new
+    return bytes(out[: len(sample)])
+
+
 def words_mutated(sample: str, samples: list[str], rng: random.Random) -> str:
-    """Likewise, word by word: what comes out has the look of a statement."""
+    """Changes a sample word by word: what comes out has the look of a statement."""
     words = sample.split(" ")
     for _ in range(rng.randint(1, CHANGES_MAX)):
         at = rng.randrange(len(words))
