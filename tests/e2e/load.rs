@@ -1,24 +1,46 @@
-//! `quire load` against a server. The spellings that it reads are in the unit tests of quire-import.
+//! `quire load` against a server. The spellings that it reads are in the unit tests of quire-import, and other programs'
+//! files in tests/files.
+
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use quire_tests::program::{self, Ran};
 use quire_tests::{Quire, lines, sqlstate};
+use tempfile::TempDir;
 use tokio_postgres::Client;
 
-/// Writes the files to a temporary directory, and runs `quire load` on a glob that matches them.
-async fn load(quire: &Quire, files: &[(&str, &[u8])], options: &[&str]) -> Result<Ran> {
+/// Writes the files to a temporary directory.
+fn written(files: &[(&str, &[u8])]) -> Result<TempDir> {
     let directory = tempfile::tempdir()?;
     for (name, bytes) in files {
         let path = directory.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(directory.path()))?;
         std::fs::write(path, bytes)?;
     }
-    let (glob, url) = (format!("{}/**/*", directory.path().display()), format!("postgres://quire@{}/quire", quire.address()));
-    let mut arguments = vec!["load", glob.as_str(), "--url", url.as_str()];
+    Ok(directory)
+}
+
+/// Runs `quire load` in a directory, as a role.
+async fn load_in(quire: &Quire, role: &str, directory: &Path, arguments: &[&str]) -> Result<Ran> {
+    let url = format!("postgres://{role}@{}/quire", quire.address());
+    let mut command = program::command(&["load", "--url", url.as_str()])?;
+    program::finish(command.args(arguments).current_dir(directory).spawn()?).await
+}
+
+/// Writes the files to a temporary directory, and runs `quire load` on a glob that matches them.
+async fn load(quire: &Quire, files: &[(&str, &[u8])], options: &[&str]) -> Result<Ran> {
+    let directory = written(files)?;
+    let glob = format!("{}/**/*", directory.path().display());
+    let mut arguments = vec![glob.as_str()];
     arguments.extend_from_slice(options);
-    program::run(&arguments).await
+    load_in(quire, "quire", directory.path(), &arguments).await
+}
+
+fn noted(ran: &Ran, text: &str) -> Result<()> {
+    ensure!(ran.code == Some(0) && ran.err.contains(text), "expected a note with {text:?}: {ran:?}");
+    Ok(())
 }
 
 fn refused(ran: &Ran, message: &str) -> Result<()> {
@@ -132,5 +154,71 @@ async fn parquet_values_are_rounded_only_with_the_users_consent() -> Result<()> 
     refused(&ran, "column \"day\" is date, which drops the time")?;
     load(&quire, &[("t.parquet", &finer)], &["--allow-loss", "n,day"]).await?.ok()?;
     assert_eq!(lines(&client, "SELECT * FROM t ORDER BY n").await?, ["2|2024-01-31", "3|2024-01-31"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_folder_is_loaded_without_its_markers() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let directory = written(&[
+        ("out/_SUCCESS", b""),
+        ("out/.part-0.csv.crc", b"crc\0"),
+        ("out/_day=1/part-0.csv", b"id,said\n1,\"say \\\"hi\\\", Bo\"\n"),
+        ("out/_day=2/part-0.csv", b"id,said\n2,plain\n"),
+        ("out/_draft.csv", b"id,said\n3,hidden\n"),
+    ])?;
+    noted(&load_in(&quire, "quire", directory.path(), &["out/"]).await?, "_draft.csv")?;
+    assert_eq!(lines(&client, "SELECT id, said, _day FROM out ORDER BY id").await?, ["1|say \"hi\", Bo|1", "2|plain|2"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_json_array_is_loaded_whole_or_not_at_all_and_plain_names_need_no_quotes() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let array = br#"[{"Unit Price": 1.5, "Tags": ["]"]}, {"Unit Price": 2.5}]"#;
+    refused(&load(&quire, &[("sales.json", &array[..array.len() - 1])], &[]).await?, "sales.json")?;
+    assert_eq!(sqlstate(&client, "SELECT * FROM sales").await?, "42P01");
+    noted(&load(&quire, &[("quoted.json", array)], &[]).await?, "--plain-names")?;
+    assert_eq!(lines(&client, "SELECT sum(\"unit price\") FROM quoted").await?, ["4.0"]);
+    load(&quire, &[("sales.json", array)], &["--table", "Sales", "--plain-names"]).await?.ok()?;
+    assert_eq!(lines(&client, "SELECT unit_price, tags FROM Sales ORDER BY 1").await?, ["1.5|[\"]\"]", "2.5|NULL"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn bad_rows_are_set_aside_and_no_input_is_overwritten() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n > 0))").await?;
+    let input = b"id,n\n1,1\n2\n3,x\n4,-4\n1,5\n6,6\n";
+    let directory = written(&[("t.csv", input)])?;
+    refused(&load_in(&quire, "quire", directory.path(), &["t.csv", "--rejects", "./t.csv"]).await?, "t.csv")?;
+    assert_eq!(std::fs::read(directory.path().join("t.csv"))?, input);
+    noted(&load_in(&quire, "quire", directory.path(), &["t.csv", "--rejects", "bad.csv"]).await?, "bad.csv")?;
+    assert_eq!(lines(&client, "SELECT * FROM t ORDER BY id").await?, ["1|1", "6|6"]);
+    client.batch_execute("CREATE TABLE bad (file text, line int, error text NOT NULL, \"row\" text)").await?;
+    load_in(&quire, "quire", directory.path(), &["bad.csv"]).await?.ok()?;
+    let rejected = lines(&client, "SELECT file, line, \"row\" FROM bad ORDER BY line").await?;
+    assert_eq!(rejected, ["t.csv|3|2", "t.csv|4|3,x", "t.csv|5|4,-4", "t.csv|6|1,5"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn sequences_move_past_loaded_ids_if_the_role_may_move_them() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (id int GENERATED BY DEFAULT AS IDENTITY PRIMARY KEY, n serial)").await?;
+    noted(&load(&quire, &[("t.csv", b"id,n\n70,5\n3,900\n")], &[]).await?, "sequence")?;
+    assert_eq!(lines(&client, "INSERT INTO t DEFAULT VALUES RETURNING id, n").await?, ["71|901"]);
+    client.batch_execute("DELETE FROM t").await?;
+    load(&quire, &[("t.csv", b"id,n\n1,1\n")], &[]).await?.ok()?;
+    assert_eq!(lines(&client, "INSERT INTO t DEFAULT VALUES RETURNING id > 71 AND n > 901").await?, ["t"]);
+    client.batch_execute("CREATE ROLE ann LOGIN; GRANT INSERT ON t TO ann").await?;
+    let directory = written(&[("t.csv", b"id,n\n50000,50000\n")])?;
+    noted(&load_in(&quire, "ann", directory.path(), &["t.csv"]).await?, "sequence")?;
+    assert_eq!(lines(&client, "SELECT max(id) FROM t").await?, ["50000"]);
+    assert_eq!(lines(&client, "INSERT INTO t DEFAULT VALUES RETURNING id < 50000").await?, ["t"]);
     Ok(())
 }
