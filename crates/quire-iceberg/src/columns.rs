@@ -9,8 +9,8 @@ pub fn table_omission(table: &TableDef, catalog: &Catalog) -> Option<&'static st
     let is_unpopulated = || catalog.views.values_of(table.schema).any(|view| view.options.unpopulated && view.rows_in() == Some(table.id));
     if table.row_security.enabled || catalog.ancestors(table).iter().any(|above| above.row_security.enabled) {
         Some("the table, because it or its parent has row-level security")
-    } else if !table.has_only_own_rows() {
-        Some("the table, because it has partitions or children, which are published by themselves")
+    } else if !table.has_only_own_rows() && !table.is_partitioned() {
+        Some("the table, because it has children, which are published by themselves")
     } else if is_unpopulated() {
         Some("the materialized view, because it is not populated")
     } else {

@@ -1,5 +1,6 @@
 //! Iceberg data files as manifests describe them, and writers for the Parquet files that are not segments.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int64Array, ListArray, RecordBatch, StringViewArray};
@@ -9,7 +10,7 @@ use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 use quire_segment::field_ids::with_field_id;
-use quire_types::{ColumnDef, Datum, PageMeta, SegmentMeta, SqlType};
+use quire_types::{ColumnDef, ColumnId, Datum, PageMeta, SegmentMeta, SqlType};
 
 use crate::columns::list_element;
 use crate::numerics::{numeric_decimal, numeric_text};
@@ -42,14 +43,15 @@ impl DataFile {
     }
 
     /// Adds the null counts and bounds of the segment that the file's rows come from, so that readers can skip the file.
-    pub fn with_statistics(mut self, segment: &SegmentMeta, columns: &[ColumnDef]) -> DataFile {
+    /// `field_ids` has the id under which each of the segment's `columns` is published.
+    pub fn with_statistics(mut self, segment: &SegmentMeta, columns: &[ColumnDef], field_ids: &BTreeMap<ColumnId, ColumnId>) -> DataFile {
         for column in columns.iter().filter(|column| list_element(column.ty, column.id.0).is_none()) {
             let Some(ordinal) = segment.column_ordinal(column.id) else { continue };
             let pages = || segment.row_groups.iter().filter_map(|group| Some((group.rows, group.pages.get(ordinal)?)));
-            self.nulls.push((column.id.0, pages().map(|(_, page)| u64::from(page.nulls)).sum()));
+            let field = field_ids[&column.id].0;
+            self.nulls.push((field, pages().map(|(_, page)| u64::from(page.nulls)).sum()));
             self.bounds.extend(
-                bounds(column.ty, pages().filter(|(rows, page)| page.nulls < *rows).map(|(_, page)| page))
-                    .map(|bounds| (column.id.0, bounds)),
+                bounds(column.ty, pages().filter(|(rows, page)| page.nulls < *rows).map(|(_, page)| page)).map(|bounds| (field, bounds)),
             );
         }
         self

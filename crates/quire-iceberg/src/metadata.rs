@@ -38,6 +38,11 @@ impl Snapshot {
         });
         Snapshot { lsn, at, list, schema, summary }
     }
+
+    /// Returns a snapshot with the same files at a later commit, which did not change the table.
+    pub fn repeated(&self, lsn: Lsn, at: LogTime) -> Snapshot {
+        Snapshot { lsn, at, ..self.clone() }
+    }
 }
 
 /// Builds the Iceberg schema of these columns, all optional as in segments. The schema id is a hash of the fields, since readers cache

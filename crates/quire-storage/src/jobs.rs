@@ -3,6 +3,7 @@
 //! A job only reads and stores objects. It never deletes, and its outputs count only once the leader has committed them, so a worker may
 //! die, stall or run a job twice. `budget` limits one worker's jobs, and `workers` is the leader's choice among the workers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use quire_iceberg::{DataWriter, IcebergError, Scales, as_published};
 use quire_kit::{random, task};
 use quire_objects::{ObjectError, Objects};
 use quire_segment::Footer;
-use quire_types::{ColumnDef, RowSet, SegmentId, SegmentMeta, TableDef, Term};
+use quire_types::{ColumnDef, ColumnId, RowSet, SegmentId, SegmentMeta, TableDef, Term};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::compact::coding::Coding;
@@ -56,6 +57,8 @@ pub(crate) struct ConvertJob {
     pub(crate) segment: Arc<SegmentMeta>,
     pub(crate) columns: Vec<ColumnDef>,
     pub(crate) scales: Scales,
+    /// The field ids of the columns that do not keep their own ids. A job that has any runs on the leader: its message lacks them.
+    pub(crate) renumbered: BTreeMap<ColumnId, ColumnId>,
     /// The object key of the data file.
     pub(crate) key: String,
 }
@@ -138,9 +141,11 @@ impl Executor {
         self.objects.get_range(&key(segment), 0..segment.bytes).await
     }
 
-    async fn convert(&self, ConvertJob { segment, columns, scales, key }: ConvertJob, room: Room) -> Result<(), JobError> {
+    async fn convert(&self, ConvertJob { segment, columns, scales, renumbered, key }: ConvertJob, room: Room) -> Result<(), JobError> {
         let footer = Arc::new(Footer::parse(&segment).map_err(PickError::from)?);
-        let mut writer = DataWriter::new(&columns.iter().map(|column| as_published(column, &scales)).collect::<Vec<_>>())?;
+        let field =
+            |column: &ColumnDef| ColumnDef { id: *renumbered.get(&column.id).unwrap_or(&column.id), ..as_published(column, &scales) };
+        let mut writer = DataWriter::new(&columns.iter().map(field).collect::<Vec<_>>())?;
         for row_group in 0..segment.row_groups.len() {
             let values = self.pages.decoded((&segment, &footer), row_group, &columns).await?;
             writer = holding(&room, move || writer.write(&values).map(|()| writer)).await?;

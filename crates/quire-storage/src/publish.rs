@@ -1,15 +1,17 @@
 //! Iceberg publishing: the leader exposes the tables of published databases to other engines, all tables of a database at one LSN.
 //!
-//! None of this is in the log, and a new leader starts over. `table` builds a table's snapshot from the data files that `segment` prepares,
-//! `numerics` measures values to choose decimal types, and `files` uploads the objects and removes those that no recent snapshot
-//! references.
+//! None of this is in the log, and a new leader starts over. `table` builds a table's snapshot from the files of each `part`, which are
+//! those of a `segment` or a `delta`. `numerics` measures values to choose decimal types. `snapshots` keeps the snapshots that readers may
+//! ask for, and `files` uploads the objects and removes those that none of them references.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use quire_iceberg::DataFile;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_objects::{ObjectError, Objects};
@@ -23,12 +25,16 @@ use crate::readers::{PUBLISHER, PUBLISHER_NAME};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 
+mod delta;
 mod files;
 mod numerics;
+mod part;
 mod segment;
+mod snapshots;
 mod table;
 
 use files::Files;
+use snapshots::{Commit, Snapshots};
 use table::Table;
 
 /// The interval between the Iceberg publisher's checks for changes.
@@ -70,19 +76,40 @@ fn unreadable(error: impl ToString) -> PublishError {
     PublishError::Rows(error.to_string())
 }
 
-/// The current Iceberg publication status and metadata JSON of each table, by database.
+/// The current Iceberg publication status and snapshots of each table, by database.
 #[derive(Default)]
-pub(crate) struct Publications(Mutex<BTreeMap<DatabaseId, BTreeMap<TableId, (Publication, Arc<str>)>>>);
+pub(crate) struct Publications(Mutex<BTreeMap<DatabaseId, BTreeMap<TableId, Listed>>>);
+
+/// What the catalog knows of one table.
+#[derive(Clone)]
+struct Listed {
+    publication: Publication,
+    /// The URL of the table's folder.
+    location: String,
+    snapshots: Snapshots,
+    /// The recent publications of the table's database.
+    commits: Arc<[Commit]>,
+}
 
 impl Publications {
     /// Returns the publication status of a database's tables, without their metadata JSON.
     pub(crate) fn of_database(&self, database: DatabaseId) -> Vec<Publication> {
-        self.0.lock().get(&database).into_iter().flatten().map(|(_, (publication, _))| publication.clone()).collect()
+        self.0.lock().get(&database).into_iter().flatten().map(|(_, listed)| listed.publication.clone()).collect()
     }
 
     pub(crate) fn of_table(&self, table: TableId) -> Option<Publication> {
-        let (publication, metadata) = self.0.lock().values().find_map(|tables| tables.get(&table)).cloned()?;
-        Some(Publication { metadata: metadata.to_string(), ..publication })
+        let Listed { publication, location, snapshots, commits } = self.0.lock().values().find_map(|tables| tables.get(&table)).cloned()?;
+        Some(Publication { metadata: snapshots.for_catalog(&location, &commits).unwrap_or_default(), ..publication })
+    }
+
+    fn replace(&self, id: DatabaseId, database: &Database, files: &Files) {
+        let commits: Arc<[Commit]> = database.commits.iter().map(|(commit, _)| *commit).collect();
+        let listed = |(id, table): (&TableId, &Table)| {
+            let (publication, snapshots) = (table.publication.clone(), table.snapshots.clone());
+            (*id, Listed { publication, location: files.location(*id), snapshots, commits: commits.clone() })
+        };
+        let tables = database.tables.iter().map(listed).collect();
+        self.0.lock().insert(id, tables);
     }
 }
 
@@ -95,7 +122,7 @@ pub(crate) struct Publisher {
     retired: Arc<RetiredSegments>,
     keep: Duration,
     pub(crate) publications: Arc<Publications>,
-    /// The oldest LSN whose segments the current Iceberg snapshots still need.
+    /// The oldest LSN whose segments the listed Iceberg snapshots still need.
     held: Mutex<Option<Lsn>>,
 }
 
@@ -109,6 +136,8 @@ struct Round<'a> {
     began: Instant,
     /// A lock that the Iceberg publisher holds while it has a segment or a table's delta rows in memory.
     reading: tokio::sync::Mutex<()>,
+    /// The delta files of this round by stored table and checksum, so that a partition shares its file with the tables above it.
+    deltas: Mutex<HashMap<(TableId, u64), Arc<DataFile>>>,
 }
 
 impl Round<'_> {
@@ -129,6 +158,21 @@ impl Round<'_> {
 struct Database {
     tables: BTreeMap<TableId, Table>,
     published: Option<Instant>,
+    /// The publications whose ids readers may ask for, oldest first, with the times at which their rounds began.
+    commits: VecDeque<(Commit, Instant)>,
+}
+
+impl Database {
+    /// Notes a finished round, and forgets the publications that were replaced longer ago than snapshots are kept.
+    fn record(&mut self, round: &Round<'_>) {
+        self.published = Some(round.began);
+        if self.commits.back().is_none_or(|((lsn, _), _)| *lsn < round.view.lsn) {
+            self.commits.push_back(((round.view.lsn, round.at), round.began));
+        }
+        while self.commits.get(1).is_some_and(|(_, began)| round.began - *began >= round.files.keep) {
+            self.commits.pop_front();
+        }
+    }
 }
 
 impl Publisher {
@@ -203,20 +247,34 @@ impl Publisher {
             view.catalog.databases.values().filter(|database| database.is_published()).map(|database| database.id).collect();
         databases.retain(|id, _| published.contains(id));
         self.publications.0.lock().retain(|id, _| published.contains(id));
-        let needed = databases.values().flat_map(|database| database.tables.values()).filter_map(|table| table.right_at);
+        let needed = databases.values().flat_map(|database| database.tables.values()).filter_map(|table| table.snapshots.needed_from());
         *self.held.lock() = needed.chain(published.first().map(|_| view.lsn)).min();
         self.hold();
         for id in published {
             let database = databases.entry(id).or_default();
             if database.published.is_none_or(|last| clock::since(last) >= INTERVAL) {
                 let (catalog, at) = (view.catalog.of_database(id), LogTime(clock::wall().as_micros() as u64));
-                let round = Round { publisher: self, files, view: &view, catalog, at, began, reading: tokio::sync::Mutex::default() };
-                self.publish(database, &round).await;
+                let (reading, deltas) = (tokio::sync::Mutex::default(), Mutex::default());
+                self.publish(database, &Round { publisher: self, files, view: &view, catalog, at, began, reading, deltas }).await;
             }
         }
-        if let Err(error) = files.collect(databases.values().flat_map(|database| database.tables.values()).collect(), &self.replica).await {
+        if let Err(error) = self.remove_expired(databases, files).await {
             tracing::info!(%error, "cannot remove old Iceberg files yet");
         }
+    }
+
+    /// Takes the expired snapshots out of the catalog and the metadata files, and only then removes their files.
+    async fn remove_expired(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) -> Result<(), ObjectError> {
+        let now = clock::now();
+        for (id, database) in databases.iter_mut() {
+            let work: Vec<_> = database.tables.values_mut().map(|table| table.expire(files, now).boxed()).collect();
+            let results: Vec<Result<bool, ObjectError>> = futures::stream::iter(work).buffer_unordered(TABLES_AT_ONCE).collect().await;
+            if results.iter().any(|result| matches!(result, Ok(true))) {
+                self.publications.replace(*id, database, files);
+            }
+            results.into_iter().try_for_each(|result| result.map(drop))?;
+        }
+        files.collect(databases.values().flat_map(|database| database.tables.values()).collect(), &self.replica, now).await
     }
 
     async fn publish(&self, database: &mut Database, round: &Round<'_>) {
@@ -227,13 +285,20 @@ impl Publisher {
             database.tables.entry(def.id).or_insert_with(|| Table::new(def.id));
         }
         if !has_lost_table && database.tables.values().all(|table| table.is_unchanged_in(round)) {
-            return database.tables.values_mut().for_each(|table| table.right_at = Some(round.view.lsn));
+            return database.tables.values_mut().for_each(|table| table.snapshots.confirm(round.view.lsn));
         }
-        let work: Vec<_> = database.tables.values_mut().map(|table| table.publish(round).boxed()).collect();
-        futures::stream::iter(work).buffer_unordered(TABLES_AT_ONCE).count().await;
-        database.published = Some(round.began);
-        let tables = database.tables.iter().map(|(id, table)| (*id, (table.publication.clone(), table.metadata.clone())));
-        self.publications.0.lock().insert(round.catalog.database, tables.collect());
+        // A partitioned table comes after its partitions, whose copies and delta files it then finds.
+        let mut stages: BTreeMap<Option<Reverse<usize>>, Vec<_>> = BTreeMap::new();
+        for (id, table) in &mut database.tables {
+            let def = &round.catalog.tables[id];
+            let stage = def.is_partitioned().then(|| Reverse(round.catalog.ancestors(def).len()));
+            stages.entry(stage).or_default().push(table.publish(round).boxed());
+        }
+        for work in stages.into_values() {
+            futures::stream::iter(work).buffer_unordered(TABLES_AT_ONCE).count().await;
+        }
+        database.record(round);
+        self.publications.replace(round.catalog.database, database, round.files);
         metrics::histogram!("quire_iceberg_publish_seconds").record(clock::since(round.began).as_secs_f64());
     }
 }

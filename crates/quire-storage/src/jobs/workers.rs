@@ -140,6 +140,11 @@ impl Attempts<'_> {
         Box::pin(self.workers.reserve(self.size)).await
     }
 
+    /// Waits until the leader itself has room for the job.
+    pub(crate) async fn own_worker(&self) -> Worker {
+        Worker { remote: None, room: self.workers.own_budget.reserve(self.size).await }
+    }
+
     /// Runs the job. Returns `None` if the worker has failed and another should try.
     pub(crate) async fn run(&mut self, Worker { remote, room }: Worker, work: Work) -> Result<Option<Stored>, JobError> {
         let Some(remote) = remote else { return Box::pin(self.workers.executor.run(work, room)).await.map(Some) };

@@ -69,8 +69,9 @@ impl Files {
         Ok(self.objects.head(&url[self.root.len()..]).await?.bytes)
     }
 
-    /// Deletes the Iceberg files that none of these tables has referenced for the retention time.
-    pub(super) async fn collect(&self, tables: Vec<&Table>, replica: &Replica) -> Result<(), ObjectError> {
+    /// Deletes the Iceberg files that none of these tables had referenced for the retention time at `expired_at`, the time by which the
+    /// tables have expired their snapshots.
+    pub(super) async fn collect(&self, tables: Vec<&Table>, replica: &Replica, expired_at: Instant) -> Result<(), ObjectError> {
         let (now, (last, has_listed)) = (clock::now(), *self.collected.lock());
         if now - last < COLLECT_INTERVAL {
             return Ok(());
@@ -81,7 +82,7 @@ impl Files {
             self.unused.lock().extend(found.iter().map(|object| (self.url(&object.key), None)));
             self.collected.lock().1 = true;
         }
-        let due = self.due(&tables, now);
+        let due = self.due(&tables, now, expired_at);
         // Another leader may use a converted copy again.
         if due.is_empty() || replica.linearize().await.is_err() {
             return Ok(());
@@ -98,12 +99,12 @@ impl Files {
         Ok(())
     }
 
-    fn due(&self, tables: &[&Table], now: Instant) -> Vec<String> {
+    fn due(&self, tables: &[&Table], now: Instant, expired_at: Instant) -> Vec<String> {
         let mut unused = self.unused.lock();
         unused.values_mut().for_each(|since| *since = since.or(Some(now)));
         for url in tables.iter().flat_map(|table| table.urls()) {
             unused.get_mut(url).into_iter().for_each(|since| *since = None);
         }
-        unused.iter().filter(|(_, since)| since.is_some_and(|since| now - since >= self.keep)).map(|(url, _)| url.clone()).collect()
+        unused.iter().filter(|(_, since)| since.is_some_and(|since| since + self.keep <= expired_at)).map(|(url, _)| url.clone()).collect()
     }
 }

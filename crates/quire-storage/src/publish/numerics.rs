@@ -3,17 +3,31 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quire_iceberg::{NumericSize, is_measured};
+use quire_iceberg::{NumericSize, Scales, is_measured};
 use quire_kit::task;
 use quire_types::{ColumnDef, ColumnId, RowId, RowSet, SegmentMeta};
 
 use super::segment::{Reader, with_values};
 use super::{PublishError, Round};
 
+/// The digits that the values of each numeric column need.
+pub(super) type Sizes = BTreeMap<ColumnId, NumericSize>;
+
+/// Raises the digit counts of the columns in `sizes` to cover `more`.
+pub(super) fn widen<'a>(sizes: &mut Sizes, more: impl Iterator<Item = (&'a ColumnId, &'a NumericSize)>) {
+    for (column, size) in more {
+        sizes.entry(*column).and_modify(|total| *total = total.union(*size));
+    }
+}
+
+pub(super) fn choose_scales(sizes: &Sizes, earlier: &Scales) -> Scales {
+    sizes.iter().filter_map(|(column, size)| Some((*column, size.scale(earlier.get(column).copied())?))).collect()
+}
+
 /// The digits needed by the live values of one segment's numeric columns.
 #[derive(Default)]
 pub(super) struct Measurement {
-    pub(super) sizes: BTreeMap<ColumnId, NumericSize>,
+    pub(super) sizes: Sizes,
     /// The ids of the rows that raised the digit count of a numeric column. The counts stay valid while all of these rows are live.
     widest: RowSet,
 }

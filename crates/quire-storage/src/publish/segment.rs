@@ -12,14 +12,15 @@ use quire_objects::ObjectError;
 use quire_segment::Footer;
 use quire_types::{ColumnDef, ColumnId, ROW_ID_COLUMN, RowId, RowIds, RowSet, SegmentMeta, SqlType, TableId, page_checksum};
 
+use super::part::Source;
 use super::{PublishError, Round, unreadable};
 use crate::jobs::budget::JobSize;
 use crate::jobs::{ConvertJob, Work};
 
 /// The Iceberg data file and position delete file of one segment.
 pub(super) struct PublishedSegment {
-    /// The columns for which the segment has values, with their stored types and decimal scales.
-    columns: Vec<(ColumnId, SqlType, Option<i8>)>,
+    /// What the data file has in each field for which the segment has values.
+    fields: BTreeMap<ColumnId, Values>,
     pub(super) data: Arc<DataFile>,
     pub(super) is_copy: bool,
     /// The rows whose values an Iceberg reader would misread, by column.
@@ -27,6 +28,9 @@ pub(super) struct PublishedSegment {
     pub(super) deletes: Option<Arc<DataFile>>,
     pub(super) may_have_new_deletes: bool,
 }
+
+/// A stored column's id and type, and the decimal scale with which it is published.
+type Values = (ColumnId, SqlType, Option<i8>);
 
 /// Reads a segment through the node's cache.
 pub(super) struct Reader<'a> {
@@ -37,40 +41,60 @@ pub(super) struct Reader<'a> {
 
 /// Returns those of `columns` that have values for a segment's rows: the columns that it stores, and those added later with a default.
 pub(super) fn with_values<'a>(segment: &'a SegmentMeta, columns: &'a [ColumnDef]) -> impl Iterator<Item = &'a ColumnDef> {
-    columns.iter().filter(|column| column.missing.is_some() || segment.column_ordinal(column.id).is_some())
+    columns.iter().filter(|column| has_values(segment, column))
+}
+
+fn has_values(segment: &SegmentMeta, column: &ColumnDef) -> bool {
+    column.missing.is_some() || segment.column_ordinal(column.id).is_some()
+}
+
+fn values(column: &ColumnDef, scales: &Scales) -> Values {
+    (column.id, column.ty, scales.get(&column.id).copied())
+}
+
+/// Whether a partition's segment cannot itself be a file of the parent: readers would find a column under the wrong field id, or another
+/// partition has the same file.
+fn is_misplaced(segment: &SegmentMeta, source: &Source) -> bool {
+    let is_stored = |column: &ColumnId| segment.column_ordinal(*column).is_some();
+    source.repeated.contains(&segment.id)
+        || source.field_ids.iter().any(|(column, field)| column != field && (is_stored(column) || is_stored(field)))
 }
 
 impl PublishedSegment {
-    pub(super) fn fits(&self, segment: &SegmentMeta, columns: &[ColumnDef], scales: &Scales) -> bool {
-        with_values(segment, columns).all(|column| self.columns.contains(&(column.id, column.ty, scales.get(&column.id).copied())))
+    /// Whether the data file has what readers must find in each field. `scales` are by the source's column ids.
+    pub(super) fn fits(&self, segment: &SegmentMeta, source: &Source, scales: &Scales) -> bool {
+        let is_right = |column: &ColumnDef| {
+            self.fields.get(&source.field_ids[&column.id]).copied() == has_values(segment, column).then(|| values(column, scales))
+        };
+        source.columns.iter().all(is_right) && (self.is_copy || !is_misplaced(segment, source))
     }
 
     /// Prepares a segment's Iceberg data file: checks the values, and writes a converted copy if needed.
     pub(super) async fn new(
         round: &Round<'_>,
-        table: TableId,
         segment: &Arc<SegmentMeta>,
-        columns: &[ColumnDef],
+        source: &Source,
         scales: &Scales,
     ) -> Result<PublishedSegment, PublishError> {
-        let (reader, columns) = (Reader::new(round, segment)?, with_values(segment, columns).cloned().collect::<Vec<_>>());
+        let (reader, columns) = (Reader::new(round, segment)?, with_values(segment, &source.columns).cloned().collect::<Vec<_>>());
         let suspects: Vec<ColumnDef> = columns.iter().filter(|column| may_be_misread(segment, column)).cloned().collect();
         let is_copy = !reader.footer.has_field_ids()
+            || is_misplaced(segment, source)
             || columns.iter().any(|column| is_converted(column.ty) || segment.column_ordinal(column.id).is_none());
         let reading = if suspects.is_empty() { None } else { Some(round.begin_reading(segment).await?) };
         let misread = reader.misread(&suspects).await?;
         drop(reading);
         let data = match is_copy {
-            true => reader.copy(table, &columns, scales).await?,
+            true => reader.copy(source, &columns, scales).await?,
             false => DataFile::new(
                 round.files.url(&SegmentMeta::object_key(segment.table, segment.id, segment.term)),
                 segment.rows,
                 segment.bytes,
             ),
         };
-        let data = Arc::new(data.with_statistics(segment, &columns));
+        let data = Arc::new(data.with_statistics(segment, &columns, &source.field_ids));
         Ok(PublishedSegment {
-            columns: columns.iter().map(|column| (column.id, column.ty, scales.get(&column.id).copied())).collect(),
+            fields: columns.iter().map(|column| (source.field_ids[&column.id], values(column, scales))).collect(),
             data,
             is_copy,
             misread,
@@ -112,23 +136,27 @@ impl<'a> Reader<'a> {
     }
 
     /// Writes a converted copy of the segment with the same rows in the same order. The name is derived from the content, so the next
-    /// leader reuses the copy.
-    async fn copy(&self, table: TableId, columns: &[ColumnDef], scales: &Scales) -> Result<DataFile, PublishError> {
+    /// leader reuses the copy, and a partition shares it with its parent.
+    async fn copy(&self, source: &Source, columns: &[ColumnDef], scales: &Scales) -> Result<DataFile, PublishError> {
         // A Parquet file without columns has no rows.
         let nulls = [ColumnDef::new(ColumnId(quire_segment::field_ids::LAST), "_quire_nothing", SqlType::Bool)];
         let (files, columns) = (self.round.files, if columns.is_empty() { &nulls } else { columns });
-        let mut contents = vec![];
+        let (table, mut contents, mut renumbered) = (source.def.id, vec![], BTreeMap::new());
         for column in columns {
             contents.extend(column.id.0.to_be_bytes());
-            // No column's id begins with 0xff.
+            // No column's id begins with 0xfe or 0xff.
             contents.extend(scales.get(&column.id).into_iter().flat_map(|scale| [0xff, *scale as u8]));
+            if let Some(field) = source.field_ids.get(&column.id).filter(|field| **field != column.id) {
+                contents.push(0xfe);
+                contents.extend(field.0.to_be_bytes());
+                renumbered.insert(column.id, *field);
+            }
         }
         let url = format!("{}/data/{:016x}-{:016x}.parquet", files.location(table), self.segment.id.0, page_checksum(&contents));
         let bytes = match files.length(&url).await {
             Err(ObjectError::NotFound { .. }) => {
-                let job =
-                    ConvertJob { segment: self.segment.clone(), columns: columns.to_vec(), scales: scales.clone(), key: files.begin(&url) };
-                self.convert(job).await?;
+                let (segment, key) = (self.segment.clone(), files.begin(&url));
+                self.convert(ConvertJob { segment, columns: columns.to_vec(), scales: scales.clone(), renumbered, key }).await?;
                 files.length(&url).await?
             }
             found => found?,
@@ -139,7 +167,7 @@ impl<'a> Reader<'a> {
     async fn convert(&self, job: ConvertJob) -> Result<(), PublishError> {
         let mut attempts = self.round.publisher.workers.attempts(JobSize::of_conversion(self.segment));
         loop {
-            let worker = attempts.next_worker().await;
+            let worker = if job.renumbered.is_empty() { attempts.next_worker().await } else { attempts.own_worker().await };
             self.round.check_time_for(self.segment)?;
             if attempts.run(worker, Work::Convert(job.clone())).await?.is_some() {
                 return Ok(());

@@ -1,6 +1,6 @@
 //! Converts jobs and their results to protobuf, and validates them on the way back.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -99,6 +99,7 @@ fn checked_conversion(job: v1::ConvertJob, log: &str) -> Result<ConvertJob, Stri
         segment: Arc::new(checked_segment(job.segment.ok_or("a conversion has no segment")?)?),
         columns: job.columns.into_iter().map(ColumnDef::try_from).collect::<Result<_, _>>().map_err(text)?,
         scales: job.scales.into_iter().map(scale).collect::<Result<_, _>>()?,
+        renumbered: BTreeMap::new(),
         key: job.key,
     })
 }
