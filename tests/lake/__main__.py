@@ -1,14 +1,24 @@
 """The parts of `make lake`. Each flag can be a variable of the environment, too, as SCALE=1 is --scale 1."""
 
+import pathlib
+
 import harness
 import parts
 
+from .buckets import buckets
+from .catalog import catalog
+from .encryption import encryption
 from .files import files
 from .numerics import numerics
+from .partitions import partitions
+from .snapshots import expiry, many_tables, snapshots
+from .spark import RUNTIME, spark
 from .tables import freshness, released, tpch, types
 from .vectors import vectors
 
 if __name__ == "__main__":
     parser = parts.parser("lake", __doc__)
     harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
-    parts.run(parser, types, numerics, vectors, tpch, released, freshness, files)
+    harness.option(parser, "iceberg-jar", None, type=pathlib.Path, help=f"a copy of {RUNTIME}, which Spark otherwise downloads")
+    tables = (types, numerics, vectors, partitions, tpch, released, freshness, snapshots, expiry, many_tables)
+    parts.run(parser, *tables, catalog, files, buckets, encryption, spark)

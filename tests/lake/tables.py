@@ -106,7 +106,7 @@ def tpch(args: argparse.Namespace) -> str:
 
 
 def released(args: argparse.Namespace) -> str:
-    with serving(args, HERE.parent / "golden/released/3242435/data.tar.gz") as lake:
+    with serving(args, released=HERE.parent / "golden/released/3242435/data.tar.gz") as lake:
         return compare(lake)
 
 

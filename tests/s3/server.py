@@ -62,6 +62,7 @@ def main():
     arguments.add_argument("--port", type=int, help="the S3 port on 127.0.0.1")
     arguments.add_argument("--dir", type=pathlib.Path, help="where it keeps the objects")
     arguments.add_argument("--bucket", default="quire", help="made if absent")
+    arguments.add_argument("--config", type=pathlib.Path, help="SeaweedFS's S3 configuration, such as a key management service")
     given = arguments.parse_args()
     weed = install()
     if given.install:
@@ -96,6 +97,8 @@ def main():
         "-master.telemetry=false",
         "-master.electionTimeout=1s",
     ]
+    if given.config:
+        flags.append(f"-s3.config={given.config.resolve()}")
     os.chdir(given.dir)
     os.execv(weed, [str(weed), "-logtostderr=true", "-v=0", "mini", *flags])
 
