@@ -22,6 +22,9 @@ const OTHER_CREDENTIALS: [&str; 5] = [
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
+/// Each variable with an encryption key, and the values of `AWS_SERVER_SIDE_ENCRYPTION` with which the S3 client uses that key.
+const ENCRYPTION_KEYS: [(&str, &[&str]); 2] =
+    [("AWS_SSE_KMS_KEY_ID", &["aws:kms", "aws:kms:dsse"]), ("AWS_SSE_CUSTOMER_KEY_BASE64", &["sse-c"])];
 
 /// The process's non-empty environment variables. A template may leave `AWS_ACCESS_KEY_ID=` empty, which is not a key.
 pub(crate) struct Environment(pub(crate) BTreeMap<String, String>);
@@ -34,6 +37,13 @@ impl Environment {
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
+    }
+
+    /// Returns the variables that are set to an encryption key with which nothing would be encrypted.
+    pub(crate) fn unused_encryption_keys(&self) -> Vec<&'static str> {
+        let kind = self.get("AWS_SERVER_SIDE_ENCRYPTION").unwrap_or_default();
+        let unused = ENCRYPTION_KEYS.into_iter().filter(|(name, kinds)| self.get(name).is_some() && !kinds.contains(&kind));
+        unused.map(|(name, _)| name).collect()
     }
 
     /// Configures an object store's `builder` from each environment variable that begins with `prefix` and names one of its settings.
@@ -142,6 +152,18 @@ fn keys_of_profile(text: &str, profile: &str) -> Result<AwsCredential, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_encryption_key_is_unused_without_its_kind_of_encryption() {
+        let unused = |variables: &[(&str, &str)]| {
+            Environment(variables.iter().map(|&(name, value)| (name.to_string(), value.to_string())).collect()).unused_encryption_keys()
+        };
+        let (kind, kms, customer) = ("AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID", "AWS_SSE_CUSTOMER_KEY_BASE64");
+        assert_eq!(unused(&[(kms, "key")]), [kms]);
+        assert_eq!(unused(&[(kind, "aws:kms"), (kms, "key"), (customer, "key")]), [customer]);
+        assert!(unused(&[(kind, "sse-c"), (customer, "key")]).is_empty());
+        assert!(unused(&[(kind, "AES256")]).is_empty());
+    }
 
     #[test]
     fn a_profile_has_both_keys_or_is_refused() {

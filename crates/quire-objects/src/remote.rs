@@ -65,6 +65,10 @@ impl Remote {
         let unpooled = |options: &ClientOptions| options.clone().with_pool_max_idle_per_host(0).with_timeout_disabled();
         match scheme {
             "s3" | "s3a" => {
+                for variable in environment.unused_encryption_keys() {
+                    let page = "docs/operating/encryption.md";
+                    tracing::warn!(variable, page, "an encryption key is not used, because AWS_SERVER_SIDE_ENCRYPTION does not ask for it");
+                }
                 let mut builder = environment.configure("AWS_", AmazonS3Builder::new(), AmazonS3Builder::with_config);
                 if let Some(file) = CredentialsFile::open(environment)? {
                     builder = builder.with_credentials(file);
