@@ -127,6 +127,10 @@ fn scalars(values: &ArrayRef, to: SqlType) -> Result<ArrayRef, ValueError> {
             if to == SqlType::Bytea { Ok(bytes) } else { scalars(&strict(&bytes, &DataType::Utf8View)?, to) }
         }
         DataType::Decimal256(..) => strict(values, &DataType::Utf8View),
+        // fastparquet stores a duration as a time of day, also one that is negative or longer than a day.
+        DataType::Time64(unit) if to == SqlType::Interval => {
+            scalars(&strict(&strict(values, &DataType::Int64)?, &DataType::Duration(*unit))?, to)
+        }
         DataType::Duration(_) => strict(&strict(values, &DataType::Duration(TimeUnit::Microsecond))?, &SqlType::Interval.arrow()),
         other => {
             let ty = SqlType::of_arrow(other)
@@ -232,7 +236,7 @@ impl EncoderFactory for AsInSql {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use arrow::array::{Decimal64Array, DictionaryArray, Int32Array, LargeStringArray};
+    use arrow::array::{Decimal64Array, DictionaryArray, Int32Array, LargeStringArray, Time64MicrosecondArray};
     use quire_types::ColumnId;
 
     use super::*;
@@ -252,6 +256,13 @@ mod tests {
         assert_eq!(coded("abc", 0), Ok(texts("a")));
         assert_eq!(coded("abc", 1), Err(sqlstate::STRING_DATA_RIGHT_TRUNCATION));
         assert_eq!(coded("\0", 1), Err(sqlstate::CHARACTER_NOT_IN_REPERTOIRE));
+    }
+
+    #[test]
+    fn a_time_of_any_length_is_an_interval() {
+        let times: ArrayRef = Arc::new(Time64MicrosecondArray::from(vec![2 * DAY_MICROS, -1]));
+        assert_eq!(read(times.clone(), SqlType::Interval).unwrap().data_type(), &SqlType::Interval.arrow());
+        assert_eq!(read(times, SqlType::Time), Err(sqlstate::DATETIME_FIELD_OVERFLOW));
     }
 
     #[test]

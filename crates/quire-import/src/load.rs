@@ -1,45 +1,60 @@
 //! `quire load`: creates a table for files and loads them in one transaction.
 //!
-//! A first pass reads all files to their ends and decides the columns ([`plan`]). A second pass sends the rows ([`copy`]): text files in
-//! COPY's text format, Parquet files as Parquet. Where a guess would change or drop a value, a column or a row, the first pass fails
-//! and names the option that decides. The code is synchronous and runs on a thread of its own.
+//! Every input is first made a text or Parquet file ([`source`]). A first pass reads all files to their ends and decides the columns
+//! ([`plan`]). A second pass sends the rows ([`copy`]): text files in COPY's text format, Parquet files as Parquet. Where a guess would
+//! change or drop a value, a column or a row, the first pass fails and names the option that decides. The code is synchronous and runs on
+//! a thread of its own.
 
 mod alphabets;
+mod archive;
 mod args;
+mod arrow_file;
+mod arrow_lengths;
 mod bucket;
 mod columns;
 mod copy;
 mod copy_text;
 mod dates;
 mod delimited;
+mod disk;
 mod encoding;
 mod folders;
+mod footer;
 mod header;
 mod inference;
+mod json_array;
 mod json_lines;
 mod layout;
 mod lines;
 mod losses;
+mod markers;
+mod names;
 mod numbers;
+mod panics;
 mod parquet_constants;
 mod parquet_file;
+mod parquet_footer;
 mod parquet_values;
 mod plan;
 mod progress;
 mod quoting;
+mod rejects;
 mod sample;
+mod sequences;
 mod source;
+mod spool;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod text_file;
 mod value;
 mod vectors;
+mod workbook;
 
 use std::io::{Write, stdout};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use quire_kit::task::{self, wait};
 use tokio_postgres::Client;
 
@@ -48,7 +63,7 @@ use self::columns::Column;
 use self::plan::Plan;
 use self::progress::Progress;
 use self::source::Source;
-use crate::connect::{Server, explained, quoted};
+use crate::connect::{Server, explained};
 
 /// Runs `quire load`.
 pub async fn main_load(args: LoadArgs) -> Result<ExitCode> {
@@ -61,8 +76,9 @@ fn load(args: &LoadArgs) -> Result<()> {
     // Connect first, so that a wrong password is reported before a long download.
     let client = if args.dry_run { None } else { Some(wait(server.connect())?) };
     let progress = Progress::new();
-    let sources = source::find(&args.files, &progress)?;
-    let table = table_name(args.table.as_deref(), &sources)?;
+    let mut notes = vec![];
+    let sources = source::find(args, &progress, &mut notes)?;
+    let table = columns::table_name(args, &sources.iter().map(Source::stem).collect::<Vec<_>>(), &mut notes)?;
     let (mut existing, mut has_vectors) = (None, false);
     if let Some(client) = &client {
         check_types(client, args)?;
@@ -75,7 +91,7 @@ fn load(args: &LoadArgs) -> Result<()> {
         plan.convert_vectors();
     }
     progress.clear();
-    for note in &plan.notes {
+    for note in notes.iter().chain(&plan.notes) {
         eprintln!("note: {note}");
     }
     if let Some(create) = &plan.create {
@@ -87,18 +103,6 @@ fn load(args: &LoadArgs) -> Result<()> {
         writeln!(stdout(), "loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, plan.table)?;
     }
     Ok(())
-}
-
-/// Returns the target table's name, quoted for SQL: the given name, or else the files' common name.
-fn table_name(given: Option<&str>, sources: &[Source]) -> Result<String> {
-    if let Some(given) = given {
-        ensure!(given.splitn(2, '.').all(|part| !part.is_empty()), "--table takes NAME or SCHEMA.NAME");
-        return Ok(given.splitn(2, '.').map(quoted).collect::<Vec<_>>().join("."));
-    }
-    let mut stems = sources.iter().map(|source| columns::snake_case(source.stem()));
-    let first = stems.next().filter(|stem| !stem.is_empty()).context("the input has no name: name the table with --table")?;
-    ensure!(stems.all(|stem| stem == first), "the files have different names: name their table with --table");
-    Ok(quoted(&first))
 }
 
 /// Checks with the server that each type in `--type` exists, before the files are read.

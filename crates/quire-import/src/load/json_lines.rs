@@ -9,30 +9,61 @@ use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::lines::Lines;
-use super::value::{COLUMNS_MAX, Cell, Row, excerpt};
+use super::value::{COLUMNS_MAX, Cell, Reject, Row, excerpt};
 
-/// Reads a JSON Lines file and calls `each` with a row for every object. The column names are the keys in the order of their first
-/// appearance.
-pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<()> {
-    let (mut names, mut indexes) = (vec![], HashMap::new());
+/// Reads a JSON Lines file. Calls `each` with a row for every object, and `reject` for every other line that is not blank.
+pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>, reject: &mut Reject<'_>) -> Result<()> {
+    let mut keys = Keys::default();
     while let Some((line, text)) = lines.next_text()? {
-        if text.trim().is_empty() {
+        let text = text.trim_end();
+        if text.is_empty() {
             continue;
         }
+        match keys.cells(text, &format_args!("line {line}")) {
+            Ok(cells) => each(Row { line, names: &keys.names, cells })?,
+            // The objects of this file span several lines, so every line would be a bad row.
+            Err(error) if keys.names.is_empty() && text.trim_start() == "{" => return Err(error),
+            Err(error) => reject(line, text, error)?,
+        }
+    }
+    Ok(())
+}
+
+/// The column names of a JSON file: the keys of its objects, in the order of their first appearance.
+#[derive(Default)]
+pub(super) struct Keys {
+    pub(super) names: Vec<String>,
+    indexes: HashMap<String, usize>,
+}
+
+impl Keys {
+    /// Returns an object's value for each key, and adds its new keys. A bad object adds none. `place` begins the error messages.
+    pub(super) fn cells<'a>(&mut self, object: &'a str, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
+        let known = self.names.len();
+        let cells = self.add(object, place);
+        if cells.is_err() {
+            for name in self.names.drain(known..) {
+                self.indexes.remove(&name);
+            }
+        }
+        cells
+    }
+
+    fn add<'a>(&mut self, object: &'a str, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
+        let Keys { names, indexes } = self;
         let mut cells = vec![None; names.len()];
-        for (key, value) in members(text.trim_end()).with_context(|| format!("line {line}"))? {
+        for (key, value) in members(object).with_context(|| place.to_string())? {
             let index = *indexes.entry(key).or_insert_with_key(|key| {
                 names.push(key.clone());
                 cells.push(None);
                 names.len() - 1
             });
-            ensure!(index < COLUMNS_MAX, "line {line}: the file has more than {COLUMNS_MAX} keys, the most that a table can have");
-            let cell = cell(value).with_context(|| format!("line {line}, key {:?}", names[index]))?;
-            ensure!(cells[index].replace(cell).is_none(), "line {line} has the key {:?} twice", names[index]);
+            ensure!(index < COLUMNS_MAX, "{place}: the file has more than {COLUMNS_MAX} keys, the most that a table can have");
+            let cell = cell(value).with_context(|| format!("{place}, key {:?}", names[index]))?;
+            ensure!(cells[index].replace(cell).is_none(), "{place} has the key {:?} twice", names[index]);
         }
-        each(Row { line, names: &names, cells: cells.into_iter().map(|cell| cell.unwrap_or(Cell::Null)).collect() })?;
+        Ok(cells.into_iter().map(|cell| cell.unwrap_or(Cell::Null)).collect())
     }
-    Ok(())
 }
 
 pub(super) fn cell(value: &RawValue) -> Result<Cell<'_>> {
@@ -71,7 +102,6 @@ pub(super) fn repeats_key(json: &str) -> bool {
 }
 
 fn members(text: &str) -> Result<Vec<(String, &RawValue)>> {
-    ensure!(!text.trim_start().starts_with('['), "this is a JSON array, not one object per line; `jq -c '.[]'` converts it");
     ensure!(text.trim_start() != "{", "an object spans several lines; `jq -c .` writes one object per line");
     let mut parser = serde_json::Deserializer::from_str(text);
     let members = parser.deserialize_map(Members).and_then(|members| parser.end().map(|()| members));

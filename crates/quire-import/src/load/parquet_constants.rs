@@ -14,7 +14,7 @@ use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::types::Type;
 
 use super::parquet_file::ParquetFile;
-use super::source::Extent;
+use super::spool::Extent;
 
 /// The number of values that are written in one batch.
 const BATCH_ROWS: usize = 8 << 10;

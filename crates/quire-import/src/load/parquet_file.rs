@@ -15,7 +15,7 @@ use parquet::file::metadata::{FileMetaData, ParquetMetaData, ParquetMetaDataRead
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::schema::types::Type;
 
-use super::source::Extent;
+use super::spool::Extent;
 
 /// The number of rows in a batch read from Parquet, and so in one COPY of the search for a rejected row.
 const BATCH_ROWS: usize = 32 << 10;
@@ -36,7 +36,25 @@ impl ParquetFile {
     /// Returns each column's name and SQL type. The type is `None` for Parquet's null type.
     pub(super) fn columns(&self) -> impl Iterator<Item = (String, Option<String>)> {
         let fields = self.footer.schema().fields().iter().zip(self.footer.parquet_schema().root_schema().get_fields());
-        fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
+        let durations = self.pandas_durations();
+        fields.map(move |(field, stored)| {
+            let sql_type = match field.data_type() {
+                DataType::Null => None,
+                DataType::Time64(_) if durations.contains(field.name()) => Some("interval".into()),
+                other => Some(sql_type(other, stored)),
+            };
+            (field.name().clone(), sql_type)
+        })
+    }
+
+    /// Returns the names of the columns that were durations in pandas. fastparquet stores them as times of day, whatever their length.
+    fn pandas_durations(&self) -> Vec<String> {
+        let pairs = self.footer.metadata().file_metadata().key_value_metadata();
+        let text = pairs.into_iter().flatten().find(|pair| pair.key == "pandas").and_then(|pair| pair.value.as_deref());
+        let pandas: serde_json::Value = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let columns = pandas["columns"].as_array().into_iter().flatten();
+        let durations = columns.filter(|column| column["numpy_type"].as_str().is_some_and(|name| name.starts_with("timedelta64")));
+        durations.filter_map(|column| column["name"].as_str().map(String::from)).collect()
     }
 
     pub(super) fn batches(&self, columns: ProjectionMask) -> Result<ParquetRecordBatchReader> {

@@ -1,16 +1,22 @@
-//! Finds the files that the arguments name, and reads their bytes as often as needed, decompressed.
+//! Finds the files that the arguments name, turns archives, workbooks and Arrow into text or Parquet, and reads the bytes as often as
+//! needed, decompressed.
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, Read, Seek};
-use std::os::unix::fs::FileExt;
+use std::io::{self, BufWriter, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 
+use super::archive::Archive;
+use super::args::{Format, LoadArgs};
 use super::bucket::Bucket;
+use super::markers::{self, Filter};
+use super::panics::contained;
 use super::progress::Progress;
+pub(super) use super::spool::Extent;
+use super::spool::{Appender, Spool};
+use super::{arrow_file, disk, parquet_footer, workbook};
 
 /// The number of bytes to read from the start of a file to recognize its format or UTF-16.
 const HEAD_BYTES: u64 = 512;
@@ -22,6 +28,9 @@ pub(super) struct Source {
     /// The file's stored size, before decompression.
     pub(super) bytes: u64,
     place: Location,
+    /// The name of the folder or archive that the user gave for this file.
+    folder: Option<String>,
+    is_sheet: bool,
 }
 
 enum Location {
@@ -30,137 +39,163 @@ enum Location {
     Spool(Extent),
 }
 
-/// A byte range of an open file.
-#[derive(Clone)]
-pub(super) struct Extent {
-    file: Arc<File>,
-    pub(super) start: u64,
-    pub(super) end: u64,
-}
-
-impl Extent {
-    pub(super) fn whole(file: File) -> Result<Extent> {
-        Ok(Extent { start: 0, end: file.metadata()?.len(), file: Arc::new(file) })
-    }
-}
-
-impl Read for Extent {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wanted = self.end.saturating_sub(self.start).min(buffer.len() as u64) as usize;
-        self.file.read_exact_at(&mut buffer[..wanted], self.start)?;
-        self.start += wanted as u64;
-        Ok(wanted)
-    }
-}
-
-/// Temporary storage for downloads and piped input. It is one unnamed file, so it disappears however the process ends.
-#[derive(Default)]
-struct Spool(Option<Arc<File>>);
-
-impl Spool {
-    fn add(&mut self, name: String, write: impl FnOnce(&mut Arc<File>) -> Result<u64>) -> Result<Source> {
-        let file = match &mut self.0 {
-            Some(file) => file,
-            none => none.insert(Arc::new(tempfile::tempfile().context("cannot create a temporary file: check TMPDIR")?)),
-        };
-        let start = file.stream_position()?;
-        let bytes = write(file).with_context(|| format!("cannot copy {name} to {}", std::env::temp_dir().display()))?;
-        Ok(Source { name, bytes, place: Location::Spool(Extent { file: file.clone(), start, end: start + bytes }) })
-    }
-
-    fn add_all(&mut self, name: String, mut reader: impl Read) -> Result<Source> {
-        self.add(name, |file| Ok(io::copy(&mut reader, file)?))
-    }
-}
-
-/// Resolves the command's file arguments (paths, globs, URLs, `-`) to input files, in argument order. The matches of one glob are sorted by
-/// name.
-pub(super) fn find(arguments: &[String], progress: &Progress) -> Result<Vec<Source>> {
-    let (mut sources, mut spool) = (vec![], Spool::default());
-    for argument in arguments {
+/// Resolves the command's file arguments (files, folders, globs, URLs, `-`) to text and Parquet files, in argument order. The files of one
+/// argument are sorted by name.
+pub(super) fn find(args: &LoadArgs, progress: &Progress, notes: &mut Vec<String>) -> Result<Vec<Source>> {
+    let (mut finder, mut found) = (Finder { args, progress, notes, spool: Spool::default() }, vec![]);
+    for argument in &args.files {
         if argument == "-" {
-            sources.push(spool.add_all(argument.clone(), io::stdin())?);
+            found.push(Source::spooled(argument.clone(), finder.spool.add_all(io::stdin()).context("cannot read standard input")?));
         } else if let Some((scheme, rest)) = argument.split_once("://") {
-            let (name, pattern) = rest.split_once('/').unwrap_or((rest, ""));
-            let bucket = Bucket::open(scheme, name)?;
-            // The library's messages already contain their causes.
-            let objects = bucket.find(pattern).map_err(|error| anyhow!("cannot read {argument}: {error}"))?;
-            progress.begin("downloading", objects.iter().map(|object| object.size).sum());
-            for object in objects {
-                sources.push(spool.add(format!("{scheme}://{name}/{}", object.location), |file| bucket.download(&object, file, progress))?);
-            }
+            found.extend(finder.in_bucket(argument, scheme, rest)?);
         } else {
-            for path in paths(argument)? {
-                sources.push(on_disk(&path, &mut spool).with_context(|| format!("cannot read {}", path.display()))?);
-            }
+            found.extend(finder.on_disk(argument)?);
         }
     }
-    let mut names = HashSet::new();
-    for source in &mut sources {
-        let name = if let Location::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
-        ensure!(names.insert(name), "{} is named twice, perhaps through a link", source.name);
-        // Parquet is read from its end, which a compressed stream does not allow.
-        if source.is_parquet().with_context(|| source.name.clone())? && !head(source.stored()?)?.starts_with(b"PAR1") {
-            *source = spool.add_all(source.name.clone(), source.open(&Progress::hidden())?)?;
-        }
+    ensure!(!found.is_empty(), "the files are markers, and none has data");
+    let (mut names, mut sources) = (HashSet::new(), vec![]);
+    for source in found {
+        let path = if let Location::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
+        ensure!(names.insert(path), "{} is named twice, perhaps through a link", source.name);
+        let name = source.name.clone();
+        sources.extend(contained(|| finder.readable(source, false)).context(name)?);
     }
+    ensure!(args.sheet.is_none() || sources.iter().any(Source::is_sheet), "--sheet applies only to a workbook");
     Ok(sources)
 }
 
-fn paths(argument: &str) -> Result<Vec<PathBuf>> {
-    if Path::new(argument).exists() || !argument.contains(['*', '?', '[']) {
-        return Ok(vec![argument.into()]);
-    }
-    let options = glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
-    check_listed_names(Path::new(argument), options)?;
-    let matches = glob::glob_with(argument, options).with_context(|| format!("{argument} is neither a file nor a glob"))?;
-    let (folders, paths): (Vec<_>, Vec<_>) = matches.collect::<Result<Vec<_>, _>>()?.into_iter().partition(|path| path.is_dir());
-    // Spark writes a table as a folder such as `sales.parquet` or `year=2024`.
-    let entered: HashSet<&Path> = paths.iter().flat_map(|path| path.ancestors()).collect();
-    for folder in folders.iter().filter(|folder| !entered.contains(folder.as_path())) {
-        let is_named_as_data = folder.file_name().is_some_and(|name| name.to_string_lossy().contains(['.', '=']));
-        ensure!(
-            !is_named_as_data || folder.read_dir()?.next().is_none(),
-            "{argument} matches the folder {}, but none of its files: use ** to match files in folders, or a glob without this folder",
-            folder.display()
-        );
-    }
-    ensure!(!paths.is_empty(), "no file matches {argument}");
-    Ok(paths)
+struct Finder<'a> {
+    args: &'a LoadArgs,
+    progress: &'a Progress,
+    notes: &'a mut Vec<String>,
+    spool: Spool,
 }
 
-/// Fails if a folder that the glob lists contains a name that is not UTF-8. The `glob` crate panics on such a name, and cannot match it.
-fn check_listed_names(pattern: &Path, options: glob::MatchOptions) -> Result<()> {
-    let mut parent = PathBuf::from(".");
-    for part in pattern {
-        let text = part.to_string_lossy();
-        // The glob itself reports a wrong pattern, and a folder that cannot be read.
-        if text.contains(['*', '?', '[']) {
-            let mut folders: Vec<PathBuf> = glob::glob_with(&parent.to_string_lossy(), options).into_iter().flatten().flatten().collect();
-            while let Some(folder) = folders.pop() {
-                for entry in folder.read_dir().into_iter().flatten().flatten() {
-                    let (name, path) = (entry.file_name(), entry.path());
-                    let name = name.to_str().with_context(|| format!("the name of {} is not UTF-8: rename it", path.display()))?;
-                    if text == "**" && !name.starts_with('.') && entry.file_type()?.is_dir() {
-                        folders.push(path);
-                    }
-                }
-            }
+impl Finder<'_> {
+    fn in_bucket(&mut self, argument: &str, scheme: &str, rest: &str) -> Result<Vec<Source>> {
+        let (name, pattern) = rest.split_once('/').unwrap_or((rest, ""));
+        let (bucket, progress) = (Bucket::open(scheme, name)?, self.progress);
+        let mut filter = if is_glob(pattern) { Filter::for_glob(pattern) } else { Filter::default() };
+        // The library's messages already contain their causes.
+        let objects = bucket.find(pattern, &mut filter).map_err(|error| anyhow!("cannot read {argument}: {error}"))?;
+        filter.report(argument, self.notes);
+        progress.begin("downloading", objects.iter().map(|object| object.size).sum());
+        let mut sources = vec![];
+        for object in objects {
+            let url = format!("{scheme}://{name}/{}", object.location);
+            let extent = self.spool.add(|to| bucket.download(&object, to, progress)).with_context(|| format!("cannot copy {url}"))?;
+            let is_in_folder = !is_glob(pattern) && url != argument;
+            let folder = rest.trim_end_matches('/').rsplit('/').next().filter(|_| is_in_folder).map(String::from);
+            sources.push(Source { folder, ..Source::spooled(url, extent) });
         }
-        parent.push(part);
+        Ok(sources)
     }
-    Ok(())
+
+    fn on_disk(&mut self, argument: &str) -> Result<Vec<Source>> {
+        let (path, mut filter, mut folder) = (Path::new(argument), Filter::default(), None);
+        let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
+        // A shell turns `out/*` into a list that has the markers in it.
+        let paths = if self.args.files.len() > 1 && path.exists() && name.as_deref().is_some_and(markers::is_marker) {
+            vec![]
+        } else if path.is_dir() {
+            folder = name.or(path.canonicalize()?.file_name().map(|name| name.to_string_lossy().into_owned()));
+            disk::below(path, &mut filter)?
+        } else if !path.exists() && is_glob(argument) {
+            filter = Filter::for_glob(argument);
+            disk::matching(argument, &mut filter)?
+        } else {
+            vec![path.to_path_buf()]
+        };
+        filter.report(argument, self.notes);
+        let mut sources = vec![];
+        for path in paths {
+            let source = self.file(&path).with_context(|| format!("cannot read {}", path.display()))?;
+            sources.push(Source { folder: folder.clone(), ..source });
+        }
+        Ok(sources)
+    }
+
+    fn file(&mut self, path: &Path) -> Result<Source> {
+        let (name, file) = (path.display().to_string(), File::open(path)?);
+        let metadata = file.metadata()?;
+        if metadata.is_file() {
+            Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()), folder: None, is_sheet: false })
+        } else {
+            Ok(Source::spooled(name, self.spool.add_all(file)?))
+        }
+    }
+
+    /// Returns the text or Parquet files that a file holds. `is_member` says whether the file comes from an archive.
+    fn readable(&mut self, mut source: Source, is_member: bool) -> Result<Vec<Source>> {
+        let (start, format) = (source.head()?, self.args.format);
+        let (is_zip, is_parquet) = (matches!(start[..], [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..]), has_magic(&start, b"PAR1"));
+        let is_arrow = arrow_file::begins(&start);
+        ensure!(
+            !start.starts_with(&[0xd0, 0xcf, 0x11, 0xe0]),
+            "this is an old Excel file (.xls), a workbook with a password, or another Office file: save it as CSV, or as plain .xlsx"
+        );
+        ensure!(!has_magic(&start, b"FEA1"), "this is Feather version 1: write it as version 2, or as Parquet");
+        // These formats are not read from start to end, as a compressed stream must be.
+        if (is_zip || is_parquet || is_arrow) && head(source.stored()?)? != start {
+            let extent = self.spool.add_all(source.open(&Progress::hidden())?)?;
+            source = source.replaced(extent);
+        }
+        if is_zip {
+            return self.unpacked(source, is_member);
+        }
+        ensure!(format != Some(Format::Xlsx), "this is not an .xlsx workbook");
+        let stored = source.stored()?;
+        if is_arrow {
+            ensure!(format.is_none_or(|format| format == Format::Arrow), "this is Arrow IPC, which is not what --format says");
+            let parquet = self.converted(&source.name, |to, notes| arrow_file::to_parquet(&stored, to, notes))?;
+            return Ok(vec![source.replaced(parquet)]);
+        }
+        ensure!(format != Some(Format::Arrow), "this is not Arrow IPC");
+        if is_parquet && let Some(mended) = parquet_footer::mended(&stored)? {
+            source = source.replaced(self.spool.add_all(mended)?);
+        }
+        Ok(vec![source])
+    }
+
+    /// Returns the sheet of a workbook, or the members of another ZIP archive.
+    fn unpacked(&mut self, source: Source, is_member: bool) -> Result<Vec<Source>> {
+        let (stored, args) = (source.stored()?, self.args);
+        let mut archive = Archive::open(&stored)?;
+        if archive.is_workbook()? {
+            ensure!(args.format.is_none_or(|format| format == Format::Xlsx), "this is a workbook, which is not what --format says");
+            let csv = self.converted(&source.name, |to, notes| workbook::to_csv(&stored, args.sheet.as_deref(), to, notes))?;
+            return Ok(vec![Source { is_sheet: true, ..source.replaced(csv) }]);
+        }
+        ensure!(!is_member, "this is an archive inside an archive: unpack the outer one");
+        let (mut filter, mut sources) = (Filter::default(), vec![]);
+        let members = archive.members(&mut filter)?;
+        filter.report(&source.name, self.notes);
+        let folder = source.folder.as_deref().unwrap_or(source.file_name());
+        self.progress.begin("unpacking", members.iter().map(|member| member.bytes).sum());
+        for member in members {
+            let extent = archive.unpack(&member, &mut self.spool, self.progress).with_context(|| member.name.clone())?;
+            let file = Source::spooled(format!("{}/{}", source.name, member.name), extent);
+            sources.extend(self.readable(Source { folder: Some(folder.into()), ..file }, true).context(member.name)?);
+        }
+        Ok(sources)
+    }
+
+    /// Runs a conversion into the spool, and puts the file's name before its notes.
+    fn converted(&mut self, name: &str, convert: impl FnOnce(&mut BufWriter<Appender>, &mut Vec<String>) -> Result<()>) -> Result<Extent> {
+        let mut notes = vec![];
+        let extent = self.spool.add(|to| convert(to, &mut notes))?;
+        self.notes.extend(notes.iter().map(|note| format!("{name}: {note}")));
+        Ok(extent)
+    }
 }
 
-fn on_disk(path: &Path, spool: &mut Spool) -> Result<Source> {
-    let (name, file) = (path.display().to_string(), File::open(path)?);
-    let metadata = file.metadata()?;
-    ensure!(!metadata.is_dir(), "it is a directory: name its files with a glob, such as '{}'", path.join("*.csv").display());
-    if metadata.is_file() {
-        Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()) })
-    } else {
-        spool.add_all(name, file)
-    }
+fn is_glob(text: &str) -> bool {
+    text.contains(['*', '?', '['])
+}
+
+/// Whether a file begins as a binary format does. Control characters must follow, to rule out a CSV file whose first column has this name.
+fn has_magic(head: &[u8], magic: &[u8]) -> bool {
+    head.starts_with(magic) && head.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
 }
 
 fn head(reader: impl Read) -> Result<Vec<u8>> {
@@ -170,24 +205,35 @@ fn head(reader: impl Read) -> Result<Vec<u8>> {
 }
 
 impl Source {
+    fn spooled(name: String, extent: Extent) -> Source {
+        Source { name, bytes: extent.end - extent.start, place: Location::Spool(extent), folder: None, is_sheet: false }
+    }
+
+    /// Returns this file with other contents.
+    fn replaced(self, extent: Extent) -> Source {
+        Source { folder: self.folder, ..Source::spooled(self.name, extent) }
+    }
+
+    /// Whether this is a workbook's sheet, converted to CSV in UTF-8 with commas, doubled quotes and decimal points.
+    pub(super) fn is_sheet(&self) -> bool {
+        self.is_sheet
+    }
+
     fn file_name(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or_default()
     }
 
-    /// Returns the file's name without directory and extensions.
+    /// Returns the name of the folder or archive that the file was found in, or else its own name, without directory and extensions.
     pub(super) fn stem(&self) -> &str {
-        self.file_name().split('.').next().unwrap_or_default()
+        self.folder.as_deref().unwrap_or(self.file_name()).split('.').next().unwrap_or_default()
     }
 
     pub(super) fn has_extension(&self, extensions: &[&str]) -> bool {
         self.file_name().to_lowercase().split('.').skip(1).any(|extension| extensions.contains(&extension))
     }
 
-    /// Whether the file is Parquet. Besides the magic bytes it requires Thrift's control characters, to rule out a CSV file whose first
-    /// column is PAR1.
     pub(super) fn is_parquet(&self) -> Result<bool> {
-        let head = self.head()?;
-        Ok(head.starts_with(b"PAR1") && head.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()))
+        Ok(has_magic(&self.head()?, b"PAR1"))
     }
 
     /// Returns the file's raw bytes, without decompression.
@@ -195,9 +241,9 @@ impl Source {
         match &self.place {
             Location::Spool(extent) => Ok(extent.clone()),
             Location::Disk(path) => {
-                let file = File::open(path)?;
-                ensure!(file.metadata()?.len() == self.bytes, "the file changed during the load");
-                Ok(Extent { file: Arc::new(file), start: 0, end: self.bytes })
+                let extent = Extent::whole(File::open(path)?)?;
+                ensure!(extent.end == self.bytes, "the file changed during the load");
+                Ok(extent)
             }
         }
     }
@@ -216,8 +262,6 @@ impl Source {
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Box::new(zstd::Decoder::new(stored)?),
             [b'B', b'Z', b'h', b'1'..=b'9', ..] => Box::new(bzip2::read::MultiBzDecoder::new(stored)),
             [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Box::new(liblzma::read::XzDecoder::new_multi_decoder(stored)),
-            [b'P', b'K', 3, 4, ..] => bail!("this is a ZIP archive or a spreadsheet: unpack it, or save it as CSV"),
-            [0xd0, 0xcf, 0x11, 0xe0, ..] => bail!("this is an Excel or other Office file: save it as CSV"),
             _ => Box::new(stored),
         })
     }
