@@ -2,7 +2,6 @@
 
 import argparse
 import decimal
-import pathlib
 from collections.abc import Callable
 
 import duckdb
@@ -10,25 +9,29 @@ import fastparquet
 import pandas
 import pyarrow
 import pyarrow.ipc
+from parts import require
 
 from .loader import Loader, orders, run_cases
 
 
-def change_footer(path: pathlib.Path, change: Callable[[bytes], bytes]) -> None:
-    data = path.read_bytes()
+def with_footer(data: bytes, footer: bytes) -> bytes:
     start = len(data) - 8 - int.from_bytes(data[-8:-4], "little")
-    footer = change(data[start:-8])
-    path.write_bytes(data[:start] + footer + len(footer).to_bytes(4, "little") + b"PAR1")
+    return data[:start] + footer + len(footer).to_bytes(4, "little") + b"PAR1"
 
 
 def dictionary_page_at_zero(loader: Loader) -> None:
-    """Some writers give 0 as the offset of the dictionary page of a column that has none."""
+    """Dremio gives 0 as the offset of a dictionary page that does not exist, and has a list in a field that is now a number."""
     path = loader.folder / "t.parquet"
     pandas.DataFrame({"n": range(39)}).to_parquet(path, engine="fastparquet", index=False)
     metadata = fastparquet.ParquetFile(str(path)).fmd
-    metadata.row_groups[0].columns[0].meta_data.dictionary_page_offset = 0
-    change_footer(path, lambda _: bytes(metadata.to_bytes()))
-    loader.loads(duckdb.read_parquet(str(path)).df(), path)
+    column = metadata.row_groups[0].columns[0].meta_data
+    column.dictionary_page_offset = 0
+    footer, fields = bytes(metadata.to_bytes()), bytes(column.to_bytes())
+    require(fields in footer, "the footer lacks the column's fields")
+    # In Thrift, these bytes are field 15 with a list of one number, and the end of the fields.
+    for changed in (footer, footer.replace(fields, fields[:-1] + bytes([0x09, 30, 0x15, 2, 0]))):
+        path.write_bytes(with_footer(path.read_bytes(), changed))
+        loader.loads(duckdb.connect().execute("FROM read_parquet(?)", [str(path)]).df(), path)
 
 
 def durations_of_fastparquet(loader: Loader) -> None:

@@ -77,7 +77,7 @@ def folder_zipped_on_a_mac(loader: Loader) -> None:
 
 def damaged_member(loader: Loader) -> None:
     archive = zipped({"t.csv": "id,n\n1,1000\n"}, zipfile.ZIP_STORED)
-    loader.refuses(["t.zip"], loader.write("t.zip", archive.replace(b"1,1000", b"1,9000")))
+    loader.refuses(["t.zip", "t.csv", "cannot unpack"], loader.write("t.zip", archive.replace(b"1,1000", b"1,9000")))
 
 
 def archives(args: argparse.Namespace) -> str:
@@ -111,7 +111,7 @@ def too_many_members(loader: Loader) -> None:
 
 
 def too_dense(loader: Loader) -> None:
-    refused_at_once(loader, "t.zip", zipped({"t.csv": b"1" * (64 << 20)}), "1000")
+    refused_at_once(loader, "t.zip", zipped({"t.csv": b"1" * (64 << 20)}), "1000 times")
 
 
 def too_dense_workbook(loader: Loader) -> None:
@@ -120,11 +120,11 @@ def too_dense_workbook(loader: Loader) -> None:
     with zipfile.ZipFile(book) as archive:
         members = {name: archive.read(name) for name in archive.namelist()}
     members["xl/sharedStrings.xml"] = members["xl/sharedStrings.xml"].replace(b"customer", b"c" * (128 << 20))
-    refused_at_once(loader, "t.xlsx", zipped(members), "1000")
+    refused_at_once(loader, "t.xlsx", zipped(members), "1000 times")
 
 
 def longer_than_declared(loader: Loader) -> None:
-    refused_at_once(loader, "t.zip", declaring(zipped({"t.csv": b"id\n" + b"1\n" * (32 << 20)}), 1001), "declare")
+    refused_at_once(loader, "t.zip", declaring(zipped({"t.csv": b"id\n" + b"1\n" * (32 << 20)}), 1001), "cannot unpack")
 
 
 def limits(args: argparse.Namespace) -> str:

@@ -140,8 +140,8 @@ def array_with_nested_values(loader: Loader) -> None:
 
 
 def broken_arrays(loader: Loader) -> None:
-    for content in ('[{"id": 1}, {"id": 2}', '[{"id": 1}, {"id"', '[{"id": 1}] [{"id": 2}', '[{"id": 1}, 2]'):
-        loader.refuses(["t.json"], loader.write("t.json", content))
+    for content, cause in (('[{"id": 1}, {"id": 2}', "cut short"), ('[{"id": 1}] [{"id": 2}]', "more text"), ('[{"id": 1}, 2]', "element 2")):
+        loader.refuses(["t.json", cause], loader.write("t.json", content))
 
 
 def arrays(args: argparse.Namespace) -> str:

@@ -4,10 +4,13 @@ import base64
 import zlib
 
 SPREADSHEET_ML = "http://schemas.openxmlformats.org/spreadsheetml/2006/main"
+CONTENT_TYPE = "application/vnd.openxmlformats-officedocument.spreadsheetml"
 RELATIONSHIP = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
 RELATIONSHIPS = '<Relationships xmlns="http://schemas.openxmlformats.org/package/2006/relationships">{}</Relationships>'
 WORKBOOK_PARTS = {
-    "[Content_Types].xml": '<Types xmlns="http://schemas.openxmlformats.org/package/2006/content-types"/>',
+    "[Content_Types].xml": '<Types xmlns="http://schemas.openxmlformats.org/package/2006/content-types">'
+    f'<Override PartName="/xl/workbook.xml" ContentType="{CONTENT_TYPE}.sheet.main+xml"/>'
+    f'<Override PartName="/xl/sharedStrings.xml" ContentType="{CONTENT_TYPE}.sharedStrings+xml"/></Types>',
     "_rels/.rels": RELATIONSHIPS.format(f'<Relationship Id="r" Type="{RELATIONSHIP}/officeDocument" Target="xl/workbook.xml"/>'),
     "xl/workbook.xml": f'<workbook xmlns="{SPREADSHEET_ML}" xmlns:r="{RELATIONSHIP}"><workbookPr date1904="0"/>'
     '<sheets><sheet name="Data" sheetId="1" r:id="rId1"/></sheets></workbook>',
