@@ -7,18 +7,17 @@ use super::copy_text::{Conversion, Family};
 use super::dates::{DateOrder, FIRST_YEAR};
 use super::inference::{Interpretations, Profile, Spellings};
 use super::losses;
+use super::names::{self, NAME_BYTES_MAX, snake_case, truncated};
 use super::numbers::DecimalMark;
 use super::value::{COLUMNS_MAX, Class};
-
-/// The maximum length of a column name. The server truncates longer names.
-const NAME_BYTES_MAX: usize = 63;
+use crate::connect::quoted;
 
 pub(super) struct Column {
     pub(super) name: String,
     /// The column's SQL type as declared by the existing table, by `--type` or by a Parquet file.
     pub(super) declared: Option<String>,
     pub(super) profile: Profile,
-    /// The column's full name in the files, if the table's column name is truncated.
+    /// The column's full name in the files, if the table's column name is shortened.
     long_name: Option<String>,
     /// Whether the user has chosen the column's type, or has accepted that the type rounds or drops data.
     pub(super) allows_loss: bool,
@@ -37,15 +36,26 @@ pub(super) struct Target {
 pub(super) struct Columns {
     pub(super) list: Vec<Column>,
     pub(super) table_exists: bool,
+    /// Whether `--plain-names` is given.
+    pub(super) has_plain_names: bool,
 }
 
-/// Converts a name to snake case: `Unit Price ($)` becomes `unit_price`.
-pub(super) fn snake_case(name: &str) -> String {
-    name.to_lowercase().split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_")
-}
-
-fn truncated(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+/// Returns the target table's name, quoted for SQL: the given name, or else the common name of the files, whose `stems` are given.
+pub(super) fn table_name(args: &LoadArgs, stems: &[&str], notes: &mut Vec<String>) -> Result<String> {
+    let (schema, name) = if let Some(given) = &args.table {
+        ensure!(given.splitn(2, '.').all(|part| !part.is_empty()), "--table takes NAME or SCHEMA.NAME");
+        given.split_once('.').map_or((String::new(), given.clone()), |(schema, name)| (quoted(schema) + ".", name.to_string()))
+    } else {
+        let mut stems = stems.iter().copied().map(snake_case);
+        let first = stems.next().filter(|stem| !stem.is_empty()).context("the input has no name: name the table with --table")?;
+        ensure!(stems.all(|stem| stem == first), "the files have different names: name their table with --table");
+        (String::new(), first)
+    };
+    let plain = names::plain(&name);
+    if !args.plain_names && names::needs_quotes(&name) {
+        notes.push(format!("the table's name {} needs its quotes in SQL; --plain-names makes it {plain}", quoted(&name)));
+    }
+    Ok(format!("{schema}{}", quoted(if args.plain_names { &plain } else { &name })))
 }
 
 /// Whether two column names differ only in case and punctuation: `Unit Price ($)` matches `unit_price`, but not `Unit Price (€)`.
@@ -71,14 +81,45 @@ impl Columns {
             let mut found = free().filter(|(_, column)| is_like(&column.name) && !names.contains(&column.name));
             found.next().filter(|_| found.next().is_none())
         };
-        let exact = free().find(|(_, column)| column.name == short);
+        let by_long_name =
+            free().find(|(_, column)| column.long_name.as_ref().is_some_and(|long| long.to_lowercase() == name.to_lowercase()));
+        let exact = free().find(|(_, column)| column.name == short && column.full_name() == name).or(by_long_name);
+        let exact = exact.or_else(|| free().find(|(_, column)| column.name == short));
         let found = exact.or_else(|| only(&|other| other.to_lowercase() == lower));
         found.or_else(|| only(&|other| self.table_exists && differ_in_punctuation_only(other, short))).map(|(index, _)| index)
     }
 
+    /// Finds the column of an existing table to which an earlier load has given a plain or numbered form of `name`.
+    fn find_renamed(&self, name: &str, names: &[String], taken: &[usize]) -> Option<usize> {
+        if !self.table_exists || !self.has_plain_names && name.len() < NAME_BYTES_MAX {
+            return None;
+        }
+        let base = if self.has_plain_names { names::plain(name) } else { name.to_string() };
+        let position = |number: usize| {
+            let wanted = names::numbered(&base, number).to_lowercase();
+            self.list.iter().position(|column| column.name.to_lowercase() == wanted)
+        };
+        (1..=self.list.len()).map_while(position).find(|index| !taken.contains(index) && !names.contains(&self.list[*index].name))
+    }
+
+    /// Returns the names that the columns have in the table.
+    fn final_names(&self) -> Vec<String> {
+        if self.table_exists {
+            return self.names();
+        }
+        if self.has_plain_names {
+            return names::all_plain(&self.list.iter().map(Column::full_name).collect::<Vec<_>>());
+        }
+        let lower: Vec<String> = self.list.iter().map(|column| column.name.to_lowercase()).collect();
+        let keeps_case = |name: &String| lower.iter().filter(|other| *other == name).count() > 1;
+        self.list.iter().zip(&lower).map(|(column, lower)| if keeps_case(lower) { column.name.clone() } else { lower.clone() }).collect()
+    }
+
     /// Returns the index of the column that a command-line option names, or an error that lists the columns.
     pub(super) fn named(&self, name: &str, option: &str) -> Result<usize> {
-        self.find(name.trim(), &[], &[]).with_context(|| format!("{option} names {name:?}, but the columns are {:?}", self.names()))
+        let plain = if self.has_plain_names { self.final_names().iter().position(|plain| plain == name.trim()) } else { None };
+        let found = plain.or_else(|| self.find(name.trim(), &[], &[]));
+        found.with_context(|| format!("{option} names {name:?}, but the columns are {:?}", self.names()))
     }
 
     /// Maps a file's column `names` to table columns, appending to `indexes` for the names not yet mapped. Adds missing columns if the
@@ -94,15 +135,15 @@ impl Columns {
     /// Returns the table column for one of a file's `names`, ignoring the columns in `taken`. Adds the column if it is missing and the
     /// table is new.
     pub(super) fn resolve_one(&mut self, name: &str, names: &[String], taken: &[usize]) -> Result<usize> {
-        if let Some(index) = self.find(name, names, taken) {
+        if let Some(index) = self.find(name, names, taken).or_else(|| self.find_renamed(name, names, taken)) {
             return Ok(index);
         }
         ensure!(!self.table_exists, "the table has no column for {name:?}; it takes {:?}", self.names());
         ensure!(!name.is_empty(), "a column has an empty name");
         ensure!(self.list.len() < COLUMNS_MAX, "a table has at most {COLUMNS_MAX} columns");
-        let short = truncated(name);
-        ensure!(self.list.iter().all(|other| other.name != short), "two names agree in their first {NAME_BYTES_MAX} bytes: {short:?}");
-        self.list.push(Column { long_name: (short != name).then(|| name.into()), ..Column::new(short.into(), None) });
+        let short = names::distinct(name, |short| self.list.iter().any(|other| other.name == short));
+        let long_name = (short != name).then(|| name.to_string());
+        self.list.push(Column { long_name, ..Column::new(short, None) });
         Ok(self.list.len() - 1)
     }
 
@@ -114,11 +155,8 @@ impl Columns {
             mark: Interpretations::common(profiles(Class::Number).map(|profile| &profile.marks)),
             order: Interpretations::common(profiles(Class::Date).map(|profile| &profile.orders)),
         };
-        let lower: Vec<String> = self.list.iter().map(|column| column.name.to_lowercase()).collect();
-        let (mut targets, mut errors) = (vec![], vec![]);
-        for (column, in_lower) in self.list.iter().zip(&lower) {
-            let keeps_case = self.table_exists || lower.iter().filter(|other| *other == in_lower).count() > 1;
-            let name = if keeps_case { &column.name } else { in_lower };
+        let (final_names, mut targets, mut errors) = (self.final_names(), vec![], vec![]);
+        for (column, name) in self.list.iter().zip(&final_names) {
             match column.decide(name.clone(), args, &common) {
                 Ok(target) => {
                     for loss in losses::of(column, &target) {
@@ -129,7 +167,7 @@ impl Columns {
                             errors.push(format!("column {name:?} {loss}: give --allow-loss {name:?}, or {other}"));
                         }
                     }
-                    notes.extend(column.notes(&target, args).iter().map(|note| format!("column {name:?} {note}")));
+                    notes.extend(column.notes(&target, args, &common).iter().map(|note| format!("column {name:?} {note}")));
                     targets.push(target);
                 }
                 Err(error) => errors.push(format!("column {name:?}: {error}")),
@@ -137,6 +175,9 @@ impl Columns {
         }
         if !errors.is_empty() {
             bail!(errors.join("\n"));
+        }
+        if let Some(name) = final_names.iter().find(|name| !self.table_exists && names::needs_quotes(name)) {
+            notes.push(format!("names such as {} need their quotes in SQL; --plain-names makes it {}", quoted(name), names::plain(name)));
         }
         Ok(targets)
     }
@@ -154,6 +195,10 @@ impl Column {
         Column { name, declared, profile, long_name: None, allows_loss: false, is_in_parquet: false, nanoseconds_in: None }
     }
 
+    fn full_name(&self) -> &str {
+        self.long_name.as_deref().unwrap_or(&self.name)
+    }
+
     fn class(&self) -> Class {
         self.declared.as_ref().map_or_else(|| self.profile.class(), |sql_type| Family::of(sql_type).class())
     }
@@ -162,7 +207,8 @@ impl Column {
         let (mut mark, mut order) = (DecimalMark::Point, DateOrder::Ymd);
         if self.class() == Class::Number {
             let given = args.decimal_mark.map(|mark| mark as usize);
-            mark = DecimalMark::ALL[self.profile.marks.choose(given, common.mark, "--decimal-mark", ["point", "comma"])?];
+            let usual = common.mark.or(self.profile.implied_mark());
+            mark = DecimalMark::ALL[self.profile.marks.choose(given, usual, "--decimal-mark", ["point", "comma"])?];
             self.profile.check_zero_words(mark)?;
         } else if self.class() == Class::Date {
             let given = args.date_order.map(|order| order as usize);
@@ -177,7 +223,7 @@ impl Column {
     }
 
     /// Returns notes for the user about how `quire load` has named, typed or converted this column, where that may be surprising.
-    fn notes(&self, target: &Target, args: &LoadArgs) -> Vec<String> {
+    fn notes(&self, target: &Target, args: &LoadArgs, common: &SharedFormats) -> Vec<String> {
         let (Target { sql_type, conversion, .. }, profile, mut notes) = (target, &self.profile, vec![]);
         if self.declared.is_none() && conversion.family == Family::Text {
             notes.extend(profile.reason_for_text().map(|reason| format!("is text, because {reason}")));
@@ -188,6 +234,10 @@ impl Column {
         if conversion.mark == DecimalMark::Comma && args.decimal_mark.is_none() {
             notes.push("is read with a decimal comma".into());
         }
+        if self.class() == Class::Number && args.decimal_mark.is_none() && common.mark.is_none() {
+            let advice = "if it is a decimal comma, give --decimal-mark comma";
+            notes.extend(profile.marks.undecided().map(|example| format!("is read with a comma between thousands in {example}; {advice}")));
+        }
         let is_named_as_date = snake_case(&self.name).split('_').any(|word| ["date", "day", "at", "datetime", "timestamp"].contains(&word));
         if self.declared.is_none() && is_named_as_date && profile.may_be_serial_dates(conversion.mark) {
             notes.push("has numbers; if they are a spreadsheet's serial dates, format them as dates and export again".into());
@@ -195,8 +245,12 @@ impl Column {
         if conversion.family == Family::Date && losses::has_zone(sql_type) {
             notes.extend(profile.without_zone.iter().map(|example| format!("gets the session's time zone for {example}")));
         }
-        if self.long_name.is_some() {
-            notes.push(format!("has only the first {NAME_BYTES_MAX} bytes of its name"));
+        if let Some(long) = &self.long_name {
+            if self.name != truncated(long) {
+                notes.push(format!("is {long:?}, whose first {NAME_BYTES_MAX} bytes are also those of another name"));
+            } else if !args.plain_names || names::plain(long).len() > NAME_BYTES_MAX {
+                notes.push(format!("has only the first {NAME_BYTES_MAX} bytes of its name"));
+            }
         }
         notes
     }

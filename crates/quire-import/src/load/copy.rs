@@ -1,5 +1,6 @@
-//! The second pass: sends the files in one transaction, and finds the line of a row that the server rejects.
+//! The second pass: sends the files in one transaction, and finds the rows that the server rejects.
 
+use std::cell::RefCell;
 use std::io::Read;
 use std::ops::Range;
 use std::pin::pin;
@@ -15,24 +16,42 @@ use tokio_postgres::error::{DbError, Severity, SqlState};
 use super::parquet_file::{self, ParquetFile};
 use super::plan::{Input, Plan};
 use super::progress::Progress;
+use super::rejects::{self, BadRow, Refusal, Rejects};
+use super::sequences;
 use super::text_file::TextFile;
+use super::value::Row;
 use crate::connect::explained;
 
 /// The size of one COPY message: large enough that the overhead per message is negligible, small enough that the server works while the
 /// file is read.
 const CHUNK_BYTES: usize = 1 << 20;
+/// The size of the rows that are held in memory with `--rejects`, to be sent again in parts if the server refuses one.
+const SIFTED_BYTES: usize = 16 << 20;
 
 /// Loads all input files into the target table in one transaction and returns the number of rows. After an error the transaction ends when
 /// the connection closes.
 pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<u64> {
     let loader = Loader { client, plan, progress };
     loader.begin("loading")?;
-    let mut rows = 0;
-    for input in &plan.inputs {
-        rows += loader.send(input).map_err(|error| loader.located(error, Some(input)).context("nothing was loaded"))?;
+    let (mut rows, mut notes) = (0, vec![]);
+    if let Some(path) = plan.rejects {
+        rows = loader.send_good_rows(Rejects::create(path)?, &mut notes).context("nothing was loaded")?;
+    } else {
+        for input in &plan.inputs {
+            rows += loader.send(input).map_err(|error| loader.located(error, Some(input)).context("nothing was loaded"))?;
+        }
     }
     match wait(client.batch_execute("COMMIT")) {
-        Ok(()) => Ok(rows),
+        Ok(()) => {
+            if rows > 0 {
+                notes.extend(sequences::advance(client, plan));
+            }
+            progress.clear();
+            for note in notes {
+                eprintln!("note: {note}");
+            }
+            Ok(rows)
+        }
         Err(error) if error.as_db_error().is_some_and(proves_rollback) => {
             Err(loader.located(error.into(), None).context("nothing was loaded"))
         }
@@ -82,6 +101,15 @@ fn found(input: &Input, line: u64, error: &DbError) -> anyhow::Error {
     anyhow!(RejectedRow(format!("{}: {unit} {line}{column}: {}", input.source.name, described(error))))
 }
 
+/// Consecutive rows of a text file, in a load that sets bad rows aside.
+#[derive(Default)]
+struct Chunk {
+    /// Each row's line, its text in the file, and its text for COPY.
+    rows: Vec<(u64, String, String)>,
+    bad: Vec<BadRow>,
+    bytes: usize,
+}
+
 struct Loader<'a> {
     client: &'a Client,
     plan: &'a Plan<'a>,
@@ -122,16 +150,106 @@ impl Loader<'_> {
         })
     }
 
+    /// Sends all files, and sets their bad rows aside. Returns the number of rows that were loaded.
+    fn send_good_rows(&self, mut rejects: Rejects, notes: &mut Vec<String>) -> Result<u64> {
+        // A constraint that is checked only at the commit would refuse all rows.
+        self.execute("SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT attempt")?;
+        let mut rows = 0;
+        for input in &self.plan.inputs {
+            let sent = match &input.text {
+                Some(text) => self.sift_text(input, text, &mut rejects),
+                None => self.sift_parquet(input, &mut rejects),
+            };
+            rows += sent.with_context(|| input.source.name.clone())?;
+        }
+        let sql = "SELECT 1 FROM pg_catalog.pg_constraint WHERE conrelid = to_regclass($1::text) AND confrelid = conrelid LIMIT 1";
+        if rejects.count > 0 && wait(self.client.query_opt(sql, &[&self.plan.table])).map_err(explained)?.is_some() {
+            notes.push("the table refers to itself, so a row may be set aside only because it refers to a later row: load it again".into());
+        }
+        notes.push(rejects.finish()?);
+        Ok(rows)
+    }
+
+    /// Ends an attempt to send rows: keeps them and adds their number to `loaded`, or takes them back if the server has refused one.
+    fn settle(&self, sent: Result<u64>, loaded: &mut u64) -> Result<Option<Refusal>> {
+        let failure = match sent {
+            Ok(rows) => {
+                *loaded += rows;
+                return self.execute("RELEASE attempt; SAVEPOINT attempt").map(|()| None);
+            }
+            Err(failure) => failure,
+        };
+        let Some(error) = refusal(&failure).filter(|error| is_about_a_row(error)) else {
+            return Err(failure.downcast().map_or_else(|other| other, explained));
+        };
+        self.execute("ROLLBACK TO attempt")?;
+        let context = row_in_context(error);
+        let column = context.and_then(|(_, column)| column.strip_prefix(", ")).map(|column| format!("{column}: ")).unwrap_or_default();
+        let position = context.and_then(|(row, _)| (row as usize).checked_sub(1));
+        Ok(Some(Refusal { error: format!("{column}{}", described(error)), position }))
+    }
+
+    fn sift_text(&self, input: &Input, text: &TextFile, rejects: &mut Rejects) -> Result<u64> {
+        let mut loaded = 0;
+        let mut flush = |Chunk { rows, mut bad, .. }: Chunk| -> Result<()> {
+            let refused = rejects::sift(rows.len(), &mut |range| {
+                let data: String = rows[range].iter().map(|(_, _, data)| data.as_str()).collect();
+                self.settle(self.copy(input, |send| send(data.into())), &mut loaded)
+            })?;
+            bad.extend(refused.into_iter().map(|(at, error)| BadRow { line: rows[at].0, error, text: rows[at].1.clone() }));
+            rejects.add(&input.source.name, bad)
+        };
+        let mut chunk = Chunk::default();
+        // Both of the reader's callbacks add to the chunk.
+        let add = RefCell::new(|line: u64, text: &str, data: Result<String>| -> Result<()> {
+            chunk.bytes += text.len() + data.as_ref().map_or(0, String::len) + size_of::<BadRow>();
+            match data {
+                Ok(data) => chunk.rows.push((line, text.to_string(), data)),
+                Err(error) => chunk.bad.push(BadRow { line, error: format!("{error:#}"), text: text.to_string() }),
+            }
+            if chunk.bytes >= SIFTED_BYTES { flush(std::mem::take(&mut chunk)) } else { Ok(()) }
+        });
+        let mut each = |row: Row, text: &str| {
+            let mut data = String::new();
+            let written = self.plan.write_row(input, &row, &mut data);
+            (*add.borrow_mut())(row.line, text, written.map(|()| data))
+        };
+        text.read(&input.source, self.progress, &mut each, &mut |line, text, error| (*add.borrow_mut())(line, text, Err(error)))?;
+        flush(chunk)?;
+        Ok(loaded)
+    }
+
+    /// Sends a Parquet file as it is, and in parts only if the server refuses one of its rows.
+    fn sift_parquet(&self, input: &Input, rejects: &mut Rejects) -> Result<u64> {
+        let (mut loaded, mut first) = (0, 1);
+        let Some(whole) = self.settle(self.send(input), &mut loaded)? else { return Ok(loaded) };
+        let batches = rejects::exact_batches(ParquetFile::open(self.plan.parquet(input)?)?).context(whole.error)?;
+        for batch in batches {
+            let (batch, mut bad) = (batch?, vec![]);
+            let refused = rejects::sift(batch.num_rows(), &mut |range| {
+                let data = parquet_file::encode(&batch.slice(range.start, range.len()))?;
+                self.settle(self.copy(input, |send| send(data)), &mut loaded)
+            })?;
+            for (at, error) in refused {
+                bad.push(BadRow { line: first + at as u64, error, text: rejects::batch_text(&batch, at)? });
+            }
+            rejects.add(&input.source.name, bad)?;
+            first += batch.num_rows() as u64;
+        }
+        Ok(loaded)
+    }
+
     /// Reads a text file and calls `each` with chunks of rows in COPY's text format, and with the rows' line numbers in the file.
     fn chunks(&self, input: &Input, text: &TextFile, each: &mut dyn FnMut(String, Vec<u64>) -> Result<()>) -> Result<()> {
         let (mut chunk, mut lines) = (String::new(), vec![]);
-        text.read(&input.source, self.progress, &mut |row| {
+        let mut add = |row: Row, _: &str| -> Result<()> {
             if chunk.len() >= CHUNK_BYTES {
                 each(std::mem::take(&mut chunk), std::mem::take(&mut lines))?;
             }
             lines.push(row.line);
             self.plan.write_row(input, &row, &mut chunk)
-        })?;
+        };
+        text.read(&input.source, self.progress, &mut add, &mut |_, _, error| Err(error))?;
         each(chunk, lines)
     }
 
@@ -139,7 +257,7 @@ impl Loader<'_> {
     fn located(&self, error: anyhow::Error, input: Option<&Input>) -> anyhow::Error {
         let searched = refusal(&error).map_or(Ok(()), |refusal| match (input, row_in_context(refusal)) {
             (Some(input), Some((row, _))) => self.count_to(input, row, refusal),
-            _ if is_about_a_row(refusal) => self.replay(refusal),
+            _ if is_about_a_row(refusal) && self.plan.rejects.is_none() => self.replay(refusal),
             _ => Ok(()),
         });
         self.progress.clear();
@@ -157,10 +275,11 @@ impl Loader<'_> {
         let Some(text) = &input.text else { return Err(found(input, wanted, error)) };
         self.progress.begin("searching", input.source.bytes);
         let mut count = 0;
-        text.read(&input.source, self.progress, &mut |row| {
+        let mut each = |row: Row, _: &str| {
             count += 1;
             if count == wanted { Err(found(input, row.line, error)) } else { Ok(()) }
-        })?;
+        };
+        text.read(&input.source, self.progress, &mut each, &mut |_, _, error| Err(error))?;
         Ok(())
     }
 

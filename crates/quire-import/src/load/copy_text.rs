@@ -123,8 +123,12 @@ impl Conversion {
             None => {
                 // The server accepts more formats, such as zone names. Send only values whose date order it need not guess.
                 let begins_with_year = text.len() >= 8 && text.get(..4).is_some_and(are_digits);
-                ensure!(begins_with_year || text.ends_with("infinity"), "{} is not a date", excerpt(text));
-                escape(text, out);
+                if begins_with_year || text.ends_with("infinity") {
+                    escape(text, out);
+                } else {
+                    let (local, zone) = dates::with_names(text).with_context(|| format!("{} is not a date", excerpt(text)))?;
+                    write!(out, "{local} {zone}")?;
+                }
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Reads dates and times as people write them: `2024-01-31`, `31.01.2024 18:00`, `Jan 31, 2024 6:00 PM`.
 
-use chrono::{Month, NaiveDate, NaiveTime};
+use chrono::{Month, NaiveDate, NaiveDateTime, NaiveTime, Weekday};
 use clap::ValueEnum;
 
 use super::numbers::are_digits;
@@ -81,6 +81,22 @@ impl<'a> Timestamp<'a> {
         let day = ["st", "nd", "rd", "th"].iter().find_map(|suffix| day.strip_suffix(suffix)).unwrap_or(day);
         NaiveDate::from_ymd_opt(year, month, small_number(day)?)
     }
+}
+
+/// Parses a timestamp with a zone that may have the name of a weekday or of the zone, such as `Wed, 31 Jan 2024 10:00:00 +0000` or
+/// `2024-01-31 10:00 EST`. Returns the local time and the zone, unless the date depends on a date order or a century.
+pub(super) fn with_names(text: &str) -> Option<(NaiveDateTime, &str)> {
+    let text = text.split_once(", ").filter(|(day, _)| day.parse::<Weekday>().is_ok()).map_or(text, |(_, rest)| rest);
+    let (local, zone) = text.rsplit_once(' ')?;
+    let is_abbreviation = (3..=5).contains(&zone.len()) && zone.bytes().all(|byte| byte.is_ascii_uppercase());
+    let is_place = zone.contains('/') && zone.bytes().all(|byte| byte.is_ascii_alphabetic() || b"/_-".contains(&byte));
+    if zone.is_empty() || !(is_abbreviation || is_place || is_zone(zone)) {
+        return None;
+    }
+    let timestamp = Timestamp::parse(local).filter(|timestamp| timestamp.zone.is_empty() && !timestamp.has_short_year())?;
+    let mut dates = DateOrder::ALL.into_iter().filter_map(|order| timestamp.date(order));
+    let (date, time) = (dates.next()?, timestamp.time?);
+    dates.all(|other| other == date).then_some((date.and_time(time), zone))
 }
 
 /// Parses a time of day without a date. Rejects `3:45`, which could also be a duration or a score.

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
 
+use super::args::Escape;
 use super::lines::{Lines, ROW_BYTES_MAX};
 use super::value::{COLUMNS_MAX, Cell, excerpt};
 
@@ -13,6 +14,7 @@ use super::value::{COLUMNS_MAX, Cell, excerpt};
 pub(super) struct Dialect {
     pub(super) separator: Option<u8>,
     pub(super) has_quotes: bool,
+    pub(super) escape: Escape,
     /// Whether spaces after a separator are padding rather than part of the field.
     pub(super) is_padded: bool,
 }
@@ -23,6 +25,8 @@ pub(super) struct Record {
     pub(super) line: u64,
     /// The line on which the record ends.
     pub(super) last_line: u64,
+    /// The record as the file has it, with its line ends.
+    pub(super) raw: String,
     text: String,
     /// Each field's byte range in `text`, and whether the field was quoted.
     fields: Vec<(Range<usize>, bool)>,
@@ -94,10 +98,12 @@ impl Record {
 
     /// Reads the next record of the file into `self`. Returns false at the end of the file.
     pub(super) fn read(&mut self, lines: &mut Lines, dialect: Dialect) -> Result<bool> {
+        self.raw.clear();
         self.text.clear();
         self.fields.clear();
         let Some((line, mut rest)) = lines.next_text()? else { return Ok(false) };
         (self.line, self.last_line) = (line, line);
+        self.raw.push_str(rest);
         let is_padding = |c: char| c == ' ' && dialect.separator != Some(b' ');
         let unclosed = || format!("line {line}: a quote is not closed; if quotes are ordinary characters here, give --no-quotes");
         loop {
@@ -106,11 +112,12 @@ impl Record {
             if is_quoted {
                 rest = &unpadded[1..];
                 rest = loop {
-                    if let Some(after) = self.push_quoted(rest) {
+                    if let Some(after) = self.push_quoted(rest, dialect.escape) {
                         break after;
                     }
                     ensure!(self.text.len() <= ROW_BYTES_MAX, unclosed());
                     (self.last_line, rest) = lines.next_text()?.with_context(unclosed)?;
+                    self.raw.push_str(rest);
                 };
             } else if dialect.is_padded {
                 rest = unpadded;
@@ -118,7 +125,7 @@ impl Record {
             let end = rest.bytes().position(|byte| Some(byte) == dialect.separator);
             let field = end.map_or_else(|| rest.trim_end_matches(['\r', '\n']), |end| &rest[..end]);
             if is_quoted {
-                let advice = "write a quote inside quotes as \"\", or give --no-quotes";
+                let advice = "write a quote inside quotes as \"\", or give --escape or --no-quotes";
                 ensure!(field.trim().is_empty(), "line {line}: {} follows a closing quote; {advice}", excerpt(field));
             } else {
                 self.text.push_str(field);
@@ -132,7 +139,19 @@ impl Record {
 
     /// Appends a quoted field's text up to the closing quote. Returns the rest of the line after the quote, or `None` if the field
     /// continues on the next line.
-    fn push_quoted<'a>(&mut self, mut rest: &'a str) -> Option<&'a str> {
+    fn push_quoted<'a>(&mut self, mut rest: &'a str, escape: Escape) -> Option<&'a str> {
+        while escape == Escape::Backslash
+            && let Some(at) = rest.find(['"', '\\'])
+        {
+            self.text.push_str(&rest[..at]);
+            let (kept, length) = match rest.as_bytes()[at..] {
+                [b'"', ..] => return Some(&rest[at + 1..]),
+                [_, escaped @ (b'"' | b'\\'), ..] => (char::from(escaped), 2),
+                _ => ('\\', 1),
+            };
+            self.text.push(kept);
+            rest = &rest[at + length..];
+        }
         while let Some((before, after)) = rest.split_once('"') {
             self.text.push_str(before);
             let Some(after) = after.strip_prefix('"') else { return Some(after) };

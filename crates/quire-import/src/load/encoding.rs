@@ -15,6 +15,8 @@ use super::value::excerpt;
 /// The maximum amount of non-UTF-8 text that is fed to the encoding detector. The detector is slow, and more text would not change its
 /// result.
 const EVIDENCE_BYTES_MAX: usize = 256 << 10;
+/// The length from which a line is checked in parts. A JSON array may be one line of any length.
+const PART_BYTES_MIN: usize = 4 << 20;
 /// The minimum number of non-ASCII bytes to trust a detected non-Latin encoding. With fewer, the detector confuses scripts.
 const SCRIPT_BYTES_MIN: usize = 6;
 
@@ -33,7 +35,7 @@ pub(super) fn detect(
     let mut lines = Lines::new(source.open(progress)?, UTF_8);
     // `evidence` collects lines that are not UTF-8, and `numbers` their line numbers.
     let (mut evidence, mut numbers, mut valid, mut invalid) = (vec![], vec![], 0_u64, 0_u64);
-    while let Some(line) = lines.next_bytes()? {
+    while let Some(line) = lines.next_part(PART_BYTES_MIN)? {
         if str::from_utf8(line).is_ok() {
             valid += u64::from(!line.is_ascii());
             continue;

@@ -2,12 +2,13 @@
 //! that decides.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::args::{Header, LoadArgs};
-use super::columns::snake_case;
 use super::delimited::Record;
+use super::names::snake_case;
 use super::numbers::are_digits;
 use super::sample::Sample;
 use super::value::{Class, is_missing, is_typed};
@@ -15,6 +16,27 @@ use super::value::{Class, is_missing, is_typed};
 /// Words that are common in headers and rare in data. They identify the header when all columns are text, so that types do not help.
 const HEADER_WORDS: &[&str] =
     &["id", "name", "key", "value", "code", "type", "title", "text", "label", "description", "email", "url", "city", "country", "category"];
+/// The header words that do not end ordinary values either, as `City` does in `Kansas City`.
+const SURE_WORDS: &[&str] = &["id", "name", "description", "email", "url", "category"];
+
+/// Whether the first record is a header that has no name for the first column, as R writes it above row names.
+pub(super) fn is_one_name_short(sample: &Sample, args: &LoadArgs) -> bool {
+    let [header, below @ ..] = &sample.records[..] else { return false };
+    let rows: Vec<&Record> = below.iter().filter(|row| row.width() == header.width() + 1).collect();
+    let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return false };
+    let has_row_names = rows.iter().map(|row| row.field(0)).filter(|name| !name.is_empty()).collect::<HashSet<_>>().len() == rows.len();
+    let has_last_column = rows.iter().any(|row| !row.field(header.width()).is_empty());
+    let is_second_header = first.trimmed().zip(last.trimmed()).any(|(a, b)| !is_missing(a) && !is_typed(a) && is_typed(b));
+    // A single name could be a title, or stand above numbers with decimal commas. A single row could just be too long.
+    let is_clear = match header.width() {
+        1 => header.has_quotes() && first.has_quotes() && first.trimmed().any(is_typed),
+        _ => header.has_quotes() && first.has_quotes() || rows.len() > 1,
+    };
+    let has_names = args.header == Some(Header::Yes) || !header.trimmed().any(is_typed) && !is_second_header;
+    let is_allowed = args.header != Some(Header::No) && args.header_lines.is_none_or(|lines| lines == 1);
+    let fits_most = first.line == below[0].line && rows.len() * 2 >= below.len() && header.filled() == header.width();
+    is_allowed && has_names && is_clear && fits_most && has_row_names && has_last_column
+}
 
 /// Returns the index of the header among the sample's records, or `None` if there is no header. `table` has the column names of an existing
 /// table.
@@ -41,7 +63,7 @@ pub(super) fn find(sample: &Sample, args: &LoadArgs, table: &[String]) -> Result
         "line {line} ({text}) has {fields} fields, but most lines have {}: correct the file, or give --skip or --separator",
         sample.width
     );
-    let last = records.last().context("the file is empty")?;
+    let last = records.iter().rfind(|record| sample.fits(record)).context("the file is empty")?;
     let is_row = top == 0 && has_types_of(first, last) && !has_header_word(first) && !could_name_columns(first, rows);
     ensure!(is_row, header_or_row(&records[0]));
     Ok(None)
@@ -82,10 +104,20 @@ fn has_header_word(record: &Record) -> bool {
     record.trimmed().any(|field| HEADER_WORDS.contains(&field.to_lowercase().rsplit('_').next().unwrap_or_default()))
 }
 
+/// Whether a record has names of several words, such as `First Name`, whose last words are header words that end no value below them.
+fn has_header_phrases(first: &Record, rows: &[Record]) -> bool {
+    let last_word = |field: &str| field.rsplit(' ').next().unwrap_or_default().to_lowercase();
+    let words = first.trimmed().map(last_word).enumerate().filter(|(_, word)| HEADER_WORDS.contains(&word.as_str()));
+    let words: HashSet<String> =
+        words.filter(|(at, word)| !rows.iter().any(|row| last_word(row.field(*at)) == *word)).map(|(_, word)| word).collect();
+    words.len() > 1 || words.iter().any(|word| SURE_WORDS.contains(&word.as_str()))
+}
+
 fn is_header_by_words(first: &Record, rows: &[Record]) -> bool {
     let are_identifiers = |record: &Record| record.trimmed().all(|field| field == snake_case(field));
     let stands_out = are_identifiers(first) && !rows.iter().any(are_identifiers);
-    (has_header_word(first) || stands_out) && !(0..first.width()).any(|at| recurs(first, at, rows)) && !first.trimmed().any(is_typed)
+    let has_words = has_header_word(first) || has_header_phrases(first, rows);
+    (has_words || stands_out) && !(0..first.width()).any(|at| recurs(first, at, rows)) && !first.trimmed().any(is_typed)
 }
 
 /// Whether the record's field at `at` also occurs in the same column of `rows`.

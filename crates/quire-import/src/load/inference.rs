@@ -48,6 +48,8 @@ pub(super) struct Interpretations<const N: usize> {
     refuted_by: [Option<String>; N],
     /// The first value that two candidate decimal marks or date orders parse to different results.
     ambiguous: Option<String>,
+    /// Whether the first two candidates parse some value to different results. They agree on `21-SEP-05`, which only the third doubts.
+    first_two_differ: bool,
     /// The date separators seen in values whose date order is ambiguous. `proven` has those seen in values that distinguish the first two
     /// date orders.
     doubted: Spellings,
@@ -59,7 +61,7 @@ pub(super) type Spellings = u8;
 
 impl<const N: usize> Default for Interpretations<N> {
     fn default() -> Self {
-        Interpretations { refuted_by: [const { None }; N], ambiguous: None, doubted: 0, proven: 0 }
+        Interpretations { refuted_by: [const { None }; N], ambiguous: None, first_two_differ: false, doubted: 0, proven: 0 }
     }
 }
 
@@ -68,6 +70,7 @@ impl<const N: usize> Interpretations<N> {
     /// the value.
     fn observe<T: PartialEq>(&mut self, values: &[Option<T>; N], spelling: Spellings, example: &impl Fn() -> String) -> bool {
         let Some(first) = values.iter().flatten().next() else { return false };
+        self.first_two_differ |= values[0] != values[1];
         if values[..2].iter().any(Option::is_none) {
             self.proven |= spelling;
         }
@@ -86,6 +89,11 @@ impl<const N: usize> Interpretations<N> {
 
     fn possible(&self) -> Vec<usize> {
         (0..N).filter(|reading| self.refuted_by[*reading].is_none()).collect()
+    }
+
+    /// Returns a value that the candidates parse differently, if no value refutes any of them.
+    pub(super) fn undecided(&self) -> Option<&String> {
+        self.ambiguous.as_ref().filter(|_| self.possible().len() == N)
     }
 
     /// Returns the index of the decimal mark or date order that all unambiguous columns agree on, if any, with the date separators for
@@ -110,6 +118,7 @@ impl<const N: usize> Interpretations<N> {
                 bail!("{} follow different conventions: correct them, or load the column as text", Vec::from_iter(examples).join(" and "))
             }
             ([first, ..], None, _) => Ok(*first),
+            ([0, 1], ..) if !self.first_two_differ => Ok(0),
             ([only], ..) if self.doubted & !self.proven == 0 => Ok(*only),
             (_, _, Some((common, proven))) if possible.contains(&common) && self.doubted & !proven == 0 => Ok(common),
             ([only], ..) => bail!(
@@ -191,6 +200,12 @@ pub(super) struct Profile {
     has_plain_number: bool,
     /// Whether some text value in the column is anything other than a number with a unit.
     has_words: bool,
+    /// Whether some number with a comma or a point comes from elsewhere than a field of a comma-separated file.
+    may_have_decimal_comma: bool,
+    /// Whether some text value is a word for false, whether some is a word for true, and whether some is neither.
+    has_truth_words: [bool; 3],
+    /// Whether some text value is anything other than a time with the name of a zone or of a weekday.
+    has_other_than_times: bool,
     has_time: bool,
     pub(super) after_midnight: Option<String>,
     pub(super) with_zone: Option<String>,
@@ -236,7 +251,7 @@ impl Profile {
         match class {
             Class::Number => self.has_plain_number = self.has_plain_number || !numbers::has_sign_of_code(text),
             Class::Time => self.observe_time(dates::time(text), &example),
-            Class::Text => self.observe_other_time(text, &example),
+            Class::Text => self.observe_text(text, &example),
             Class::Nested if self.repeated_key.is_none() && json_lines::repeats_key(text) => self.repeated_key = Some(example()),
             _ => {}
         }
@@ -271,6 +286,8 @@ impl Profile {
                 }
             }
         }
+        let is_in_csv = origin.implies_decimal_point && matches!((cell, origin.position), (Cell::Field(_), Position::Line(_)));
+        self.may_have_decimal_comma |= !is_in_csv && with_point != with_comma;
         self.marks.observe(&numbers, 1, example)
     }
 
@@ -303,9 +320,16 @@ impl Profile {
         }
     }
 
-    /// Records the time and zone of a timestamp in a format that only the server parses, such as `2024-01-31 10:00 EST`.
-    fn observe_other_time(&mut self, text: &str, example: &impl Fn() -> String) {
-        if text.starts_with(|c: char| c.is_ascii_digit())
+    /// Records whether a text could be loaded as a boolean or a timestamp. Also records the time and zone of a timestamp in a format that
+    /// is not inferred, such as `2024-01-31 10:00 EST`.
+    fn observe_text(&mut self, text: &str, example: &impl Fn() -> String) {
+        if !self.has_truth_words[2] {
+            let truth = [["no", "n", "f", "off"], ["yes", "y", "t", "on"]].iter().position(|words| is_one_of(text, words));
+            self.has_truth_words[truth.unwrap_or(2)] = true;
+        }
+        let is_time = text.contains(':') && dates::with_names(text).is_some();
+        self.has_other_than_times |= !is_time;
+        if (is_time || text.starts_with(|c: char| c.is_ascii_digit()))
             && let Some((_, after_hour)) = text.split_once(':')
         {
             self.after_midnight.get_or_insert_with(example);
@@ -319,6 +343,12 @@ impl Profile {
     fn code(&self) -> Option<String> {
         let signed = self.example_of(Class::Number).filter(|_| !self.has_plain_number);
         self.code.clone().or_else(|| signed.map(|example| format!("{example} looks like a code, and so do all other numbers")))
+    }
+
+    /// Returns the decimal point, in the form of [`Interpretations::common`], if the column's doubtful numbers are all in comma-separated
+    /// files. Programs that write decimal commas use another separator.
+    pub(super) fn implied_mark(&self) -> Option<(usize, Spellings)> {
+        (!self.may_have_decimal_comma).then_some((DecimalMark::Point as usize, 1))
     }
 
     pub(super) fn example_of(&self, class: Class) -> Option<&String> {
@@ -383,6 +413,13 @@ impl Profile {
     pub(super) fn reason_for_text(&self) -> Option<String> {
         let (most, (_, usual)) = self.classes.iter().max_by_key(|(_, (count, _))| count)?;
         if *most == Class::Text {
+            let has_only = |other: Class| self.classes.keys().all(|class| [Class::Text, other].contains(class));
+            if self.has_truth_words == [true, true, false] && has_only(Class::Boolean) {
+                return Some(format!("{usual} is not true or false; --type COLUMN=boolean converts it"));
+            }
+            if !self.has_other_than_times && has_only(Class::Date) {
+                return Some(format!("{usual} names a zone or a weekday; --type COLUMN=timestamptz converts it"));
+            }
             return (!self.has_words).then(|| format!("{usual} has a unit"));
         }
         let Some((_, (_, exception))) = self.classes.iter().find(|(class, _)| *class != most) else { return self.code() };

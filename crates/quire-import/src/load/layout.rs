@@ -1,4 +1,4 @@
-//! Detects the separator, the header and the titles of a delimited file from its first records. The passes over the whole file then require
+//! Detects the header and the titles of a delimited file from its first records. The passes over the whole file then require
 //! every record to match this layout.
 
 use anyhow::{Context, Result, ensure};
@@ -6,8 +6,9 @@ use anyhow::{Context, Result, ensure};
 use super::args::LoadArgs;
 use super::delimited::{Dialect, Record};
 use super::folders::Folder;
-use super::lines::Lines;
-use super::{header, sample};
+use super::footer::FirstColumn;
+use super::header;
+use super::sample::Sample;
 
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
@@ -18,19 +19,21 @@ pub(super) struct Layout {
     pub(super) names: Vec<String>,
     /// Whether lines end with a separator. The field after it is a column only if some row has a value there.
     pub(super) has_trailing_separator: bool,
+    pub(super) first_column: FirstColumn,
 }
 
 impl Layout {
     /// Detects the layout of a delimited file from its first records. `table` has the column names if the table exists.
     pub(super) fn detect(
-        open: &dyn Fn() -> Result<Lines>,
+        sample: &Sample,
         args: &LoadArgs,
         table: &[String],
         folders: &[Folder],
         notes: &mut Vec<String>,
     ) -> Result<Layout> {
-        let sample = sample::best(open, args)?;
-        let header = header::find(&sample, args, table)?;
+        let found = header::find(sample, args, table);
+        let has_row_names = matches!(found, Ok(Some(0)) | Err(_)) && header::is_one_name_short(sample, args);
+        let header = if has_row_names { Some(0) } else { found? };
         let records = &sample.records[header.unwrap_or(0)..];
         let (first, header_records) = (&records[0], header.map_or(0, |_| usize::from(args.header_lines.unwrap_or(1))));
         let (header_lines, rows) = records.split_at_checked(header_records).context("--header-lines goes beyond the header")?;
@@ -41,8 +44,18 @@ impl Layout {
             notes.push(format!("line {} is read as a row; if it is the header, give --header yes", first.line));
         }
         let widest = header_lines.iter().max_by_key(|line| line.width()).unwrap_or(first);
-        let width = if sample.fits(widest) { sample.width } else { widest.width() };
+        let width = if has_row_names {
+            first.width() + 1
+        } else if sample.fits(widest) {
+            sample.width
+        } else {
+            widest.width()
+        };
         let mut given = if header.is_some() { joined_names(header_lines, width) } else { table.to_vec() };
+        if has_row_names {
+            given.insert(0, "row_name".into());
+            notes.push(format!("the header in line {} is one name short, so the first column is named row_name", first.line));
+        }
         if header.is_none() && width < table.len() {
             given.retain(|name| !folders.iter().any(|folder| folder.is_named(name)));
         }
@@ -63,7 +76,8 @@ impl Layout {
         let unpadded = rows.iter().filter(|row| row.paddings().any(|is_padded| !is_padded)).count();
         let is_padded = first.is_padded() && if header.is_some() { unpadded * 2 < rows.len() } else { rows.iter().all(Record::is_padded) };
         let dialect = Dialect { is_padded, ..sample.dialect };
-        Ok(Layout { dialect, skip: first.line - 1, header_records, names, has_trailing_separator })
+        let first_column = FirstColumn::of(rows, width);
+        Ok(Layout { dialect, skip: first.line - 1, header_records, names, has_trailing_separator, first_column })
     }
 }
 

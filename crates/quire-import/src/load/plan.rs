@@ -1,13 +1,16 @@
 //! The first pass: reads all files and decides the table, before anything is sent.
 
-use anyhow::{Context, Result, ensure};
+use std::path::Path;
 
-use super::args::LoadArgs;
+use anyhow::{Context, Result, bail, ensure};
+
+use super::args::{Escape, LoadArgs};
 use super::columns::{Column, Columns, Target};
 use super::folders::Folder;
 use super::parquet_constants;
 use super::parquet_file::ParquetFile;
 use super::progress::Progress;
+use super::rejects;
 use super::source::{Extent, Source};
 use super::survey::survey;
 use super::text_file::TextFile;
@@ -23,6 +26,8 @@ pub(super) struct Plan<'a> {
     pub(super) inputs: Vec<Input<'a>>,
     /// Notes for the user about the decisions that `quire load` has made for the files and columns.
     pub(super) notes: Vec<String>,
+    /// The file in which bad rows are set aside.
+    pub(super) rejects: Option<&'a Path>,
     targets: Vec<Target>,
 }
 
@@ -56,7 +61,11 @@ impl<'a> Plan<'a> {
         args: &'a LoadArgs,
         progress: &Progress,
     ) -> Result<Self> {
-        let mut columns = Columns { table_exists: existing.is_some(), list: existing.unwrap_or_default() };
+        if let Some(path) = &args.rejects {
+            rejects::check_path(path, &sources)?;
+        }
+        let mut columns =
+            Columns { table_exists: existing.is_some(), has_plain_names: args.plain_names, list: existing.unwrap_or_default() };
         ensure!(
             !columns.table_exists || args.primary_key.is_empty() && args.types.is_empty(),
             "the table {table} exists, and --primary-key and --type apply only to a new table"
@@ -72,6 +81,7 @@ impl<'a> Plan<'a> {
             notes.extend(of_file.iter().map(|note| format!("{name}: {note}")));
             inputs.push(input);
         }
+        check_escapes(&inputs)?;
         for (index, column) in columns.list.iter().enumerate() {
             let lacking = inputs.iter().find(|input| !input.indexes.contains(&index) && !input.has_folder_for(index));
             notes.extend(lacking.map(|input| format!("{} has no column {:?}, which gets its default", input.source.name, column.name)));
@@ -91,7 +101,7 @@ impl<'a> Plan<'a> {
         let key = args.primary_key.iter().map(|name| columns.named(name, "--primary-key")).collect::<Result<Vec<_>>>()?;
         let targets = columns.decide(args, &mut notes)?;
         let create = (!columns.table_exists).then(|| create_table(&table, &targets, &key));
-        Ok(Plan { table, create, inputs, notes, targets })
+        Ok(Plan { table, create, inputs, notes, rejects: args.rejects.as_deref(), targets })
     }
 
     /// Makes the load convert lists of numbers for vector columns. This is right only in a database with the extension `vector`, because a
@@ -100,6 +110,11 @@ impl<'a> Plan<'a> {
         for target in &mut self.targets {
             target.conversion.vectors = VectorFormat::of(&target.sql_type);
         }
+    }
+
+    /// Whether some file has values for the table's column of this name.
+    pub(super) fn fills(&self, column: &str) -> bool {
+        self.inputs.iter().flat_map(Input::all_indexes).any(|index| self.targets[index].name == column)
     }
 
     pub(super) fn copy_statement(&self, input: &Input) -> String {
@@ -136,6 +151,17 @@ impl<'a> Plan<'a> {
         out.push('\n');
         Ok(())
     }
+}
+
+/// Fails if one file escapes with backslashes, and another has backslashes that were not taken as escapes. The parts of one export are
+/// written alike, but only some may prove how.
+fn check_escapes(inputs: &[Input]) -> Result<()> {
+    let with = |escape: Escape| inputs.iter().find(|input| input.text.as_ref().is_some_and(|text| text.guessed_escape == Some(escape)));
+    if let (Some(proven), Some(other)) = (with(Escape::Backslash), with(Escape::Quote)) {
+        let (proven, other) = (&proven.source.name, &other.source.name);
+        bail!("backslashes are escapes in {proven}, but may be text in {other}: give --escape backslash, or load the files apart");
+    }
+    Ok(())
 }
 
 fn create_table(table: &str, targets: &[Target], key: &[usize]) -> String {

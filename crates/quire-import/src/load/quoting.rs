@@ -1,11 +1,64 @@
-//! Detects when it is ambiguous whether the double quotes in a delimited file enclose fields or are ordinary characters.
+//! Detects how a delimited file escapes double quotes, and when it is ambiguous whether they enclose fields or are ordinary characters.
 
-use anyhow::{Result, bail, ensure};
+use std::io::{BufRead, BufReader, Read};
 
+use anyhow::{Context, Result, bail, ensure};
+
+use super::args::{Escape, LoadArgs};
 use super::delimited::Record;
+use super::lines::Lines;
+use super::sample::{self, Sample};
 use super::value::is_typed;
 
 const ADVICE: &str = "give --quotes if quotes enclose fields, or --no-quotes if they are ordinary characters";
+
+/// Whether a file has a backslash before a quote or a backslash, so that its values may depend on the escape.
+pub(super) fn has_escapes(bytes: Box<dyn Read>, mut lines: Lines) -> Result<bool> {
+    // Most files have no backslash at all, which shows without decoding them or splitting them into lines.
+    let mut bytes = BufReader::new(bytes);
+    loop {
+        let buffer = bytes.fill_buf().context("the file is damaged or cut short")?;
+        let length = buffer.len();
+        if length == 0 {
+            return Ok(false);
+        } else if buffer.contains(&b'\\') {
+            break;
+        }
+        bytes.consume(length);
+    }
+    while let Some(line) = lines.next_bytes()? {
+        if line.contains(&b'\\') && line.windows(2).any(|pair| matches!(pair, [b'\\', b'"' | b'\\'])) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the file's sample with the escape that fits the whole file. Quotes are doubled, unless backslashes leave fewer bad records.
+pub(super) fn sample_by_escape(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<Sample> {
+    let faults = |sample: &Result<Sample>| sample.as_ref().map_or(Ok(u64::MAX), |sample| count_faults(open()?, sample));
+    let doubled = sample::best(open, args, Escape::Quote);
+    let with_doubled = faults(&doubled)?;
+    if with_doubled == 0 {
+        return doubled;
+    }
+    let escaped = sample::best(open, args, Escape::Backslash);
+    if faults(&escaped)? < with_doubled { escaped } else { doubled }
+}
+
+/// Counts the records with a wrong number of fields below the titles. A record that cannot be split outweighs them all, and more so the
+/// earlier it comes.
+fn count_faults(lines: Lines, sample: &Sample) -> Result<u64> {
+    let first = sample.records.iter().find(|record| sample.fits(record)).map_or(1, |record| record.line);
+    let (mut lines, mut record, mut faults) = (lines.skip(first - 1)?, Record::default(), 0);
+    loop {
+        match record.read(&mut lines, sample.dialect) {
+            Ok(true) => faults += u64::from(!record.is_blank() && !sample.fits(&record)),
+            Ok(false) => return Ok(faults),
+            Err(_) => return Ok(u64::MAX - record.line),
+        }
+    }
+}
 
 /// The evidence from one file's records on whether its double quotes enclose fields.
 pub(super) struct Quoting {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use anyhow::{Result, bail, ensure};
 
-use super::args::{Format, LoadArgs};
+use super::args::{Escape, Format, LoadArgs};
 use super::delimited::{Dialect, Record};
 use super::lines::Lines;
 use super::value::is_typed;
@@ -16,7 +16,7 @@ const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
 /// Chooses the separator that splits the most records into the same number of fields, and returns its sample, which has at least one
 /// record.
-pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<Sample> {
+pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs, escape: Escape) -> Result<Sample> {
     let mut skip = args.skip.unwrap_or(0);
     let mut given = args.separator.map(|separator| separator.0).or((args.format == Some(Format::Tsv)).then_some(Some(b'\t')));
     // Excel takes the separator from a line like `sep=;`.
@@ -26,8 +26,9 @@ pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<
         given = given.or(Some(Some(*separator)));
         skip += 1;
     }
-    let read =
-        |separator| anyhow::Ok(Sample::read(open()?.skip(skip)?, Dialect { separator, has_quotes: !args.no_quotes, is_padded: false }));
+    let read = |separator| {
+        anyhow::Ok(Sample::read(open()?.skip(skip)?, Dialect { separator, has_quotes: !args.no_quotes, escape, is_padded: false }))
+    };
     if let Some(separator) = given {
         return read(separator)?.checked();
     }
@@ -40,6 +41,11 @@ pub(super) fn best(open: &dyn Fn() -> Result<Lines>, args: &LoadArgs) -> Result<
     // A file has a single column only if no separator has failed on it.
     let best = tables.into_iter().skip(winner).chain(others.into_iter().filter(|sample| sample.error.is_some())).next();
     best.map_or_else(|| read(None), Ok)?.checked()
+}
+
+/// Returns the sample of a workbook's sheet, whose text has a known dialect.
+pub(super) fn of_sheet(lines: Lines) -> Result<Sample> {
+    Sample::read(lines, Dialect { separator: Some(b','), has_quotes: true, escape: Escape::Quote, is_padded: false }).checked()
 }
 
 /// Returns the index of the best separator among those that split equally many records consistently, or fails if the choice is ambiguous.

@@ -12,7 +12,7 @@ use super::plan::Input;
 use super::progress::Progress;
 use super::source::Source;
 use super::text_file::TextFile;
-use super::value::Cell;
+use super::value::{Cell, Row};
 
 pub(super) fn survey<'a>(
     source: Source,
@@ -23,12 +23,13 @@ pub(super) fn survey<'a>(
 ) -> Result<Input<'a>> {
     let folders = folders::of(&source.name, args)?;
     let looks_like_parquet = source.is_parquet()? || source.name.ends_with(".parquet");
-    let (text, (names, indexes)) = if args.format.map_or(looks_like_parquet, |format| format == Format::Parquet) {
+    let is_parquet = args.format.map_or(looks_like_parquet, |format| matches!(format, Format::Parquet | Format::Arrow));
+    let (text, (names, indexes)) = if is_parquet && !source.is_sheet() {
         (None, survey_parquet(&source, &folders, columns, args)?)
     } else {
         let table = if columns.table_exists { columns.names() } else { vec![] };
         let text = TextFile::detect(&source, args, &table, &folders, progress, notes)?;
-        let found = survey_text(&source, &text, &folders, columns, progress, notes)?;
+        let found = survey_text(&source, &text, &folders, columns, args, progress, notes)?;
         (Some(text), found)
     };
     let mut input = Input { source, text, indexes, folders: vec![] };
@@ -49,6 +50,7 @@ fn survey_text(
     text: &TextFile,
     folders: &[Folder],
     columns: &mut Columns,
+    args: &LoadArgs,
     progress: &Progress,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<String>, Vec<usize>)> {
@@ -58,7 +60,13 @@ fn survey_text(
         bail!("the file has none of the earlier files' columns, so only some files may have a header: load them apart, or give --header");
     }
     let (implies_decimal_point, mut first_line) = (text.implies_decimal_point(), None);
-    let empty_rows = text.read(source, progress, &mut |row| {
+    let mut malformed = 0_u64;
+    // The second pass writes the rejects.
+    let mut reject = |_: u64, _: &str, error: anyhow::Error| {
+        malformed += 1;
+        if args.rejects.is_some() { Ok(()) } else { Err(error) }
+    };
+    let mut observe = |row: Row, _: &str| -> Result<()> {
         columns.resolve(row.names, &mut indexes).with_context(|| format!("line {}", row.line))?;
         let first_line = *first_line.get_or_insert(row.line);
         for folder in folders {
@@ -75,10 +83,11 @@ fn survey_text(
             columns.list[*index].profile.observe(cell, &origin);
         }
         Ok(())
-    })?;
-    ensure!(!indexes.is_empty(), "the file is empty");
-    if empty_rows > 0 {
-        notes.push(format!("rows without any value are skipped: {empty_rows}"));
+    };
+    notes.extend(text.read(source, progress, &mut observe, &mut reject)?);
+    ensure!(!indexes.is_empty(), if malformed > 0 { "the file has only bad rows" } else { "the file is empty" });
+    if args.dry_run && malformed > 0 {
+        notes.push(format!("malformed rows that a load would set aside: {malformed}"));
     }
     Ok((names, indexes))
 }

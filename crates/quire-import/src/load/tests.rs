@@ -28,16 +28,21 @@ fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
         let args = Command::try_parse_from(["load", &format!("{prefix}*")].into_iter().chain(options.split_whitespace()))?.args;
         let columns = table.iter().map(|(name, sql_type)| Column::new(name.to_string(), Some(sql_type.to_string())));
         let (existing, progress) = ((!table.is_empty()).then(|| columns.collect()), Progress::hidden());
-        let mut plan = Plan::new("t".into(), existing, source::find(&args.files, &progress)?, &args, &progress)?;
+        let mut plan = Plan::new("t".into(), existing, source::find(&args, &progress, &mut vec![])?, &args, &progress)?;
         plan.convert_vectors();
         let mut out = plan.create.clone().unwrap_or_default().replace("CREATE TABLE t (\n    ", "").replace("\n   ", "");
         out = out.replace("\n)", "\n").replace('"', "");
+        let mut rejected = vec![];
         for input in &plan.inputs {
             if let Some(text) = &input.text {
-                text.read(&input.source, &progress, &mut |row| plan.write_row(input, &row, &mut out))?;
+                let mut reject = |line: u64, text: &str, _: anyhow::Error| {
+                    rejected.push(format!("rejected {line}: {}", text.trim_end()));
+                    anyhow::Ok(())
+                };
+                text.read(&input.source, &progress, &mut |row, _| plan.write_row(input, &row, &mut out), &mut reject)?;
             }
         }
-        Ok((out + &plan.notes.join("\n")).trim_end_matches('\n').replace('\t', "|").replace('\n', " / "))
+        Ok((out + &[rejected, plan.notes].concat().join("\n")).trim_end_matches('\n').replace('\t', "|").replace('\n', " / "))
     };
     run().unwrap_or_else(|error| format!("{error:#}")).replace(&prefix, "")
 }
@@ -83,8 +88,8 @@ fn headers_titles_and_totals() {
             ("Bob,Oslo\nAnn,Rome\n", "", "f0: line 1 (\"Bob, Oslo\") could be a header or a row…"),
             ("Bob,Oslo\n", "--header no", "column1 text, column2 text / Bob|Oslo"),
             ("x,2023,2024\ny,1,2\n", "", "f0: line 1 (\"x, 2023, 2024\") could be a header…"),
-            ("x,2023\ny,1\n", "--header yes", "x text, 2023 bigint / y|1"),
-            (",a,a,A\n1,2,3,4\n", "", "column1 bigint, a bigint, a_3 bigint, A bigint / 1|2|3|4"),
+            ("x,2023\ny,1\n", "--header yes", "x text, 2023 bigint / y|1 / names such as \"2023\" need their quotes…"),
+            (",a,a,A\n1,2,3,4\n", "", "column1 bigint, a bigint, a_3 bigint, A bigint / 1|2|3|4 / names such as \"A\"…"),
             (",a\n0,x\n1,y\n", "--header yes", "column1 bigint, a text / 0|x / 1|y"),
             ("a,b\nx,1\na,b,c\ny,2,u\nz,3,v\n", "", "f0: line 2 (\"x, 1\") looks like a row, but line 3 like the header…"),
             ("a,b;c\nd,e;f\n", "", "f0: both ',' and ';' could separate the fields: give --separator"),
@@ -178,8 +183,8 @@ fn json_lines() {
             (r#"{"a":["x\"",null]}"#, "--type a=text[]", r#"a text[] / {"x\\"",NULL}"#),
             (r#"{"a":1,"a":2}"#, "", "f0: line 1 has the key \"a\" twice"),
             ("{\"a\":1}\n{", "", "f0: line 2: an object spans several lines…"),
-            (r#"[{"a":1}]"#, "", "f0: line 1: this is a JSON array…"),
-            (r#"{"a":1}"#, "--header no", "f0: --header does not apply to JSON Lines"),
+            (r#"[{"a":1}]"#, "", "a bigint / 1"),
+            (r#"{"a":1}"#, "--header no", "f0: --header does not apply to JSON"),
         ],
     );
 }
@@ -287,7 +292,117 @@ fn no_value_changes_by_a_guess() {
     );
     check(&[("name", "text"), ("NAME", "text")], &[("Name,name\nx,y", "--header yes", "x|y")]);
     let long = |end: &str| format!("id,{}{end}\n1,2", "x".repeat(63));
-    assert!(outcome(&[long("a").as_bytes(), long("b").as_bytes()], "", &[]).starts_with("f1: two names agree"));
+    let found = outcome(&[long("a").as_bytes(), long("b").as_bytes(), long("b").as_bytes()], "", &[]);
+    assert!(found.starts_with(&format!("id bigint, {} bigint, {}_2 bigint / ", "x".repeat(63), "x".repeat(61))), "{found}");
+}
+
+#[test]
+fn backslashes_escape_quotes_only_where_doubled_quotes_do_not_fit() {
+    let (spark, path) = ("a,b\n1,\"say \\\"hi\\\", \\\\\"\n2,\"\"", "a,b\n1,\"C:\\\\x\\\"");
+    check(
+        &[],
+        &[
+            (spark, "", r#"a bigint, b text / 1|say "hi", \\ / 2| / f0: a backslash escapes…"#),
+            (spark, "--escape quote", "f0: line 2: …"),
+            (path, "", r"a bigint, b text / 1|C:\\\\x\\"),
+        ],
+    );
+    let late = format!("a,b\n{}2,\"\\\"x\\\"\"", "1,y\n".repeat(300));
+    assert!(outcome(&[late.as_bytes()], "", &[]).contains("2|\"x\" / "));
+    assert!(outcome(&[spark.as_bytes(), path.as_bytes()], "", &[]).starts_with("backslashes are escapes in f0, but may be text in f1"));
+}
+
+#[test]
+fn short_headers_footers_and_bad_rows() {
+    check(
+        &[],
+        &[
+            ("\"a\",\"b\"\n\"1\",1,2", "", "row_name bigint, a bigint, b bigint / 1|1|2 / f0: the header in line 1 is one name short…"),
+            ("a,b\nx,1,2\ny,3,4", "", "row_name text, a bigint, b bigint / x|1|2 / y|3|4 / …"),
+            ("a,b\nx,1\nSource: office", "", "a text, b bigint / x|1 / f0: line 3 is skipped as a footer: \"Source: office\""),
+            ("a,b\n1,2\n\n(1 row affected)\n", "", "a bigint, b bigint / 1|2 / f0: line 4 is skipped as a footer…"),
+            ("a,b\n1,2\n3", "", "f0: line 3: expected 2 fields, found 1: \"3\"; if this is a footer and no row cut short, give --skip-f…"),
+            ("a,b\nx,2\nAnn Lee", "", "f0: line 3: expected 2 fields, found 1…"),
+            ("a,b\n1,2\nSource: office\n3,4", "", "f0: line 3: expected 2 fields, found 1…"),
+            ("a,b\n1,2\n3,4\n\"x", "--skip-footer 2", "a bigint, b bigint / 1|2"),
+            (
+                "a,b\n1,2\nx\n3,4\n5,\"6\",7",
+                "--rejects /dev/null",
+                "a bigint, b bigint / 1|2 / 3|4 / rejected 3: x / rejected 5: 5,\"6\",7",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn needless_questions_are_not_asked_and_text_is_explained() {
+    check(
+        &[],
+        &[
+            ("First Name,Last Name\nAnn,Lee\nBo,Ng", "", "first name text, last name text / Ann|Lee / Bo|Ng / names such as…"),
+            ("Bob,Kansas City\nAnn,Rome", "", "f0: line 1 (\"Bob, Kansas City\") could be a header or a row…"),
+            ("id,n\n1,\"19,582\"\n2,\"1,269\"", "", "id bigint, n bigint / 1|19582 / 2|1269 / column \"n\" is read with a comma between…"),
+            ("id,n\n1,\"19,582\"\n2,\"1,5\"", "", "id bigint, n numeric / 1|19.582 / 2|1.5 / …"),
+            ("d\n17-JUN-87\n21-SEP-05", "", "d date / 1987-06-17 / 2005-09-21"),
+            ("id,v\n1,yes\n2,no", "", "id bigint, v text / 1|yes / 2|no / column \"v\" is text, because \"yes\" (f0, line 2) is not true…"),
+            ("id,v\n1,2024-01-31 10:00 EST", "", "id bigint, v text / 1|2024-01-31 10:00 EST / column \"v\" is text, because…"),
+            (
+                "id,v\n1,\"Wed, 31 Jan 2024 10:00:00 +0000\"",
+                "--type v=timestamptz",
+                "id bigint, v timestamptz / 1|2024-01-31 10:00:00 +0000",
+            ),
+            ("id,v\n1,01/02/2024 10:00 EST", "--type v=timestamptz", "line 2, column \"v\": \"01/02/2024 10:00 EST\" is not a date"),
+        ],
+    );
+}
+
+#[test]
+fn plain_names_need_no_quotes() -> Result<()> {
+    let file = "Unit Price,unit_price,Order,2024,%\n1,2,3,4,5";
+    let created = "unit_price_2 bigint, unit_price bigint, order_ bigint, _2024 bigint, unnamed bigint, PRIMARY KEY (order_) / 1|2|3|4|5";
+    check(&[], &[(file, "--header yes --plain-names --primary-key order_", created)]);
+    let table = ["unit_price_2", "unit_price", "order_", "_2024", "unnamed"].map(|name| (name, "bigint"));
+    check(&table, &[(file, "--header yes --plain-names", "1|2|3|4|5")]);
+    for (options, expected, note_count) in [("--table=Sales", "\"Sales\"", 1), ("--table=Sales --plain-names", "\"sales\"", 0)] {
+        let (args, mut notes) = (Command::try_parse_from(["load", "f"].into_iter().chain(options.split(' ')))?.args, vec![]);
+        assert_eq!(columns::table_name(&args, &["f"], &mut notes)?, expected);
+        assert_eq!(notes.len(), note_count);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_search_for_refused_rows_sends_each_row_a_few_times() -> Result<()> {
+    const ROWS: usize = 20_000;
+    for (distance, names_row) in [1, 2, 7, 1000, ROWS].into_iter().flat_map(|distance| [(distance, false), (distance, true)]) {
+        let is_bad = |row: usize| row % distance == distance - 1;
+        let (mut sent, mut loaded) = (0, Vec::<usize>::new());
+        let refused = rejects::sift(ROWS, &mut |range| {
+            sent += range.len();
+            let position = range.clone().position(is_bad);
+            if position.is_none() {
+                loaded.extend(range);
+            }
+            Ok(position.map(|position| rejects::Refusal { error: String::new(), position: names_row.then_some(position) }))
+        })?;
+        assert!(refused.iter().map(|(row, _)| *row).eq((0..ROWS).filter(|row| is_bad(*row))));
+        assert!(loaded.into_iter().eq((0..ROWS).filter(|row| !is_bad(*row))));
+        assert!(sent <= 10 * ROWS, "{sent} rows are sent when one in {distance} is bad");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_long_line_is_read_in_parts() -> Result<()> {
+    let text = format!("{}\nx", "é,".repeat(100_000));
+    let mut reader = lines::Lines::new(Box::new(std::io::Cursor::new(text.clone())), encoding_rs::UTF_8);
+    let mut parts = vec![];
+    while let Some(part) = reader.next_part(1000)? {
+        parts.push(str::from_utf8(part)?.to_string());
+    }
+    assert!(parts.len() > 2 && parts.concat() == text);
+    assert_eq!(reader.number, 2);
+    Ok(())
 }
 
 #[test]
@@ -334,7 +449,6 @@ fn encodings_and_compression() -> Result<()> {
             (zstd::encode_all(text.as_bytes(), 1)?, "", expected),
             (liblzma::encode_all(text.as_bytes(), 1)?, "", expected),
             (bzip2.finish()?, "", expected),
-            (b"PK\x03\x04".to_vec(), "", "f0: this is a ZIP archive…"),
         ],
     );
     Ok(())

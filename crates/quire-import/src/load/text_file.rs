@@ -1,27 +1,37 @@
-//! Reads the rows of a CSV, TSV or JSON Lines file.
+//! Reads the rows of a CSV, TSV or JSON file.
+
+use std::io::Read;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use encoding_rs::Encoding;
+use encoding_rs::{Encoding, UTF_8};
 
-use super::args::{Format, LoadArgs, RowChoice};
+use super::args::{Escape, Format, LoadArgs, RowChoice};
 use super::delimited::Record;
 use super::folders::Folder;
 use super::layout::Layout;
 use super::lines::Lines;
 use super::progress::Progress;
-use super::quoting::Quoting;
+use super::quoting::{self, Quoting};
 use super::source::Source;
-use super::value::{Cell, Row, is_one_of};
-use super::{encoding, json_lines};
+use super::value::{Cell, Reject, Row, excerpt, is_one_of};
+use super::{encoding, footer, json_array, json_lines, rejects, sample};
 
 const TOTALS: &[&str] = &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "Итого", "合计", "合計"];
+
+/// Receives a row and its text in the file. For JSON, the text is empty without `--rejects`.
+type Each<'a> = dyn FnMut(Row, &str) -> Result<()> + 'a;
 
 /// The detected encoding and layout with which a text file is read.
 pub(super) struct TextFile<'a> {
     args: &'a LoadArgs,
     encoding: &'static Encoding,
-    /// The layout of a delimited file. `None` for JSON Lines.
+    /// The layout of a delimited file. `None` for JSON.
     layout: Option<Layout>,
+    is_json_array: bool,
+    /// The number of the last line above those that `--skip-footer` leaves out.
+    last_line: u64,
+    /// The escape that was detected, if the file's values depend on it.
+    pub(super) guessed_escape: Option<Escape>,
 }
 
 impl<'a> TextFile<'a> {
@@ -33,17 +43,44 @@ impl<'a> TextFile<'a> {
         progress: &Progress,
         notes: &mut Vec<String>,
     ) -> Result<Self> {
-        let encoding = encoding::detect(source, args.encoding, progress, notes)?;
-        let open = || Ok(Lines::new(source.open(&Progress::hidden())?, encoding));
-        let is_json = match args.format {
-            Some(format) => format == Format::Jsonl,
-            None => source.has_extension(&["json", "jsonl", "ndjson"]) || begins_as_json(open()?.skip(args.skip.unwrap_or(0))?)?,
-        };
-        if is_json && let Some(option) = args.delimited_option() {
-            bail!("{option} does not apply to JSON Lines");
+        if let Some(option) = args.dialect_option().filter(|_| source.is_sheet()) {
+            bail!("{option} does not apply to a workbook");
         }
-        let layout = if is_json { None } else { Some(Layout::detect(&open, args, table, folders, notes)?) };
-        Ok(TextFile { args, encoding, layout })
+        let encoding = if source.is_sheet() { UTF_8 } else { encoding::detect(source, args.encoding, progress, notes)? };
+        let whole = || anyhow::Ok(Lines::new(source.open(&Progress::hidden())?, encoding));
+        let mut file = TextFile { args, encoding, layout: None, is_json_array: false, last_line: u64::MAX, guessed_escape: None };
+        let skip = args.skip.unwrap_or(0);
+        let start = first_characters(whole()?.skip(skip)?)?;
+        let begins_as_json = matches!(start[..], [b'{' | b'['] | [b'{', b'"' | b'}'] | [b'[', b'{']);
+        let looks_like_json = source.has_extension(&["json", "jsonl", "ndjson"]) || begins_as_json;
+        if !source.is_sheet() && args.format.map_or(looks_like_json, |format| format == Format::Jsonl) {
+            if let Some(option) = args.delimited_option() {
+                bail!("{option} does not apply to JSON");
+            }
+            file.is_json_array = start.starts_with(b"[");
+            return Ok(file);
+        }
+        if let Some(count) = args.skip_footer {
+            file.last_line = whole()?.skip(u64::MAX)?.number.saturating_sub(u64::from(count));
+        }
+        let last_line = file.last_line;
+        let open = || anyhow::Ok(whole()?.ending_at(last_line));
+        let sample = if source.is_sheet() {
+            sample::of_sheet(open()?.skip(skip)?)?
+        } else if args.escape.is_none() && !args.no_quotes && quoting::has_escapes(source.open(&Progress::hidden())?, open()?)? {
+            let sample = quoting::sample_by_escape(&open, args)?;
+            file.guessed_escape = Some(sample.dialect.escape);
+            sample
+        } else {
+            sample::best(&open, args, args.escape.unwrap_or(Escape::Quote))?
+        };
+        if file.guessed_escape == Some(Escape::Backslash) {
+            notes.push("a backslash escapes quotes and backslashes in quoted fields (--escape)".into());
+        }
+        let mut layout = Layout::detect(&sample, args, table, folders, notes)?;
+        layout.dialect.is_padded &= !source.is_sheet();
+        file.layout = Some(layout);
+        Ok(file)
     }
 
     /// Returns the column names that are known before any row is read.
@@ -62,32 +99,58 @@ impl<'a> TextFile<'a> {
         self.args.decimal_mark.is_none() && self.layout.as_ref().is_none_or(|layout| layout.dialect.separator == Some(b','))
     }
 
-    /// Calls `each` for every row. Returns the number of skipped rows whose fields were all empty.
-    pub(super) fn read(&self, source: &Source, progress: &Progress, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<u64> {
-        let lines = Lines::new(source.open(progress)?, self.encoding);
-        let mut with_nulls = |mut row: Row| {
+    /// Calls `each` for every row, and `reject` for every line that should be a row but is malformed. Returns notes on what was skipped.
+    pub(super) fn read(&self, source: &Source, progress: &Progress, each: &mut Each<'_>, reject: &mut Reject<'_>) -> Result<Vec<String>> {
+        let lines = Lines::new(source.open(progress)?, self.encoding).ending_at(self.last_line);
+        let mut with_nulls = |mut row: Row, text: &str| {
             for null in &self.args.null {
                 row.cells.iter_mut().filter(|cell| cell.text().trim() == null).for_each(|cell| *cell = Cell::Null);
             }
-            each(row)
+            each(row, text)
         };
-        match &self.layout {
-            Some(layout) => self.read_delimited(lines.skip(layout.skip)?, layout, &mut with_nulls),
-            None => json_lines::read(lines.skip(self.args.skip.unwrap_or(0))?, &mut with_nulls).map(|()| 0),
+        if let Some(layout) = &self.layout {
+            return self.read_delimited(lines.skip(layout.skip)?, layout, source.is_sheet(), &mut with_nulls, reject);
         }
+        let mut with_text = |row: Row| {
+            let text = if self.args.rejects.is_some() { rejects::json_text(&row)? } else { String::new() };
+            with_nulls(row, &text)
+        };
+        let lines = lines.skip(self.args.skip.unwrap_or(0))?;
+        if self.is_json_array {
+            json_array::read(lines.into_reader(), &mut with_text, reject)?;
+        } else {
+            json_lines::read(lines, &mut with_text, reject)?;
+        }
+        Ok(vec![])
     }
 
-    fn read_delimited(&self, mut lines: Lines, layout: &Layout, each: &mut dyn FnMut(Row) -> Result<()>) -> Result<u64> {
+    fn read_delimited(
+        &self,
+        mut lines: Lines,
+        layout: &Layout,
+        is_sheet: bool,
+        each: &mut Each<'_>,
+        reject: &mut Reject<'_>,
+    ) -> Result<Vec<String>> {
         let (header, args) = (read_header(&mut lines, layout)?, self.args);
-        let mut quoting = (!args.quotes && !args.no_quotes).then(|| Quoting::new(layout.dialect.separator, &header));
+        let knows_quotes = args.quotes || args.no_quotes || args.escape.is_some() || is_sheet;
+        let mut quoting = (!knows_quotes).then(|| Quoting::new(layout.dialect.separator, &header));
         let (mut record, mut empty_rows, mut first_empty) = (Record::default(), 0, None);
-        // Spreadsheets write empty rows below their data. Above a row, an empty row could as well be a row of NULLs.
-        let mut emit = |record: &Record, first_empty: Option<u64>| match first_empty.filter(|empty| *empty < record.line) {
-            Some(empty) => Err(empty_row(empty)),
-            None => each(row(record, layout)?),
+        let mut emit = |record: &Record, first_empty: Option<u64>, advice: &str| {
+            if !fits(record, layout) {
+                let (line, found, width) = (record.line, record.width(), layout.names.len());
+                let advice = if args.rejects.is_some() { String::new() } else { format!("; {advice}--rejects FILE sets bad rows aside") };
+                let error = anyhow!("line {line}: expected {width} fields, found {found}: {}{advice}", record.excerpt());
+                return reject(line, &record.raw, error);
+            }
+            // Spreadsheets write empty rows below their data. Above a row, an empty row could as well be a row of NULLs.
+            match first_empty.filter(|empty| *empty < record.line) {
+                Some(empty) => Err(empty_row(empty)),
+                None => each(row(record, layout), &record.raw),
+            }
         };
-        // A row that looks like totals waits here until it is known whether it is the last.
-        let mut totals = None;
+        // A row that looks like totals, and the records below it that could be a footer, wait here until it is known that no row follows.
+        let (mut totals, mut held) = (None::<Record>, Vec::<Record>::new());
         while record.read(&mut lines, layout.dialect)? {
             let is_empty_row = record.is_blank() && record.width() == layout.names.len();
             if is_empty_row && args.empty_rows.is_none() {
@@ -99,24 +162,42 @@ impl<'a> TextFile<'a> {
                 empty_rows += u64::from(is_empty_row);
                 continue;
             }
-            if let Some(earlier) = totals.take() {
-                emit(&earlier, first_empty)?;
+            let label = record.trimmed().find(|field| !field.is_empty()).unwrap_or_default();
+            let is_totals = args.totals != Some(RowChoice::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS);
+            // In a sheet, a footer has as many fields as a row.
+            let is_odd =
+                !fits(&record, layout) || is_sheet && record.width() > 1 && record.filled() == 1 && footer::is_remark_alone(&record);
+            if is_odd && !is_totals && held.len() < footer::RECORDS_MAX && record.raw.len() <= footer::RECORD_BYTES_MAX {
+                held.push(record.clone());
+                continue;
+            }
+            for earlier in totals.take().into_iter().chain(held.drain(..)) {
+                emit(&earlier, first_empty, "")?;
             }
             quoting.iter_mut().try_for_each(|quoting| quoting.observe(&record))?;
             let repeats_header = !args.has_header_option() && record.repeats(&header);
             ensure!(!repeats_header, "line {} repeats the header: remove it, or give --header yes to load it as a row", record.line);
-            let label = record.trimmed().find(|field| !field.is_empty()).unwrap_or_default();
-            if args.totals != Some(RowChoice::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS) {
+            if is_totals {
                 totals = Some(record.clone());
             } else {
-                emit(&record, first_empty)?;
+                emit(&record, first_empty, "")?;
             }
+        }
+        let (doubtful, footer) = held.split_at(held.iter().rposition(|last| !layout.first_column.rules_out(last)).map_or(0, |at| at + 1));
+        for last in doubtful {
+            let count = lines.number - last.line + 1 + u64::from(args.skip_footer.unwrap_or(0));
+            emit(last, first_empty, &format!("if this is a footer and no row cut short, give --skip-footer {count}; "))?;
         }
         quoting.iter().try_for_each(Quoting::finish)?;
         if let (Some(last), None) = (totals, self.args.totals) {
             bail!("line {} ({}) looks like a row of totals: give --totals skip or --totals keep", last.line, last.excerpt());
         }
-        Ok(empty_rows)
+        let mut notes: Vec<String> =
+            footer.iter().map(|last| format!("line {} is skipped as a footer: {}", last.line, excerpt(last.raw.trim()))).collect();
+        if empty_rows > 0 {
+            notes.push(format!("rows without any value are skipped: {empty_rows}"));
+        }
+        Ok(notes)
     }
 }
 
@@ -133,23 +214,30 @@ fn empty_row(line: u64) -> anyhow::Error {
     anyhow!("line {line} has no value, and could be a row of NULLs: give --empty-rows skip or --empty-rows keep")
 }
 
-fn begins_as_json(mut lines: Lines) -> Result<bool> {
-    while let Some((_, line)) = lines.next_text()? {
-        let start: String = line.chars().filter(|c| !c.is_whitespace()).take(2).collect();
-        if !start.is_empty() {
-            return Ok(["{\"", "{}", "[{", "{", "["].contains(&start.as_str()));
+/// Returns the first two bytes other than spaces of the first line that is not blank. It reads no further, because a JSON array may be one
+/// line of any length.
+fn first_characters(lines: Lines) -> Result<Vec<u8>> {
+    let mut start = vec![];
+    for byte in lines.into_reader().bytes() {
+        let byte = byte?;
+        if start.len() == 2 || !start.is_empty() && matches!(byte, b'\r' | b'\n') {
+            break;
+        }
+        if !byte.is_ascii_whitespace() {
+            start.push(byte);
         }
     }
-    Ok(false)
+    Ok(start)
 }
 
-fn row<'a>(record: &'a Record, layout: &'a Layout) -> Result<Row<'a>> {
-    let (line, found, width) = (record.line, record.width(), layout.names.len());
-    let fits = found == width || layout.has_trailing_separator && found + 1 == width;
-    ensure!(fits, "line {line}: expected {width} fields, found {found}: {}", record.excerpt());
+fn fits(record: &Record, layout: &Layout) -> bool {
+    record.width() == layout.names.len() || layout.has_trailing_separator && record.width() + 1 == layout.names.len()
+}
+
+fn row<'a>(record: &'a Record, layout: &'a Layout) -> Row<'a> {
     let mut cells: Vec<Cell> = record.cells().collect();
-    if layout.has_trailing_separator && found == width {
+    if layout.has_trailing_separator && record.width() == layout.names.len() {
         cells.pop_if(|last| last.text().trim().is_empty());
     }
-    Ok(Row { line, names: &layout.names[..cells.len()], cells })
+    Row { line: record.line, names: &layout.names[..cells.len()], cells }
 }
