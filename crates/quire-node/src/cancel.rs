@@ -17,6 +17,7 @@ use quire_kit::cancel::{self, Cancel};
 use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
+use quire_table::phases;
 
 /// How long a cancelled statement waits for the outcome of a commit that is already under way.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(900);
@@ -256,7 +257,7 @@ impl Lifetime {
     ) -> BoxStream<'static, Result<T, SqlError>> {
         let items = match is_at_hand {
             true => items,
-            false => self.stop.0.cancel.within(|| threads::stream_on_workers("result", items)).boxed(),
+            false => self.stop.0.cancel.within(|| threads::stream_on_workers("result", phases::carried(items))).boxed(),
         };
         let stop = self.stop.clone();
         let mut stopped = async move { stop.stopped().await }.boxed();

@@ -20,6 +20,7 @@ use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::replication::asks_for_replication;
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
+use quire_table::phases::{self, InPhase, Phase};
 use quire_types::{DatabaseId, Lsn, RoleId};
 use tokio::sync::Notify;
 
@@ -179,6 +180,16 @@ pub enum Wait {
 }
 
 impl Wait {
+    /// Returns the phase of a statement that this kind of wait counts for.
+    fn phase(self) -> Option<Phase> {
+        match self {
+            Wait::Admission => Some(Phase::Queue),
+            Wait::AdvisoryLock | Wait::Row | Wait::Table => Some(Phase::Locks),
+            Wait::Commit | Wait::StorageAdmission => Some(Phase::Commit),
+            Wait::Client | Wait::Sleep => None,
+        }
+    }
+
     /// Returns PostgreSQL's `wait_event_type` and `wait_event` for this kind of wait.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {
@@ -195,11 +206,14 @@ impl Wait {
 }
 
 /// A guard that shows a session as waiting, until it is dropped.
-pub struct WaitGuard(Arc<OpenSession>);
+pub struct WaitGuard {
+    session: Arc<OpenSession>,
+    _phase: Option<InPhase>,
+}
 
 impl Drop for WaitGuard {
     fn drop(&mut self) {
-        *self.0.waits_for.lock() = None;
+        *self.session.waits_for.lock() = None;
     }
 }
 
@@ -335,7 +349,7 @@ impl OpenSession {
     /// Records what the session's statement waits for, until the returned guard is dropped.
     pub fn waits_for(self: Arc<Self>, wait: Wait) -> WaitGuard {
         *self.waits_for.lock() = Some(wait);
-        WaitGuard(self)
+        WaitGuard { session: self, _phase: wait.phase().and_then(phases::enter) }
     }
 
     /// Returns what the session is waiting for, or `None` while it works.

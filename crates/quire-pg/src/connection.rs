@@ -14,12 +14,13 @@ use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In}
 use quire_client::SessionLocks;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
-use quire_sql::{ImplicitTransaction, Inbox, ParsedStatement, Request, Response, Session, SqlError, TransactionStatus, command_word};
+use quire_sql::{
+    ImplicitTransaction, Inbox, ParsedStatement, Phase, Request, Response, Session, SqlError, TransactionStatus, command_word,
+};
 use quire_types::Notification;
 
 use crate::extended::ExtendedQueryState;
 use crate::frame::IncomingMessage;
-use crate::logged_text::without_passwords;
 use crate::place::RunOn;
 use crate::relayed::{ANSWERED, ENDED, HAND_OVER, RelayedState, is_counted, put_control};
 use crate::results::Results;
@@ -28,6 +29,8 @@ use crate::serve::{CLOSE_TIMEOUT, ServerState, Stop};
 use crate::session_slot::SessionSlot;
 use crate::signal::Signal;
 use crate::startup::{ClientInfo, refuse, shutting_down};
+use crate::statement_events::EventState;
+use crate::traceparent::TraceParent;
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields, replication};
 
@@ -52,7 +55,8 @@ pub(crate) struct Connection {
     pub(crate) drains: Signal<()>,
     /// The queue of NOTIFY messages for the client.
     inbox: Arc<Inbox>,
-    client_info: ClientInfo,
+    pub(crate) client_info: ClientInfo,
+    pub(crate) events: EventState,
     /// The idle timeout that applies since the last ReadyForQuery, and the error to send when it expires.
     silence: Option<(Duration, SqlError)>,
     /// Whether an implicit transaction is open for the extended-protocol statements since the last Sync.
@@ -74,7 +78,7 @@ pub(crate) struct Completion {
 
 impl Completion {
     /// Returns the number of rows that the statement returned or, according to its command tag, changed.
-    fn all_rows(&self) -> u64 {
+    pub(crate) fn all_rows(&self) -> u64 {
         let changed = self.tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or_default();
         self.rows.max(changed)
     }
@@ -114,6 +118,7 @@ impl Connection {
         let (inbox, is_replication) = (session.inbox(), session.is_replication());
         let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
+            events: EventState::new(&shared.options.sampling),
             shared,
             wire,
             session,
@@ -183,6 +188,7 @@ impl Connection {
                     continue;
                 }
                 Err(error) => {
+                    self.log_uncounted(String::new, clock::now(), Err(&error));
                     self.session.fail();
                     self.send_error(&error);
                     self.ready().await?;
@@ -282,14 +288,26 @@ impl Connection {
     /// Ends the implicit transaction of an extended-protocol pipeline: commits it, or rolls it back if a statement failed.
     async fn end_pipeline(&mut self) -> Result<(), WireError> {
         if std::mem::take(&mut self.pipeline)
-            && let Err(error) = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await?
+            && let Err(error) = self.end_implicit().await?
         {
             self.send_error(&error);
         }
         Ok(())
     }
 
+    /// Ends an implicit transaction. If that commits changes or fails, it is reported as a COMMIT.
+    async fn end_implicit(&mut self) -> Result<Result<(), SqlError>, WireError> {
+        let began = clock::now();
+        let ended = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await?;
+        if ended.is_err() || self.events.phases.has_entered(Phase::Commit) {
+            let done = Completion { tag: Some("COMMIT".into()), rows: 0 };
+            self.log_uncounted(|| "COMMIT".into(), began, ended.as_ref().map(|_| &done));
+        }
+        Ok(ended)
+    }
+
     async fn ready(&mut self) -> Result<(), WireError> {
+        self.events.reset();
         self.send_notices_and_parameters();
         self.wire.keep_alive(self.session.keepalive());
         if self.session.transaction_status() == TransactionStatus::Idle {
@@ -338,7 +356,8 @@ impl Connection {
     }
 
     /// Runs the statements of a simple Query message in order, up to the first that fails.
-    async fn simple(&mut self, sql: String) -> Result<(), WireError> {
+    async fn simple(&mut self, mut sql: String) -> Result<(), WireError> {
+        self.events.parent = TraceParent::take(&mut sql);
         if self.is_replication {
             self.exported = None;
             if let Some(word) = command_word(&sql) {
@@ -368,15 +387,17 @@ impl Connection {
                 self.send_complete(tag);
             }
             let (began, sent) = (clock::now(), self.wire.total());
-            let summary = if is_logging() { request.summary() } else { String::new() };
+            let summary = request.summary();
             let outcome = match request.portal_command().filter(|(name, _)| self.extended.has(name)) {
-                Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await?,
-                None => match self.run_request(request).await? {
-                    Ok(response) => self.respond(response).await?,
-                    Err(error) => Err(error),
+                Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await,
+                None => match self.run_request(request).await {
+                    Ok(Ok(response)) => self.respond(response).await,
+                    Ok(Err(error)) => Ok(Err(error)),
+                    Err(cause) => Err(cause),
                 },
             };
-            self.log(|| summary, began, self.wire.total() - sent, outcome.as_ref());
+            let outcome = outcome.map_err(|cause| self.log_cut_short(&summary, began, cause))?;
+            self.log(summary, began, self.wire.total() - sent, outcome.as_ref());
             match outcome {
                 Ok(done) => last_tag = done.tag,
                 Err(error) => {
@@ -387,7 +408,7 @@ impl Connection {
                 }
             }
         }
-        if several && let Err(error) = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await? {
+        if several && let Err(error) = self.end_implicit().await? {
             if !failed {
                 self.send_error(&error);
             }
@@ -417,7 +438,7 @@ impl Connection {
     /// Calls `ask` on the session, and returns the default value if it panics. The caller then takes the ordinary path, which prepares the
     /// statement again and reports a panic.
     fn unless_panicking<T: Default>(&mut self, ask: impl FnOnce(&mut Session) -> T) -> T {
-        std::panic::catch_unwind(AssertUnwindSafe(|| ask(&mut self.session))).unwrap_or_default()
+        std::panic::catch_unwind(AssertUnwindSafe(|| self.events.phases.within(|| ask(&mut self.session)))).unwrap_or_default()
     }
 
     /// Parses a query string into statements, and logs a failure.
@@ -447,9 +468,9 @@ impl Connection {
         place: RunOn,
         work: impl for<'a> FnOnce(&'a mut Session) -> BoxFuture<'a, Result<T, SqlError>> + Send + 'static,
     ) -> Result<Result<T, SqlError>, WireError> {
-        let mut session = self.session.take();
+        let (mut session, phases) = (self.session.take(), self.events.phases.clone());
         let work = place.run(async move {
-            let result = AssertUnwindSafe(work(&mut session)).catch_unwind().await;
+            let result = AssertUnwindSafe(phases.during(work(&mut session))).catch_unwind().await;
             (session, result)
         });
         let (session, result) = unless_disconnected(work, &self.wire, &mut self.is_to_end).await?;
@@ -477,7 +498,7 @@ impl Connection {
         let next = tokio::select! {
             biased;
             error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
-            next = AssertUnwindSafe(stream.next()).catch_unwind(), if is_wanted => next,
+            next = AssertUnwindSafe(self.events.phases.during(stream.next())).catch_unwind(), if is_wanted => next,
             () = self.cancel.triggered() => Ok(Some(Err(SqlError::cancelled()))),
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
         };
@@ -542,57 +563,6 @@ impl Connection {
             }
         }
     }
-
-    /// Updates the statement metrics and writes the statement's log event. `sql` is called only if statements are logged.
-    pub(crate) fn log(&mut self, sql: impl FnOnce() -> String, began: clock::Instant, bytes: u64, outcome: Result<&Completion, &SqlError>) {
-        let seconds = began.elapsed().as_secs_f64();
-        let statements = &self.shared.statements;
-        let counter = match outcome {
-            Ok(_) => &statements.ok,
-            Err(error) if error.code == sqlstate::QUERY_CANCELED => &statements.cancelled,
-            Err(_) => &statements.error,
-        };
-        counter.increment(1);
-        statements.seconds.record(seconds);
-        let milliseconds = seconds * 1e3;
-        let (tag, rows, sqlstate, error) = match outcome {
-            Ok(done) => (done.tag.as_deref(), done.rows, sqlstate::SUCCESSFUL_COMPLETION, None),
-            Err(error) => (None, 0, error.code, Some(error)),
-        };
-        let work = self.session.take_work(seconds, outcome.map(Completion::all_rows));
-        if !is_logging() {
-            return;
-        }
-        let (sql, error) = without_passwords(sql(), error);
-        let ClientInfo { user, database, peer, pid } = &self.client_info;
-        tracing::info!(
-            target: "quire::statement",
-            user,
-            database,
-            %peer,
-            pid,
-            sql,
-            tag,
-            milliseconds,
-            rows,
-            bytes,
-            sqlstate,
-            error,
-            retries = work.retries,
-            rows_scanned = work.rows_scanned,
-            pages_memory = work.pages_memory,
-            pages_disk = work.pages_disk,
-            pages_remote = work.pages_remote,
-            bytes_memory = work.bytes_memory,
-            bytes_disk = work.bytes_disk,
-            bytes_remote = work.bytes_remote,
-        );
-    }
-}
-
-/// Whether statements are logged.
-fn is_logging() -> bool {
-    tracing::enabled!(target: "quire::statement", tracing::Level::INFO)
 }
 
 /// The name of the prepared statement that a message uses.

@@ -22,11 +22,14 @@ use crate::connection::{Completion, Connection, RowsSent, tag_of};
 use crate::place::RunOn;
 use crate::results::Results;
 use crate::rows::Formats;
+use crate::traceparent::TraceParent;
 use crate::wire::WireError;
 use crate::{copy, params};
 
 /// The most portals in a session. It bounds memory, and is far more than any driver keeps.
 const NAMES_MAX: usize = 100_000;
+/// The most named statements whose trace parents wait for a Bind. Beyond that all are forgotten.
+const PARENTS_MAX: usize = 1024;
 
 /// The portals of a connection, by name; the unnamed portal has the name "". Prepared statements are stored in the session.
 #[derive(Default)]
@@ -34,6 +37,10 @@ pub(crate) struct ExtendedQueryState {
     /// The unnamed portal is kept outside the map, because drivers bind and run it for nearly every statement.
     unnamed: Option<Portal>,
     named: HashMap<String, Portal>,
+    /// The trace parent in the text of the unnamed statement.
+    unnamed_parent: Option<TraceParent>,
+    /// The trace parents in the texts of the named statements that have not been bound yet.
+    named_parents: HashMap<String, TraceParent>,
 }
 
 struct Portal {
@@ -42,6 +49,7 @@ struct Portal {
     parameters: Vec<RowValue>,
     formats: Formats,
     progress: Progress,
+    parent: Option<TraceParent>,
 }
 
 enum Progress {
@@ -87,6 +95,29 @@ impl ExtendedQueryState {
         }
     }
 
+    /// Records the trace parent of a statement that has just been prepared.
+    fn set_parent(&mut self, statement: &str, parent: Option<TraceParent>) {
+        if statement.is_empty() {
+            self.unnamed_parent = parent;
+        } else if let Some(parent) = parent {
+            if self.named_parents.len() >= PARENTS_MAX {
+                self.named_parents.clear();
+            }
+            self.named_parents.insert(statement.to_string(), parent);
+        } else {
+            self.named_parents.remove(statement);
+        }
+    }
+
+    /// Returns the trace parent for a Bind. A named statement has one only the first time, because drivers reuse it for other callers.
+    fn take_parent(&mut self, statement: &str) -> Option<TraceParent> {
+        match statement {
+            "" => self.unnamed_parent,
+            _ if self.named_parents.is_empty() => None,
+            name => self.named_parents.remove(name),
+        }
+    }
+
     fn is_full(&self) -> bool {
         self.named.len() + usize::from(self.unnamed.is_some()) >= NAMES_MAX
     }
@@ -97,9 +128,15 @@ fn no_portal(name: &str) -> SqlError {
 }
 
 impl Connection {
-    /// Reports an error for an extended-protocol message, fails the transaction and closes its portals. Messages up to the next Sync are
-    /// skipped.
+    /// Logs the error of an extended-protocol message that runs no statement, and fails the message.
     pub(crate) fn reject(&mut self, error: &SqlError) {
+        self.log_uncounted(String::new, clock::now(), Err(error));
+        self.fail_message(error);
+    }
+
+    /// Sends the error of an extended-protocol message, fails the transaction and closes its portals. Messages up to the next Sync are
+    /// skipped.
+    fn fail_message(&mut self, error: &SqlError) {
         self.session.fail();
         self.extended.close_portals();
         let lost = self.session.take_lost_flag().then(lost_transaction);
@@ -107,7 +144,8 @@ impl Connection {
         self.skipping = true;
     }
 
-    pub(crate) async fn parse(&mut self, parse: Parse) -> Result<(), WireError> {
+    pub(crate) async fn parse(&mut self, mut parse: Parse) -> Result<(), WireError> {
+        self.events.parent = TraceParent::take(&mut parse.query);
         let name = parse.name.unwrap_or_default();
         if let Err(error) = self.session.check_statement_name(&name) {
             self.reject(&error);
@@ -126,7 +164,7 @@ impl Connection {
                 return Ok(());
             }
             Err(error) => {
-                self.reject(&error);
+                self.fail_message(&error);
                 return Ok(());
             }
         };
@@ -145,12 +183,13 @@ impl Connection {
                     }
                     Err(error) => {
                         self.log(|| logged.summary(), began, 0, Err(&error));
-                        self.reject(&error);
+                        self.fail_message(&error);
                         return Ok(());
                     }
                 }
             }
         };
+        self.extended.set_parent(&name, self.events.parent);
         self.session.store_statement(name, prepared, sent);
         self.send_state_to_proxy();
         self.wire.send(Out::ParseComplete(ParseComplete::new()));
@@ -164,12 +203,20 @@ impl Connection {
     }
 
     pub(crate) fn bind(&mut self, bind: Bind) -> Result<(), WireError> {
+        let statement = bind.statement_name.as_deref().unwrap_or_default();
+        self.events.parent = self.extended.take_parent(statement);
         match self.portal(&bind) {
             Ok(portal) => {
                 self.extended.put(bind.portal_name.unwrap_or_default(), portal);
                 self.wire.send(Out::BindComplete(BindComplete::new()));
             }
-            Err(error) => self.reject(&error),
+            Err(error) => {
+                let prepared = self.session.statement_named(statement).ok().flatten();
+                // The error's own message may quote a parameter.
+                let logged = SqlError::new(error.code, "the statement cannot be bound");
+                self.log_uncounted(|| prepared.map(|prepared| prepared.summary()).unwrap_or_default(), clock::now(), Err(&logged));
+                self.fail_message(&error);
+            }
         }
         Ok(())
     }
@@ -189,7 +236,7 @@ impl Connection {
                 .map_err(|error| self.session.with_type_names(error))?;
         let columns = prepared.as_ref().and_then(|p| p.columns.as_ref()).map_or(0, |c| c.len());
         let codes: &[i16] = if columns == 0 { &[] } else { &bind.result_column_format_codes };
-        Ok(Portal { formats: Formats::new(codes, columns)?, prepared, parameters, progress: Progress::Bound })
+        Ok(Portal { formats: Formats::new(codes, columns)?, prepared, parameters, progress: Progress::Bound, parent: self.events.parent })
     }
 
     pub(crate) fn describe(&mut self, describe: &Describe) -> Result<(), WireError> {
@@ -262,8 +309,10 @@ impl Connection {
         };
         let (began, sent) = (clock::now(), self.wire.total());
         let began_in_block = self.session.transaction_status() != TransactionStatus::Idle;
-        let outcome = self.advance(&mut portal, limit).await?;
+        self.events.parent = portal.parent;
+        let outcome = self.advance(&mut portal, limit).await;
         let summary = || portal.prepared.as_ref().map(|p| p.summary()).unwrap_or_default();
+        let outcome = outcome.map_err(|cause| self.log_cut_short(summary, began, cause))?;
         self.log(summary, began, self.wire.total() - sent, outcome.as_ref());
         match outcome {
             Ok(done) => {
@@ -277,7 +326,7 @@ impl Connection {
                     self.send_complete(tag);
                 }
             }
-            Err(error) => self.reject(&error),
+            Err(error) => self.fail_message(&error),
         }
         self.wire.flush_if_full().await
     }
@@ -360,7 +409,7 @@ impl Connection {
         let rows = self.session.execute_cursor(name, limit)?;
         let formats = Formats::new(&[], rows.columns.len())?;
         let progress = Progress::Rows(Results::new(rows, formats.clone(), self.wire.encoding.clone()));
-        Ok(Portal { prepared: None, parameters: vec![], formats, progress })
+        Ok(Portal { prepared: None, parameters: vec![], formats, progress, parent: None })
     }
 
     /// Executes a bound portal. Returns `None` if the portal now has rows to send.

@@ -19,6 +19,7 @@ use crate::access::Access;
 use crate::connections_starting::ConnectionsStarting;
 use crate::proxy::{Proxy, ProxyOptions};
 use crate::signal::Signal;
+use crate::statement_events::Sampling;
 use crate::wire::WireError;
 use crate::{relayed, startup};
 
@@ -43,6 +44,7 @@ pub struct PgOptions {
     pub own_address: SocketAddr,
     /// If set, the server is a proxy and relays client sessions to compute nodes.
     pub proxy: Option<ProxyOptions>,
+    pub sampling: Sampling,
 }
 
 /// The signals for the phases of a node's shutdown, in order.

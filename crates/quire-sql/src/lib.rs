@@ -54,6 +54,7 @@ pub use quire_syntax::outline::{StatementKind, statement_kinds};
 pub use quire_syntax::parse::ParsedStatement;
 pub use quire_syntax::replication::command_word;
 pub use quire_syntax::short_texts::is_short;
+pub use quire_table::phases::{Phase, PhaseTimes, Phases};
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
 pub use session::engine::startup::{open_session, start_engine};

@@ -24,6 +24,7 @@ pub mod page_reader;
 pub mod partition_pruning;
 pub mod partitions;
 pub mod permits;
+pub mod phases;
 pub mod provider;
 pub mod read_set;
 mod read_set_keys;

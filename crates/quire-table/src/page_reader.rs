@@ -27,6 +27,7 @@ use crate::kept_parts::ComputedPageIds;
 use crate::page_looks::PageAccessCounts;
 use crate::partitions::PartitionsCache;
 use crate::permits::Permit;
+use crate::phases::{self, Phase};
 use crate::row_reader::SingleValues;
 use crate::statistics::ManifestStatistics;
 use crate::strip_reader::StripReads;
@@ -104,6 +105,18 @@ impl PageColumns {
         &self.cache
     }
 
+    /// Returns a decoded page from the cache. The wait for one that is not in memory counts as the statement's page reads.
+    pub(crate) async fn decoded<F>(&self, read: PageRead, decode: F) -> Result<(ArrayRef, quire_cache::Tier), CacheError>
+    where
+        F: FnOnce(Bytes) -> Result<ArrayRef, String> + Send + 'static,
+    {
+        if let Some(array) = self.cache.decoded_if_resident(&read.page) {
+            return Ok((array, quire_cache::Tier::Memory));
+        }
+        let _reading = phases::enter(Phase::PageReads);
+        self.cache.decoded(read, decode).await
+    }
+
     pub(crate) fn row_decoder(&self) -> &RowDecoder {
         &self.rows
     }
@@ -165,7 +178,7 @@ impl PageColumns {
         let footer = self.footer(segment)?;
         let meta = segment.clone();
         let decode = move |bytes| decode_packed(&footer, &meta, row_group, column, ty, bytes).map_err(|e| e.to_string());
-        let page = match self.cache.decoded(read, decode).await {
+        let page = match self.decoded(read, decode).await {
             Ok(page) => page,
             Err(CacheError::Page(error @ PageError::Missing { .. })) => return Err(self.missing(segment, error).await),
             Err(CacheError::Page(error)) => return Err(ScanError::Page(error)),
@@ -206,6 +219,7 @@ impl PageColumns {
                 Err(missing) => missing,
             };
             let runs = self.deltas.of(table);
+            let _reading = phases::enter(Phase::PageReads);
             let encoded = Box::pin(self.client.deltas(table.id, &missing, lsn)).await;
             let encoded = encoded.map_err(|error| ScanError::Delta { table: table.name.clone(), reason: error.to_string() })?;
             let encoded: Option<Vec<Bytes>> = encoded.into_iter().collect();

@@ -25,6 +25,7 @@ use crate::indexes::batch_index::BatchIndex;
 use crate::indexes::seeks;
 use crate::indexes::spans::{Index, Span, SpanOrder, first_row};
 use crate::page_reader::{PageColumns, decode_error, moved};
+use crate::phases::{self, Phase};
 use crate::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
 use crate::strip_reader::RowGroup;
 
@@ -205,7 +206,7 @@ pub(crate) async fn cached_block(
         Block::check(&block, rows).map_err(|error| error.to_string())?;
         Ok(Arc::new(UInt8Array::new(block.into(), None)) as ArrayRef)
     };
-    source.cache().decoded(read, checked).await
+    source.decoded(read, checked).await
 }
 
 /// Runs reads concurrently, at most `at_once` at a time, and returns their results in any order.
@@ -287,6 +288,7 @@ impl<'a> Fetch<'a> {
             return None;
         }
         let mut values = vec![];
+        let _reading = phases::enter(Phase::PageReads);
         for (places, bytes) in self.source.client.pick(table, &pick.rows, &pick.columns).await? {
             let of_segment = |at: &usize| pick.rows[*at].1.iter().map(|position| (pick.rows[*at].0.id, *position)).collect::<Vec<_>>();
             let asked: Vec<(SegmentId, u32)> = places.iter().flat_map(of_segment).collect();

@@ -41,6 +41,7 @@ use quire_walk::Walk;
 use crate::execution::guarded_operators::Pauses;
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::join_keys::JoinKey;
+use crate::phases::{self, Phase};
 use crate::provider::QuireTable;
 use crate::row_places::by_ids;
 
@@ -351,14 +352,19 @@ impl ScanExec {
         let mut rows = Box::pin(scan.partition(output).map_err(external));
         scan.begin().map_err(external)?;
         let elapsed = self.elapsed.clone();
-        let mut pauses = Pauses::default();
+        let (mut pauses, mut reading) = (Pauses::default(), None::<phases::InPhase>);
         let timed = stream::poll_fn(move |context| {
+            drop(reading.take());
             if let Err(error) = ready!(pauses.poll(context)) {
                 return Poll::Ready(Some(Err(error)));
             }
             let _timer = elapsed.timer();
             let given = rows.as_mut().poll_next(context);
             pauses.note(&given);
+            // A scan waits only for data, which tasks of its own may be fetching.
+            if given.is_pending() {
+                reading = phases::enter(Phase::PageReads);
+            }
             given
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), timed)))

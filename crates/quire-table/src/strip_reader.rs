@@ -20,6 +20,7 @@ use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, SqlType, compact, con
 
 use crate::execution::errors::scan_error;
 use crate::page_reader::{PageColumns, decode_error, moved};
+use crate::phases::{self, Phase};
 
 /// How long to wait for parts of a page that this node has cached: about the time to read the whole page from disk. Slower parts come from
 /// an object store that is far or down.
@@ -153,7 +154,7 @@ impl RowGroup<'_> {
         let footer = self.source.footer(self.segment)?;
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
         let failed = |reason: String| decode_error(format!("directory of segment {}", self.segment.id), reason);
-        let kept = self.source.cache().decoded(read, |bytes| Ok(Arc::new(BinaryArray::from_vec(vec![&bytes])) as ArrayRef)).await;
+        let kept = self.source.decoded(read, |bytes| Ok(Arc::new(BinaryArray::from_vec(vec![&bytes])) as ArrayRef)).await;
         let kept = self.counted(moved(kept.map_err(|error| failed(error.to_string()))?, read));
         let directory = Directory::new(Bytes::from_owner(CachedBuffer(kept.as_binary::<i32>().values().clone())));
         Ok(Some((footer, directory.map_err(|error| failed(error.to_string()))?)))
@@ -190,8 +191,9 @@ impl RowGroup<'_> {
         let decode = move |bytes| decode_strip(&footer, &segment, row_group, &strip, ty, bytes).map_err(|e| e.to_string());
         let failed = |reason: String| decode_error(format!("a strip of page {}", page.page), reason);
         if !self.source.strips.were_late() || cache.has(&read.page) || !cache.has(&page.page) {
-            return Ok(self.counted(moved(cache.decoded(read, decode).await.map_err(|e| failed(e.to_string()))?, read)));
+            return Ok(self.counted(moved(self.source.decoded(read, decode).await.map_err(|e| failed(e.to_string()))?, read)));
         }
+        let _reading = phases::enter(Phase::PageReads);
         let (whole, tier) = cache.encoded(page).await.map_err(ScanError::Page)?;
         let bytes = read.offset.checked_sub(page.offset).and_then(|start| whole.get(start as usize..)?.get(..read.length as usize));
         let bytes = bytes.filter(|bytes| page_checksum(bytes) == read.checksum).ok_or_else(|| failed("it is not in its page".into()))?;

@@ -108,6 +108,8 @@ pub(crate) struct Dev {
     pub(crate) memory: ComputeMemory,
     #[command(flatten)]
     pub(crate) serving: Serving,
+    #[command(flatten)]
+    pub(crate) events: StatementEvents,
     /// Page cache on each node's disk
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     pub(crate) cache_disk: ByteSize,
@@ -214,6 +216,30 @@ pub(crate) struct Compute {
     pub(crate) cache_disk: ByteSize,
     #[command(flatten)]
     pub(crate) memory: ComputeMemory,
+    #[command(flatten)]
+    pub(crate) events: StatementEvents,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StatementEvents {
+    /// Send traces of the sampled statements to this OTLP/HTTP collector, with the headers in OTEL_EXPORTER_OTLP_HEADERS
+    #[arg(long, env = "QUIRE_OTLP_ENDPOINT", value_name = "URL")]
+    pub(crate) otlp_endpoint: Option<String>,
+    /// Sample each statement that takes this long, besides those that fail, are retried or have a sampled traceparent
+    #[arg(long, env = "QUIRE_SLOW_STATEMENT", value_name = "TIME", default_value = "100ms", value_parser = duration)]
+    pub(crate) slow_statement: Duration,
+    /// Sample one in so many of the other statements; 0 for none
+    #[arg(long, env = "QUIRE_SAMPLE_ONE_IN", value_name = "N", default_value = "1000")]
+    pub(crate) sample_one_in: u64,
+    /// Which statements the log has
+    #[arg(long, env = "QUIRE_LOG_STATEMENTS", default_value = "all")]
+    pub(crate) log_statements: LoggedStatements,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LoggedStatements {
+    All,
+    Sampled,
 }
 
 #[derive(Debug, Args)]

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 
 use crate::cli::{Compute, ComputeMemory, Member, PeerPort, Serving, Switch};
 use crate::life::Signals;
+use crate::otlp::{EventSettings, Exporter};
 use crate::{allocator, certs, console, http, iceberg_catalog, life};
 
 pub(crate) mod access;
@@ -28,7 +29,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Whether a node runs statements itself or relays sessions as a proxy.
 pub(crate) enum Role {
     /// A compute node, which runs its clients' statements.
-    Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64 },
+    Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64, events: EventSettings },
     /// A proxy, which relays its clients' sessions. The duration is how long it keeps serving after SIGTERM.
     Proxy(ProxyOptions, Duration),
 }
@@ -38,7 +39,8 @@ pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
     allocator::start_purging(args.memory.limit());
 
-    let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64() };
+    let events = EventSettings::of(&args.events)?;
+    let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64(), events };
     life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
 }
 
@@ -95,6 +97,7 @@ pub(crate) struct ComputeNode {
     console: Option<http::Console>,
     stop: Stop,
     serving_task: task::JoinHandle<()>,
+    exporter: Option<Exporter>,
 }
 
 /// Starts a compute node or a proxy. The node listens when this function returns, even if storage is not reachable yet.
@@ -103,11 +106,12 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let listener = TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen} (--listen)"))?;
     let peer_listener = listen_for_peers(peer.peer_listen, &storage).await?;
     let (address, peer_address) = (listener.local_addr()?, peer_listener.local_addr()?);
-    let (group, cache_dir, cache_disk_bytes, proxy, linger) = match role {
-        Role::Compute { group, cache_dir, cache_disk_bytes } => (group, cache_dir, cache_disk_bytes, None, Duration::ZERO),
-        Role::Proxy(proxy, linger) => (String::new(), None, 0, Some(proxy), linger),
+    let (group, cache_dir, cache_disk_bytes, events, proxy, linger) = match role {
+        Role::Compute { group, cache_dir, cache_disk_bytes, events } => (group, cache_dir, cache_disk_bytes, events, None, Duration::ZERO),
+        Role::Proxy(proxy, linger) => (String::new(), None, 0, EventSettings::default(), Some(proxy), linger),
     };
     let node = describe_node(peer, group, address, peer_address);
+    let (sampling, exporter) = events.start(&node);
     let options = EngineOptions {
         large_queries_max: memory.max_large_queries.map_or(life::processors().max(2), |places| places as usize),
         storage,
@@ -138,6 +142,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         startup_timeout: STARTUP_TIMEOUT,
         own_address: reachable(peer_address),
         proxy,
+        sampling,
     };
     let stop = Stop::default();
     let server = Server::new(engine.clone(), pg, access.clone(), stop.clone());
@@ -162,7 +167,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         }
         reporting.leave().await;
     });
-    Ok(ComputeNode { engine, console, stop, serving_task })
+    Ok(ComputeNode { engine, console, stop, serving_task, exporter })
 }
 
 /// Opens the peer port. Without a given address it takes a free port: on loopback if all storage nodes are there, and otherwise on all
@@ -237,9 +242,12 @@ impl ComputeNode {
         access::is_open(access, &self.engine).await
     }
 
-    /// Waits until the node has stopped after a signal, then closes its engine.
+    /// Waits until the node has stopped after a signal, then sends its last traces and closes its engine.
     pub(crate) async fn stopped(self) -> anyhow::Result<()> {
         self.serving_task.await.context("the Postgres port failed")?;
+        if let Some(exporter) = self.exporter {
+            exporter.flush().await;
+        }
         self.engine.close().await;
         Ok(())
     }

@@ -17,6 +17,7 @@ use quire_types::NodeId;
 
 use crate::cli::{Dev, PeerPort, Switch};
 use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
+use crate::otlp::EventSettings;
 use crate::storage::SupervisedNode;
 use crate::{allocator, http, life, ports, storage};
 use addresses::{Addresses, PortRequest};
@@ -38,6 +39,7 @@ pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
 
 async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Result<ExitCode> {
     let metrics = http::collect_metrics()?;
+    let events = EventSettings::of(&args.events)?;
     let stop_compute = Shutdown::new();
     let signals = life::stop_at_signal(&stop_compute)?;
     let access = access::open(&args.access, &stop_compute)?;
@@ -70,7 +72,8 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let mut compute_nodes: Vec<ComputeNode> = vec![];
     for i in 0..args.compute_nodes {
         let (listen, cache_dir) = (nth(first.postgres, i)?, data_dir.join(format!("compute-{}", i + 1)));
-        let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes: args.cache_disk.as_u64() };
+        let (cache_disk_bytes, events) = (args.cache_disk.as_u64(), events.clone());
+        let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes, events };
         let (storage, peer, access) = (addresses.clone(), PeerPort::default(), access.clone());
         let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
         compute_nodes.push(compute::start(options, signals.clone()).await?);

@@ -37,6 +37,7 @@ mod container;
 mod http;
 mod life;
 mod open_files;
+mod otlp;
 mod pages;
 mod parquet_child;
 mod ports;

@@ -30,7 +30,7 @@ use datafusion::prelude::SessionContext;
 use foyer::{Cache, CacheBuilder, LruConfig};
 use quire_binder::tree;
 use quire_functions::functions::{CAST, ONLY_VALUE};
-use quire_kit::{cancel, threads};
+use quire_kit::cancel;
 use quire_optimizer::Estimator;
 use quire_settings::settings::{EffectiveSettings, PlanSettings};
 use quire_table::execution::errors::datafusion_error;
@@ -354,7 +354,7 @@ impl StatementContext {
         // Use the settings that were applied to the planner: a function may be changing a setting just now.
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
-        threads::spawn_on_workers("plan", async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
+        query::spawn_planning(async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
     }
 }
 

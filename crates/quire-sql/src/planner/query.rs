@@ -14,6 +14,7 @@ use quire_binder::tree;
 use quire_kit::threads::{self, WorkerTask};
 use quire_table::execution::cancellable_rules::unless_cancelled;
 use quire_table::execution::errors::datafusion_error;
+use quire_table::phases::{self, Phase};
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -62,13 +63,23 @@ pub(crate) fn plan_cursor(context: &SessionContext, cell: &Arc<ScopeCell>, query
     plan_on_worker(context.clone(), cell.clone(), query, true)
 }
 
+/// Runs planning on a worker thread, and counts its time for the statement.
+pub(super) fn spawn_planning<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> WorkerTask<T> {
+    let (planning, work) = (phases::enter(Phase::Planning), phases::carried(Box::pin(work)));
+    threads::spawn_on_workers("plan", async move {
+        let planned = work.await;
+        drop(planning);
+        planned
+    })
+}
+
 fn plan_on_worker(
     context: SessionContext,
     cell: Arc<ScopeCell>,
     query: tree::Query,
     is_cursor: bool,
 ) -> WorkerTask<Result<Query, SqlError>> {
-    threads::spawn_on_workers("plan", async move { lower(&context.state(), &context.state_weak_ref(), &cell, query, is_cursor).await })
+    spawn_planning(async move { lower(&context.state(), &context.state_weak_ref(), &cell, query, is_cursor).await })
 }
 
 /// Lowers a bound query to a logical plan that is ready for the optimizer.
@@ -135,12 +146,12 @@ pub(super) fn physical(
     query: &Query,
 ) -> WorkerTask<Result<(Arc<dyn ExecutionPlan>, Option<LogicalPlan>), SqlError>> {
     let (state, session, plan) = (context.state(), context.state_weak_ref(), query.plan.clone());
-    threads::spawn_on_workers("plan", async move { Box::pin(physical_plan(&state, &plan, &session)).await.map_err(datafusion_error) })
+    spawn_planning(async move { Box::pin(physical_plan(&state, &plan, &session)).await.map_err(datafusion_error) })
 }
 
 /// Drives a stream on the worker threads, so that a session can stop without waiting for the next batch.
 pub(crate) fn drive_on_workers(stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
-    Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_on_workers("query", stream)))
+    Box::pin(RecordBatchStreamAdapter::new(stream.schema(), threads::stream_on_workers("query", phases::carried(stream))))
 }
 
 /// A query with its logical, optimized and physical plans.
@@ -158,7 +169,7 @@ pub(crate) fn plan_and_optimize(
     query: tree::Query,
 ) -> WorkerTask<Result<PlannedQuery, SqlError>> {
     let (context, cell) = (context.clone(), cell.clone());
-    threads::spawn_on_workers("plan", async move { planned(&context, &cell, query).await })
+    spawn_planning(async move { planned(&context, &cell, query).await })
 }
 
 /// Lowers and optimizes a bound query and builds its physical plan. The caller must be on a worker thread; otherwise use

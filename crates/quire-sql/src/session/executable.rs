@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
+use quire_table::phases::{self, Phase};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, LockMode, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
@@ -69,6 +70,7 @@ impl Executable {
         parameters: &Parameters,
         reached: &mut Findings,
     ) -> Result<Executable, SqlError> {
+        let _planning = phases::enter(Phase::Planning);
         let env = parameters.environment(&cx.cell);
         let mut binder = parameters.binder(&env, Options { expands: true, ..Options::default() });
         let statement = parameters.bind_statement(&mut binder, statement);
@@ -83,6 +85,7 @@ impl Executable {
         parameters: &Parameters,
         env: &SessionEnvironment<'_>,
     ) -> Result<Executable, SqlError> {
+        let _planning = phases::enter(Phase::Planning);
         let catalog = &env.catalog;
         let (context, authorization) = (cx.binding_context()?, cx.check_bound(&findings, catalog)?);
         let unchecked: &[Type] =

@@ -21,6 +21,9 @@ use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::executable::Executable;
 
+/// The longest text that a statement's log event shares until the statement has ended.
+const SHARED_BYTES_MAX: usize = 4 << 10;
+
 /// A reusable statement of a client or function, with its cached executable. A query or DML statement is prepared on its first execution,
 /// and again when its binding context changes.
 pub(crate) struct ReusableStatement {
@@ -117,9 +120,13 @@ impl Request {
         Request { source: statement.parsed.source.clone(), statement, values, expected: None }
     }
 
-    /// Returns the statement's text, shortened for logs.
-    pub fn summary(&self) -> String {
-        quire_syntax::parse::summary(&self.source)
+    /// Returns a function that gives the statement's text, shortened for logs. It does not keep a long text alive.
+    pub fn summary(&self) -> impl Fn() -> String + Send + use<> {
+        let text = match self.source.len() {
+            ..=SHARED_BYTES_MAX => self.source.clone(),
+            _ => SourceText::from(Arc::<str>::from(quire_syntax::parse::summary(&self.source))),
+        };
+        move || quire_syntax::parse::summary(&text)
     }
 }
 

@@ -16,6 +16,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_kit::cancel;
 
+use crate::phases;
+
 /// Makes the tasks that DataFusion's operators start inherit the cancellation of their statement.
 pub fn propagate_cancellation() {
     if set_join_set_tracer(&CancelPropagator).is_err() {
@@ -28,7 +30,7 @@ struct CancelPropagator;
 impl JoinSetTracer for CancelPropagator {
     fn trace_future(&self, task: BoxFuture<'static, Box<dyn Any + Send>>) -> BoxFuture<'static, Box<dyn Any + Send>> {
         match cancel::current() {
-            Some(cancel) => cancel.during(task).boxed(),
+            Some(cancel) => cancel.during(phases::carried(task)).boxed(),
             None => task,
         }
     }

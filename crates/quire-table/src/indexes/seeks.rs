@@ -19,6 +19,7 @@ use quire_types::{ColumnId, PageId, ROW_ID_COLUMN, RowIds, SegmentId, SqlType};
 use crate::indexes::key_range::Probe;
 use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::PageColumns;
+use crate::phases::{self, Phase};
 use crate::row_fetch::{CACHE_PER_COLUMN, SMALL_SEGMENT_ROWS_MAX, cached_block};
 use crate::row_reader::{Place, RowReader, WantedOrder, Window, kept_bytes, page_at, run_error, windows};
 
@@ -164,6 +165,7 @@ pub(crate) async fn ask(
     for (wanted, found) in wanted.chunks(PICKED_ROWS_MAX).zip(results.searches.chunks_mut(PICKED_ROWS_MAX)) {
         let searches: Vec<_> = wanted.iter().map(search).collect();
         let seek = Seek { table: index.table.id, run: index.id(), keys: &keys, searches: &searches, columns };
+        let _reading = phases::enter(Phase::PageReads);
         for answer in source.client.seek(&seek).await {
             counters.remote(answer.moved_bytes);
             match checked(source, &answer, wanted, columns) {

@@ -11,7 +11,6 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use quire_client::Peer;
 use quire_distributed::{CutOutcome, Node};
-use quire_kit::threads;
 use quire_operators::aggregate_of;
 use quire_optimizer::{OptimizerOptions, contains_expression, is_fence, is_guard, is_once, is_shared};
 use quire_settings::settings::Distribute;
@@ -93,7 +92,7 @@ impl StatementContext {
         }
         let (node, context, logical) = (self.engine.tasks.clone(), self.context.clone(), (query.plan.clone(), origin));
         let cutting = cut(node, context, logical, local.clone(), team, if mode == Distribute::Auto { TABLE_ROWS_MIN } else { 1 });
-        match threads::spawn_on_workers("plan", Box::pin(cutting)).await.map_err(datafusion_error)? {
+        match query::spawn_planning(Box::pin(cutting)).await.map_err(datafusion_error)? {
             CutOutcome::Distributed(plan) => Ok(Ok(plan)),
             CutOutcome::Local(Some(obstacle)) => because(&format!("{obstacle} runs only on the session's node")),
             CutOutcome::Local(None) => because("too few of its rows are in segments"),

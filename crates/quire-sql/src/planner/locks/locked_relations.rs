@@ -4,6 +4,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use quire_binder::{Findings, LockedRelation};
 use quire_client::IfLocked;
 use quire_kit::threads;
+use quire_table::phases;
 use quire_types::LockMode;
 
 use crate::SqlError;
@@ -41,7 +42,7 @@ impl StatementContext {
         if rows.run.is_at_hand {
             return Ok(rows);
         }
-        let (mut coming, mut batches) = (Box::pin(threads::stream_on_workers("query", rows.stream)), vec![]);
+        let (mut coming, mut batches) = (Box::pin(threads::stream_on_workers("query", phases::carried(rows.stream))), vec![]);
         while let Some(batch) = coming.try_next().await? {
             self.engine.held_rows.push(&mut batches, batch)?;
         }

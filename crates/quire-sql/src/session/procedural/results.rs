@@ -9,6 +9,7 @@ use futures::stream::{BoxStream, StreamExt};
 use quire_error::sqlstate;
 use quire_kit::threads;
 use quire_plpgsql::{Column, Columns, Direction, Error, Outcome, RowSource, Value};
+use quire_table::phases;
 use quire_types::Catalog;
 
 use crate::SqlError;
@@ -41,7 +42,7 @@ fn converted(batch: &RecordBatch, row: usize, columns: &[Column], catalog: &Arc<
 
 /// Returns a statement's batches as a stream, computed on the query threads unless they are already in memory.
 fn stream(rows: Rows) -> BoxStream<'static, Result<RecordBatch, SqlError>> {
-    if rows.run.is_at_hand { rows.stream } else { threads::stream_on_workers("result", rows.stream).boxed() }
+    if rows.run.is_at_hand { rows.stream } else { threads::stream_on_workers("result", phases::carried(rows.stream)).boxed() }
 }
 
 pub(super) fn outcome_of_values(result: &ValueResult, columns: Columns, rows_max: usize) -> Outcome {

@@ -4,6 +4,7 @@ use quire_client::StorageClient;
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
 use quire_kit::clock;
 use quire_node::open_sessions::Wait;
+use quire_table::phases::{self, Phase};
 use quire_types::Outcome;
 
 use crate::SqlError;
@@ -60,6 +61,7 @@ impl Session {
     }
 
     async fn commit_changes(&mut self, mut transaction: Transaction) -> Result<(), SqlError> {
+        let _phase = phases::enter(Phase::Commit);
         self.write_out(FlushPoint::Commit, &mut transaction).await?;
         let temp = transaction.temp();
         if self.advisory_locks.are_held() {

@@ -8,6 +8,7 @@ use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_node::open_sessions::Wait;
+use quire_table::phases::{self, Phase};
 use quire_types::Outcome;
 
 use crate::SqlError;
@@ -123,5 +124,6 @@ impl Session {
 /// Returns the response if the transaction that several sessions' autocommit statements share has committed. Otherwise returns `None`, and
 /// each statement finds its own error by running alone, because the rejection may concern another session's privileges.
 async fn if_committed(verdict: SharedOutcome, response: Response) -> Result<Option<Response>, SqlError> {
+    let _phase = phases::enter(Phase::Commit);
     Ok(verdict.await?.committed().map(|_| response))
 }
