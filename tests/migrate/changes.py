@@ -1,4 +1,4 @@
-"""All kinds of tables and changes arrive, and a change of the schema is named."""
+"""All kinds of tables and changes arrive, and a change of the schema is followed or named."""
 
 import pathlib
 
@@ -10,6 +10,9 @@ NOT_FOLLOWED = ("no_key", "not_logged", "no_identity", "deferred_key")
 SETTINGS = ("DateStyle = 'SQL, DMY'", "IntervalStyle = sql_standard", "extra_float_digits = -3", "TimeZone = 'Asia/Tokyo'")
 # The large transaction has 1 GB by default.
 GROWTH_KB_MAX = 200_000
+TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)"
+WRITE = "UPDATE t SET n = n + 1 WHERE id = 1"
+CANNOT_FOLLOW = "cannot follow the source's schema"
 
 
 def kinds(stage: Stage) -> None:
@@ -71,33 +74,66 @@ def peak_kb(pid: int) -> int:
 
 
 def schema_changes(stage: Stage) -> None:
-    source, target = stage.source, stage.target
-    source.run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)")
-    write = "UPDATE t SET n = n + 1 WHERE id = 1"
+    """A change between two writes of one transaction is followed, with a new copy only where the old rows have changed."""
+    source = stage.source
+    source.run(TABLE)
     run = stage.follow()
-    for change, named in [
-        ("ALTER TABLE t ADD r float8 DEFAULT random()", "public.t: the column r double precision is missing"),
-        ("ALTER TABLE t ALTER n TYPE bigint", "public.t: the column n is bigint"),
-        ("CREATE TABLE fresh (id int PRIMARY KEY)", "public.fresh: the table is missing"),
-        ("DROP TABLE fresh", "public.fresh: the table was dropped"),
+    for change, copies in [
+        ("ALTER TABLE t ADD note text", 0),
+        ("ALTER TABLE t ADD size int NOT NULL DEFAULT 5", 0),
+        ("ALTER TABLE t RENAME note TO remark", 0),
+        ("ALTER TABLE t DROP remark", 0),
+        ("ALTER TABLE t ADD r float8 DEFAULT random()", 1),
+        ("ALTER TABLE t ALTER n TYPE bigint", 1),
+        ("CREATE INDEX later ON t (n); CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (1)", 0),
+        ("ALTER TABLE fresh RENAME TO renamed; INSERT INTO renamed VALUES (2)", 0),
+        ("DROP TABLE renamed", 0),
+        # A change that is undone at once shows only in the stream.
+        (f"ALTER TABLE t ADD brief int; {WRITE}; ALTER TABLE t DROP brief", 1),
     ]:
-        source.run(f"{write}; {change}; {write}")
-        run.ends(1, named)
-        target.run(change)
-        run = stage.follow()
-        source.run(f"{write}; INSERT INTO fresh VALUES (1)" if "CREATE" in change else write)
-        stage.catch_up(run)
-        stage.expect_equal()
+        before = run.said().count("copied public.t:")
+        source.run(f"{WRITE}; {change}; {WRITE}")
+        stage.becomes_equal(run)
+        expect(run.said().count("copied public.t:") - before, copies, f"copies after {change}")
+    stage.finish()
+    expect(stage.target.values("SELECT to_regclass('later') IS NOT NULL"), [True], "the new index")
 
-    # A change that is undone at once shows only in the stream.
-    source.run(f"ALTER TABLE t ADD brief int; {write}; ALTER TABLE t DROP brief")
-    stage.catch_up(run)
-    stage.expect_equal()
+
+def stops(stage: Stage) -> None:
+    """A change that cannot be followed stops the run and is named, and nothing that only Quire has is dropped."""
+    source, target = stage.source, stage.target
+    source.run(f"""
+        {TABLE};
+        CREATE TYPE mood AS ENUM ('sad');
+        ALTER TABLE t ADD size int, ADD feels mood DEFAULT 'sad';
+        CREATE TABLE old (id int PRIMARY KEY);
+        CREATE FUNCTION one() RETURNS int LANGUAGE sql AS 'SELECT 1'
+    """)
+    run = stage.follow()
+    target.run("CREATE INDEX by_size ON t (size)")
+    source.run(f"ALTER TABLE t DROP size; {WRITE}")
+    run.ends(1, CANNOT_FOLLOW, "by_size")
+    target.run("DROP INDEX by_size")
+    stage.becomes_equal(run := stage.follow())
+
+    rename = "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'"
+    source.run(f"{rename}; {WRITE}")
+    run.ends(1, "renamed a label of public.mood", "--recopy")
+    target.run(rename)
+    stage.becomes_equal(run := stage.follow("--recopy", "public.t"))
+
+    source.run("CREATE TABLE page (x regoper)")
+    run.ends(1, CANNOT_FOLLOW, "public.page", "--exclude")
+    run = stage.follow("--exclude", "public.page")
+    source.run(f"DROP TABLE page; {WRITE}")
+    stage.becomes_equal(run)
 
     # The source can update a table that has lost its key, although another change stops the run.
-    source.run("ALTER TABLE t DROP CONSTRAINT t_pkey; CREATE TABLE scratch (n int); CREATE INDEX later ON t (n)")
-    run.ends(1, "public.scratch")
-    source.run(write)
-    stage.migrate("--finish", "--exclude", "public.scratch").ends(1, "+ CREATE INDEX later", "--ignore-schema-changes")
+    target.run("CREATE VIEW report AS TABLE old")
+    source.run("ALTER TABLE t DROP CONSTRAINT t_pkey; DROP TABLE old; DROP FUNCTION one")
+    run.ends(1, CANNOT_FOLLOW, "old")
+    source.run(WRITE)
+    target.run("DROP VIEW report")
+    stage.migrate("--finish").ends(1, "- CREATE FUNCTION public.one", "--ignore-schema-changes")
     stage.finish("--ignore-schema-changes")
-    stage.expect_equal("scratch")
+    stage.expect_equal()

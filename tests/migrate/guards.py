@@ -39,7 +39,7 @@ def causes(stage: Stage) -> None:
         ALTER TABLE t ADD page int REFERENCES page;
         CREATE RULE told AS ON DELETE TO t DO (NOTIFY a; NOTIFY b)
     """)
-    said = stage.migrate("--check").ends(1, "CREATE TABLE public.page", "regoper", "CREATE RULE told")
+    said = stage.migrate("--check").ends(1, "CREATE TABLE public.page", "regoper", "CREATE RULE told", "public.first_pages")
     listed = [text for text in ("does not exist", "COMMENT ON", "OWNER TO", "GRANT SELECT", "CREATE INDEX") if text in said]
     expect(listed, [], f"{said}\nconsequences")
     stage.expect_nothing_left()
