@@ -1,16 +1,20 @@
 //! `quire migrate`: moves a running PostgreSQL or Quire database into Quire, as a plain client of both.
 //!
-//! The steps are [`preflight`] and [`schema`], [`reconcile`], [`copy`], [`follow`] and [`finish`]. Each step commits its progress to the
-//! [`state`] in the target together with its work, so a run may end anywhere. After a lost connection or a changed table the run begins
-//! again from that state, as a new process would.
+//! The steps are [`preflight`] and [`schema`], [`reconcile`] and [`evolve`], [`copy`], [`follow`] and [`finish`]. Each step commits its
+//! progress to the [`state`] in the target together with its work, so a run may end anywhere. After a lost connection or a change of the
+//! schema the run begins again from that state, as a new process would.
 
+mod alter;
 mod apply;
 mod batch;
 mod catalog;
 mod compare;
 mod copy;
+mod definition;
+mod evolve;
 mod finish;
 mod follow;
+mod history;
 mod preflight;
 mod reconcile;
 mod replication;
@@ -29,7 +33,8 @@ use anyhow::{Context, Result, ensure};
 use quire_kit::{Backoff, clock, note, say};
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::session::{Session, is_transient};
+use self::catalog::Tables;
+use self::session::{Redefined, Session, is_transient};
 use self::source::Source;
 use self::state::{Claim, Phase, State};
 use crate::connect::Server;
@@ -97,7 +102,7 @@ pub async fn main_migrate(args: MigrateArgs) -> Result<ExitCode> {
     let to = Server::parse(&args.to.0).context("TO_URL")?;
     let stopped = if args.check || args.finish || args.abort { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut run = Run { args, from, to, slot: None };
+    let mut run = Run { args, from, to, slot: None, catalog: None };
     let result = tokio::select! {
         result = run.with_retries() => result.map(|()| ExitCode::SUCCESS),
         _ = interrupt.recv() => Ok(stopped),
@@ -116,6 +121,8 @@ struct Run {
     /// The name of the migration's replication slot, once this `quire migrate` process is responsible for it. Errors are retried only after
     /// it is set.
     slot: Option<String>,
+    /// The version of the source's catalog and its tables, as the latest attempt has read them.
+    catalog: Option<(String, Tables)>,
 }
 
 impl Run {
@@ -123,10 +130,13 @@ impl Run {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
             let began = clock::now();
-            match Box::pin(self.attempt()).await {
-                Ok(()) => break,
-                Err(error) if self.slot.is_some() && is_transient(&error) => note!("{error:#}; trying again"),
-                Err(error) => return Err(error),
+            let Err(error) = Box::pin(self.attempt()).await else { break };
+            if self.slot.is_some() && is_transient(&error) {
+                note!("{error:#}; trying again");
+            } else if error.is::<Redefined>() || Box::pin(self.is_catalog_outdated()).await {
+                backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+            } else {
+                return Err(error);
             }
             if clock::since(began) > RETRY_MAX {
                 backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
@@ -137,7 +147,16 @@ impl Run {
         Ok(())
     }
 
+    /// Whether the source's catalog has changed during the latest attempt. Its error may then come from DDL that was not yet followed, such
+    /// as a new label of an enum. A source that cannot be asked leaves that error standing.
+    async fn is_catalog_outdated(&self) -> bool {
+        let Some(seen) = &self.catalog else { return false };
+        let Ok(source) = Source::open(&self.from).await else { return false };
+        catalog::read(&source.session).await.is_ok_and(|now| now != *seen)
+    }
+
     async fn attempt(&mut self) -> Result<()> {
+        self.catalog = None;
         let source = Source::open(&self.from).await?;
         let target = Session::open_target(&self.to).await?;
         let args = &mut self.args;
@@ -163,13 +182,21 @@ impl Run {
             return finish::clean_up(&source, &mut state, Phase::Finished).await;
         }
 
-        let tables = catalog::tables(&source.session).await?;
+        let (version, tables) = catalog::read(&source.session).await?;
+        self.catalog = Some((version.clone(), tables.clone()));
+        state.catalog_version = version;
         reconcile::choose(&mut state, &tables, args).await?;
         // A retry must not discard the new copies.
         args.recopy.clear();
+        let evolution = Box::pin(reconcile::definitions(&source, &mut state, &tables, args)).await?;
         reconcile::tables(&source, &mut state, &tables).await?;
         reconcile::slot(&source, &mut state).await?;
         copy::pending(&source, &mut state).await?;
+        if let Some(mut evolution) = evolution {
+            let position = source.position().await?;
+            Box::pin(follow::follow(&source, &mut state, Some(position))).await?;
+            Box::pin(evolution.complete(&state)).await?;
+        }
         if args.finish {
             finish::verify(&source, &mut state, args).await?;
             return finish::clean_up(&source, &mut state, Phase::Finished).await;

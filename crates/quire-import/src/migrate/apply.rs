@@ -10,6 +10,7 @@ use tokio_postgres::types::{ToSql, Type};
 use super::batch::{self, Batch, Row};
 use super::catalog::{Column, Table};
 use super::copy;
+use super::history::{self, Origin};
 use super::replication::malformed;
 use super::session::{Session, list, literal};
 use crate::connect::{explained, quoted};
@@ -36,6 +37,8 @@ pub(super) struct Writer {
     /// The indexes in `columns` of the columns that identify a row: the key columns, or all if there is no key.
     identity: Vec<usize>,
     has_key: bool,
+    /// Where each of `columns` is in the rows of the stream. `None` while the stream's columns are unknown or do not fit.
+    origins: Option<Vec<Origin>>,
     batch: Batch,
 }
 
@@ -44,14 +47,27 @@ impl Writer {
         let columns: Vec<Column> = table.sent().cloned().collect();
         let has_key = columns.iter().any(|column| column.is_key);
         let identity = (0..columns.len()).filter(|at| !has_key || columns[*at].is_key).collect();
-        Writer { table, columns, identity, has_key, batch: Batch::default() }
+        Writer { table, columns, identity, has_key, origins: None, batch: Batch::default() }
     }
 
-    /// Whether the columns in the replication stream's description of the table match those read from the catalog.
-    pub(super) fn agrees_with(&self, sent: &[ColumnInfo]) -> bool {
-        let ours = self.columns.iter().map(|column| (&*column.name, column.type_oid, column.type_modifier));
-        ours.eq(sent.iter().map(|column| (&*column.name, column.type_id, column.type_modifier)))
-            && (sent.iter().all(ColumnInfo::is_key) || self.columns.iter().zip(sent).all(|(ours, sent)| ours.is_key == sent.is_key()))
+    /// Takes note of the columns that the stream's rows of this table have from here on.
+    pub(super) fn describe(&mut self, sent: &[ColumnInfo]) {
+        self.origins = history::origins(&self.table, sent);
+    }
+
+    pub(super) fn fits_stream(&self) -> bool {
+        self.origins.is_some()
+    }
+
+    /// Returns a row of the stream with the columns that the table has now.
+    fn fitted(&self, sent: &TupleData) -> Result<TupleData> {
+        let each = |origin: &Origin| match origin {
+            Origin::Sent(at) => sent.columns.get(*at).cloned(),
+            Origin::Constant(Some(text)) => Some(ColumnData::text(text.clone().into_bytes())),
+            Origin::Constant(None) => Some(ColumnData::null()),
+        };
+        let columns = self.origins.as_ref().and_then(|origins| origins.iter().map(each).collect::<Option<Vec<_>>>());
+        columns.map(TupleData::new).with_context(|| malformed("a row has other columns"))
     }
 
     /// Buffers a replicated row change for the target table. Returns an upper bound on the bytes by which the buffer has grown.
@@ -65,7 +81,8 @@ impl Writer {
                 return Ok(0);
             }
         };
-        ensure!(old.iter().chain(&new).all(|tuple| tuple.columns.len() == self.columns.len()), malformed("a row has other columns"));
+        let (old, new) = (old.map(|old| self.fitted(old)).transpose()?, new.map(|new| self.fitted(new)).transpose()?);
+        let (old, new) = (old.as_ref(), new.as_ref());
         let (mut bytes, mut before) = (0, None);
         if let Some(old) = old {
             let identity: Row = self.identity.iter().map(|at| value(&old.columns[*at])).collect::<Result<_>>()?;

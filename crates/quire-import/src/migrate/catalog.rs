@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use super::history::History;
 use super::session::{Session, list};
 use crate::connect::quoted;
 
@@ -15,7 +16,7 @@ pub(super) const RELATIONS: &str =
 /// The source's tables, keyed by their `schema.table` labels.
 pub(super) type Tables = BTreeMap<String, Table>;
 
-/// The definition of a source table. The table must be copied again when any field changes.
+/// The definition of a source table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Table {
     pub(super) oid: u32,
@@ -25,6 +26,31 @@ pub(super) struct Table {
     pub(super) name: String,
     pub(super) followed: ReplicatedChanges,
     pub(super) columns: Vec<Column>,
+    /// Whether the table is partitioned. It then has no rows of its own, and is stored as excluded.
+    #[serde(default)]
+    pub(super) is_partitioned: bool,
+    /// `None` in the state that an earlier version has stored.
+    pub(super) storage: Option<Storage>,
+    #[serde(default)]
+    pub(super) history: History,
+}
+
+/// The details of a table that tell what a change of its definition has done to its rows. Columns are given by name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Storage {
+    /// The table's `relfilenode`.
+    pub(super) file: i64,
+    /// A text that changes whenever a column is altered, even to the type that it had.
+    pub(super) columns_version: String,
+    /// The greatest column number that has been used.
+    pub(super) last_column: usize,
+    /// Whether the source is PostgreSQL, which keeps the numbers of columns and tells `missing_values`.
+    pub(super) is_postgres: bool,
+    /// The values that added columns have in the rows from before, except for NULL.
+    pub(super) missing_values: BTreeMap<String, String>,
+    pub(super) inherited: Vec<String>,
+    /// The COLLATE and GENERATED clauses of the columns that have any.
+    pub(super) clauses: BTreeMap<String, String>,
 }
 
 /// Which changes of a table are replicated to the target before `--finish`.
@@ -52,7 +78,33 @@ pub(super) struct Column {
     pub(super) is_key: bool,
 }
 
+impl Column {
+    pub(super) fn has_type_of(&self, other: &Column) -> bool {
+        (self.type_oid, self.type_modifier, self.is_generated) == (other.type_oid, other.type_modifier, other.is_generated)
+    }
+}
+
 impl Table {
+    pub(super) fn is_defined_as(&self, other: &Table) -> bool {
+        (self.oid, &self.label, self.followed, &self.columns) == (other.oid, &other.label, other.followed, &other.columns)
+    }
+
+    pub(super) fn column(&self, number: i16) -> Option<&Column> {
+        self.columns.iter().find(|column| column.number == number)
+    }
+
+    pub(super) fn missing_value(&self, column: &Column) -> Option<&String> {
+        self.storage.as_ref()?.missing_values.get(&column.name)
+    }
+
+    pub(super) fn is_inherited(&self, column: &Column) -> bool {
+        self.storage.as_ref().is_some_and(|storage| storage.inherited.contains(&column.name))
+    }
+
+    pub(super) fn clause(&self, column: &Column) -> &str {
+        self.storage.as_ref().and_then(|storage| storage.clauses.get(&column.name)).map_or("", String::as_str)
+    }
+
     pub(super) fn sql_name(&self) -> String {
         sql_name(&self.schema, &self.name)
     }
@@ -73,16 +125,53 @@ pub(super) fn sql_name(schema: &str, name: &str) -> String {
     format!("{}.{}", quoted(schema), quoted(name))
 }
 
+/// Returns the catalog's [`version`] and its [`tables`].
+pub(super) async fn read(source: &Session) -> Result<(String, Tables)> {
+    Ok((version(source).await?, tables(source).await?))
+}
+
+/// Returns a text that changes when the source gains or loses a definition that the migration follows, other than a column.
+async fn version(source: &Session) -> Result<String> {
+    let query = format!(
+        "WITH own AS (SELECT c.oid AS id, concat_ws(' ', relname, nspname, relowner, relacl, relrowsecurity) AS facts FROM {RELATIONS}),
+        spaces AS (SELECT oid AS id FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema')
+        SELECT coalesce(md5(string_agg(line, ',' ORDER BY line COLLATE \"C\")), '') FROM (
+            SELECT concat_ws(' ', id, facts) FROM own
+            UNION ALL SELECT concat_ws(' ', oid, conname, convalidated) FROM pg_constraint JOIN spaces ON id = connamespace
+            UNION ALL SELECT concat_ws(' ', oid, md5(prosrc)) FROM pg_proc JOIN spaces ON id = pronamespace
+            UNION ALL SELECT concat_ws(' ', oid, typname) FROM pg_type JOIN spaces ON id = typnamespace
+            UNION ALL SELECT concat_ws(' ', enumtypid, enumlabel) FROM pg_enum
+            UNION ALL SELECT concat_ws(' ', inhrelid, inhparent) FROM pg_inherits JOIN own ON id = inhrelid
+            UNION ALL SELECT concat_ws(' ', indexrelid, indisvalid) FROM pg_index JOIN own ON id = indrelid
+            UNION ALL SELECT concat_ws(' ', attrelid, attnum) FROM pg_attribute JOIN own ON id = attrelid WHERE attnotnull AND attnum > 0
+            UNION ALL SELECT concat_ws(' ', oid, md5(adbin::text)) FROM pg_attrdef JOIN own ON id = adrelid
+            UNION ALL SELECT concat_ws(' ', oid, md5(ev_action::text)) FROM pg_rewrite JOIN own ON id = ev_class
+            UNION ALL SELECT concat_ws(' ', oid, tgname) FROM pg_trigger JOIN own ON id = tgrelid
+            UNION ALL SELECT concat_ws(' ', oid, polname, polqual, polwithcheck) FROM pg_policy JOIN own ON id = polrelid
+        ) lines (line)"
+    );
+    source.value(&query, &[]).await.context("cannot read the source's catalog")
+}
+
 /// Reads the definitions of all user tables from the source's catalog.
 ///
 /// A deferrable key is not a replica identity. A key with a generated column is unusable, because its value is not sent; since version 18
 /// PostgreSQL refuses to update a published table whose identity has such a column.
 pub(super) async fn tables(source: &Session) -> Result<Tables> {
+    // Quire's catalog has neither versions of its rows nor missing values.
+    let is_postgres = !source.is_quire().await?;
+    let (version, missing) =
+        if is_postgres { ("a.xmin::text", "array_to_string(attmissingval, '')") } else { ("relfilenode::text", "NULL::text") };
     let query = format!(
         "SELECT json_build_object(
             'oid', c.oid::int8, 'label', format('%I.%I', nspname, relname), 'schema', nspname, 'name', relname,
+            'is_partitioned', relkind = 'p',
+            'storage', json_build_object(
+                'file', relfilenode::int8, 'columns_version', coalesce(s.version, ''), 'last_column', relnatts,
+                'is_postgres', {is_postgres}, 'missing_values', coalesce(s.missing, '{{}}'::json),
+                'inherited', coalesce(s.inherited, '[]'::json), 'clauses', coalesce(s.clauses, '{{}}'::json)),
             'followed', CASE
-                WHEN relpersistence <> 'p' THEN 'Nothing'
+                WHEN relpersistence <> 'p' OR relkind = 'p' THEN 'Nothing'
                 WHEN relreplident <> 'f' AND key IS NOT NULL THEN 'All'
                 WHEN relreplident = 'f' AND (generated = '{{}}' OR current_setting('server_version_num')::int < 180000) THEN 'All'
                 WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN 'Nothing'
@@ -99,7 +188,21 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
             WHERE indrelid = c.oid AND indisvalid AND indimmediate
                 AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'n' THEN false ELSE indisprimary END
         ) i (key) ON NOT key && generated
-        WHERE relkind = 'r' AND NOT (nspname = 'cron' AND relname IN ('job', 'job_run_details', 'job_claim', 'job_home')
+        LEFT JOIN (
+            SELECT attrelid, md5(string_agg(version, ' ' ORDER BY attnum)) AS version,
+                json_object_agg(attname, missing) FILTER (WHERE missing IS NOT NULL) AS missing,
+                json_agg(attname ORDER BY attnum) FILTER (WHERE attinhcount > 0) AS inherited,
+                json_object_agg(attname, clause) FILTER (WHERE clause <> '') AS clauses
+            FROM (
+                SELECT attrelid, attnum, attname::text, attinhcount, {version} AS version, {missing} AS missing,
+                    concat(CASE WHEN attcollation <> typcollation THEN format(' COLLATE %s.%I', collnamespace::regnamespace, collname) END,
+                        CASE WHEN attgenerated <> '' THEN format(' GENERATED ALWAYS AS (%s) STORED', pg_get_expr(adbin, adrelid)) END
+                    ) AS clause
+                FROM {RELATIONS} JOIN pg_attribute a ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid
+                    LEFT JOIN pg_collation l ON l.oid = attcollation LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+                WHERE relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped) details
+            GROUP BY attrelid) s ON s.attrelid = c.oid
+        WHERE relkind IN ('r', 'p') AND NOT (nspname = 'cron' AND relname IN ('job', 'job_run_details', 'job_claim', 'job_home')
             AND EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron'))"
     );
     let texts: Vec<String> = source.values(&query, &[]).await.context("cannot read the source's catalog")?;

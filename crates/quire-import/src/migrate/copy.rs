@@ -3,14 +3,14 @@
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{SinkExt, TryStreamExt};
 use indicatif::HumanBytes;
 use quire_kit::{clock, note, say};
 
-use super::catalog::{RELATIONS, Table, sql_name};
-use super::session::{Session, literal, refusal};
+use super::catalog::{self, RELATIONS, Table, sql_name};
+use super::session::{Redefined, Session, literal, refusal};
 use super::source::{Snapshot, Source};
 use super::state::{Progress, State};
 use crate::connect::explained;
@@ -26,7 +26,10 @@ pub(super) async fn pending(source: &Source, state: &mut State) -> Result<()> {
         return Ok(());
     }
     let snapshot = source.snapshot(&state.slot).await?;
+    // A column that the snapshot has and the copy lacks would later be taken for a new one, and get its default in all rows.
+    let in_snapshot = catalog::tables(&snapshot.session).await?;
     for pending in &tables {
+        ensure!(in_snapshot.get(&pending.label).is_some_and(|found| found.is_defined_as(pending)), Redefined);
         table(&snapshot, state, pending).await?;
     }
     snapshot.session.run("COMMIT").await

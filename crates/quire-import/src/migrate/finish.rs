@@ -15,10 +15,11 @@ use super::{MigrateArgs, copy, schema, script};
 /// written meanwhile.
 pub(super) async fn verify(source: &Source, state: &mut State, args: &MigrateArgs) -> Result<()> {
     if !args.ignore_schema_changes {
-        let changes = schema::changes(source, &state.statements().await?, args).await?;
+        let changes = schema::changes(source, state, args).await?;
         ensure!(
             changes.is_empty(),
-            "the source's schema has changed since it was copied:\n  {}\nMake sure that Quire has these changes, and add --ignore-schema-changes",
+            "the source's schema has changed since it was copied:\n  {}\n\
+             Make sure that Quire has these changes, and add --ignore-schema-changes",
             changes.join("\n  ")
         );
     }

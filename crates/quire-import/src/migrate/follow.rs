@@ -4,7 +4,6 @@
 //! only committed positions are acknowledged to the source.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -16,7 +15,7 @@ use tokio::sync::watch;
 
 use super::apply::{Change, Writer};
 use super::replication::{Event, Position, Receiver, Replication, Sender, malformed};
-use super::session::{Retry, is_transient};
+use super::session::{Redefined, Retry, is_transient};
 use super::source::{Source, publications};
 use super::state::{Progress, State};
 use super::{catalog, reconcile};
@@ -43,7 +42,7 @@ pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Pos
     let position = state.position.expect("the slot exists");
     let (receiver, sender) = Replication::open(&source.server).await?.start(&state.slot, &publications(&state.slot), position).await?;
     let followed = state.tables.values().filter_map(|(table, progress)| match *progress {
-        Progress::Copied(copied_at) => Some((table.oid, Relation { writer: Writer::new(table.clone()), copied_at, is_as_copied: false })),
+        Progress::Copied(copied_at) => Some((table.oid, Relation { writer: Writer::new(table.clone()), copied_at })),
         Progress::Excluded | Progress::Pending => None,
     });
     let (committed, to_acknowledge) = watch::channel(position);
@@ -61,20 +60,21 @@ pub(super) async fn follow(source: &Source, state: &mut State, until: Option<Pos
         reported: clock::now(),
     };
     tokio::select! {
+        biased;
+        () = acknowledge(source, sender, to_acknowledge) => bail!(Retry("the source has closed the connection".into())),
         result = Box::pin(follower.run(receiver, until)) => result?,
-        never = acknowledge(sender, to_acknowledge) => match never {},
     }
     Ok(follower.changed.iter().map(|oid| follower.relations[oid].writer.table.label.clone()).collect())
 }
 
-/// Acknowledges the committed position to the source periodically, even during a long write to the target. Never returns: the receiver
-/// reports a failed connection, with the source's reason.
-async fn acknowledge(mut sender: Sender, committed: watch::Receiver<Position>) -> Infallible {
-    loop {
+/// Acknowledges the committed position to the source periodically, even during a long write to the target. Returns when the source has
+/// ended its other session. The stream must then be closed, because a source that shuts down waits until all that it has sent is confirmed.
+async fn acknowledge(source: &Source, mut sender: Sender, committed: watch::Receiver<Position>) {
+    let mut is_open = true;
+    while !source.session.client.is_closed() {
         let position = *committed.borrow();
-        if sender.acknowledge(position).await.is_err() {
-            return std::future::pending().await;
-        }
+        // The receiver reports a failed stream, with the source's reason.
+        is_open = is_open && sender.acknowledge(position).await.is_ok();
         clock::sleep(ACKNOWLEDGE_EVERY).await;
     }
 }
@@ -82,8 +82,6 @@ async fn acknowledge(mut sender: Sender, committed: watch::Receiver<Position>) -
 struct Relation {
     writer: Writer,
     copied_at: Position,
-    /// Whether the replication stream's latest description of the table has the same columns as when the table was copied.
-    is_as_copied: bool,
 }
 
 struct Follower<'a> {
@@ -147,7 +145,7 @@ impl Follower<'_> {
             }
             Message::Relation { relation_id, columns, .. } => {
                 if let Some(relation) = self.relations.get_mut(&relation_id) {
-                    relation.is_as_copied = relation.writer.agrees_with(&columns);
+                    relation.writer.describe(&columns);
                 }
             }
             Message::Insert { relation_id, tuple } => self.change(relation_id, &Change::Insert(tuple)).await?,
@@ -175,11 +173,13 @@ impl Follower<'_> {
             self.open_since = Some(clock::now());
         }
         let writer = &mut relation.writer;
-        if !relation.is_as_copied {
-            // The catalog alone would not show a change that has been undone since.
+        if !writer.fits_stream() {
+            let table = writer.table.clone();
             self.state.target.run("ROLLBACK").await?;
-            self.state.mark(&writer.table, Progress::Pending).await?;
-            bail!(redefined(&writer.table.label));
+            self.check_catalog().await?;
+            // The catalog does not show a change that has been undone since.
+            self.state.mark(&table, Progress::Pending).await?;
+            bail!(Redefined);
         }
         self.batch_bytes += writer.add(&self.state.target, change).await.map_err(|error| not_applied(error, writer))?;
         self.changed.insert(oid);
@@ -212,23 +212,21 @@ impl Follower<'_> {
         Ok(())
     }
 
-    async fn check_catalog(&self) -> Result<()> {
-        let tables = clock::timeout(POLL_MAX, catalog::tables(&self.source.session)).await.context("the source does not answer")??;
-        reconcile::changed(self.state, &tables).map_or(Ok(()), |label| Err(redefined(label).into()))
+    async fn check_catalog(&mut self) -> Result<()> {
+        let read = Box::pin(catalog::read(&self.source.session));
+        let (version, tables) = clock::timeout(POLL_MAX, read).await.context("the source does not answer")??;
+        ensure!(version == self.state.catalog_version, Redefined);
+        reconcile::unchanged(self.state, &tables).await
     }
 
     async fn report(&mut self) -> Result<()> {
         if self.unreported_changes > 0 && clock::since(self.reported) >= REPORT_EVERY {
-            let end: Position = self.source.session.value::<String>("SELECT pg_current_wal_lsn()::text", &[]).await?.parse()?;
+            let end = self.source.position().await?;
             say!("applied {} changes; {} of WAL behind", self.unreported_changes, HumanBytes(end.0.saturating_sub(self.received.0)));
             (self.unreported_changes, self.reported) = (0, clock::now());
         }
         Ok(())
     }
-}
-
-fn redefined(label: &str) -> Retry {
-    Retry(format!("the source has created, altered or dropped {label}"))
 }
 
 fn not_applied(error: anyhow::Error, writer: &Writer) -> anyhow::Error {

@@ -1,11 +1,15 @@
 //! Checks the source's settings and catalog for problems with a migration, and reports all findings.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use quire_kit::say;
 
 use super::catalog::{RELATIONS, ReplicatedChanges, Table};
+use super::definition::{created, mentions};
 use super::replication::Replication;
-use super::session::Session;
+use super::script::summary;
+use super::session::{Session, list};
 use super::source::Source;
 
 /// A list of SQL conditions to evaluate on the source, each with the message to report if it is true.
@@ -47,19 +51,41 @@ const NOTES: &Checks = &[
     ("(SELECT datacl IS NOT NULL FROM pg_database WHERE datname = current_database())", "the rights of GRANT … ON DATABASE are not copied"),
 ];
 
+#[derive(Default)]
 pub(super) struct Findings {
     /// Problems that block the migration regardless of options.
     pub(super) obstacles: Vec<String>,
     /// Objects that Quire does not support. `--skip-unsupported` continues without them.
     pub(super) unsupported: Vec<String>,
     pub(super) notes: Vec<String>,
+    /// The names of the objects that could not be created, each with the index in `unsupported` of its cause.
+    missing: Vec<(String, usize)>,
+    /// The statements that have failed for want of a missing object, by the index in `unsupported` of their cause.
+    consequences: BTreeMap<usize, Vec<String>>,
 }
 
 impl Findings {
     pub(super) async fn of_server(source: &Source) -> Result<Findings> {
         let mut obstacles = failing(source, OBSTACLES).await?;
         obstacles.extend(Replication::open(&source.server).await.err().map(|error| format!("{error:#}")));
-        Ok(Findings { obstacles, unsupported: failing(source, UNSUPPORTED).await?, notes: failing(source, NOTES).await? })
+        let (unsupported, notes) = (failing(source, UNSUPPORTED).await?, failing(source, NOTES).await?);
+        Ok(Findings { obstacles, unsupported, notes, ..Findings::default() })
+    }
+
+    /// Adds a statement that Quire has refused: as a consequence if it needs an object that is missing, and otherwise as a cause.
+    pub(super) fn add_refusal(&mut self, sql: &str, reason: &str) {
+        let needed = self.missing.iter().find(|(name, _)| reason.contains("does not exist") && mentions(sql, name));
+        let cause = needed.map_or(self.unsupported.len(), |(_, cause)| *cause);
+        if cause == self.unsupported.len() {
+            self.unsupported.push(format!("{}\n      {reason}", summary(sql)));
+        } else {
+            self.consequences.entry(cause).or_default().push(sql.to_string());
+        }
+        self.missing.extend(created(sql).map(|name| (name.to_string(), cause)));
+    }
+
+    pub(super) fn is_missing(&self, name: &str) -> bool {
+        self.missing.iter().any(|(missing, _)| missing == name)
     }
 
     /// Adds a note if the source and target databases have different locales, so that text without an explicit collation would sort
@@ -92,7 +118,14 @@ impl Findings {
     }
 
     pub(super) fn print(&self) {
-        for (heading, lines) in [("Notes", &self.notes), ("Not supported by Quire", &self.unsupported), ("To fix first", &self.obstacles)] {
+        let mut unsupported = self.unsupported.clone();
+        for (cause, statements) in &self.consequences {
+            // Indexes and constraints have names without a schema, and are only counted.
+            let names = list(statements.iter().filter_map(|sql| created(sql)).filter(|name| name.contains('.')).map(str::to_string));
+            let among = if names.is_empty() { names } else { format!(", among them those that create {names}") };
+            unsupported[*cause].push_str(&format!("\n      statements that fail in consequence: {}{among}", statements.len()));
+        }
+        for (heading, lines) in [("Notes", &self.notes), ("Not supported by Quire", &unsupported), ("To fix first", &self.obstacles)] {
             if !lines.is_empty() {
                 say!("{heading}:\n  {}\n", lines.join("\n  "));
             }

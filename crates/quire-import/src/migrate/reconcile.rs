@@ -1,20 +1,21 @@
 //! Brings the state, the publications and the slot into line with the tables that the source has now.
 //!
-//! Logical replication carries neither DDL nor the rows that DDL rewrites. So a changed table stops the migration until the user has
-//! changed it in Quire too, and is then copied again.
+//! Logical replication carries neither DDL nor the rows that DDL rewrites. So the DDL is found by comparing catalogs, and a rewritten table
+//! is copied again.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use quire_kit::say;
+use quire_kit::{note, say};
 
-use super::MigrateArgs;
-use super::catalog::{Column, Table, Tables};
+use super::catalog::{self, Column, ReplicatedChanges, Table, Tables};
+use super::evolve::Evolution;
 use super::preflight::not_followed;
 use super::replication::Position;
-use super::session::Session;
-use super::source::{Source, publication_of};
+use super::session::{Redefined, Session, is_transient};
+use super::source::{Source, publication_of, publications};
 use super::state::{Progress, State};
+use super::{MigrateArgs, history, schema};
 
 /// Applies `--exclude` and `--recopy` to the migration's stored state.
 pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArgs) -> Result<()> {
@@ -22,7 +23,7 @@ pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArg
     for (labels, progress) in [(&args.exclude, Progress::Excluded), (&args.recopy, Progress::Pending)] {
         for label in labels {
             ensure!(!args.exclude.contains(label) || !args.recopy.contains(label), "both --exclude and --recopy name {label}");
-            let table = state.tables.get(label).map(|(known, _)| known).or(tables.get(label));
+            let table = state.tables.get(label).map(|(known, _)| known).or(tables.get(label)).filter(|table| !table.is_partitioned);
             choices.push((table.with_context(|| format!("the source has no table {label}; write it as schema.table"))?.clone(), progress));
         }
     }
@@ -32,40 +33,92 @@ pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArg
     Ok(())
 }
 
-/// Returns the name of the first non-excluded table that the source has created, altered or dropped since the migration's state was stored.
-pub(super) fn changed<'a>(state: &'a State, tables: &'a Tables) -> Option<&'a String> {
-    tables.keys().chain(state.tables.keys()).find(|label| match state.tables.get(*label) {
-        Some((_, Progress::Excluded)) => false,
-        known => known.map(|(table, _)| table) != tables.get(*label),
-    })
+/// Whether the target follows the changes of a table's name and columns.
+pub(super) fn is_watched(table: &Table, progress: Progress) -> bool {
+    table.is_partitioned || progress != Progress::Excluded
 }
 
-pub(super) async fn tables(source: &Source, state: &mut State, tables: &Tables) -> Result<()> {
-    let mut problems = vec![];
-    for gone in state.tables_where(|progress| progress != Progress::Excluded).iter().filter(|known| !tables.contains_key(&known.label)) {
-        if state.target.has_relation(&gone.sql_name()).await? {
-            problems.push(format!("{}: the table was dropped or renamed", gone.label));
-        } else {
-            state.forget(&gone.label).await?;
+/// Fails with [`Redefined`] if the source has created, altered, rewritten or dropped a table. Stores the new file of a table that was only
+/// truncated or vacuumed. Must be called outside a transaction.
+pub(super) async fn unchanged(state: &mut State, tables: &Tables) -> Result<()> {
+    ensure!(tables.keys().all(|label| state.tables.contains_key(label)), Redefined);
+    let mut moved = vec![];
+    for (known, progress) in state.tables.values().filter(|(known, progress)| is_watched(known, *progress)) {
+        let table = tables.get(&known.label).filter(|table| table.is_defined_as(known)).ok_or(Redefined)?;
+        if table.storage != known.storage {
+            let history = history::continued(known, table).ok_or(Redefined)?;
+            moved.push((Table { history, ..table.clone() }, *progress));
         }
     }
+    for (table, progress) in moved {
+        state.mark(&table, progress).await?;
+    }
+    Ok(())
+}
+
+/// Repeats the source's DDL in the target, as far as that is possible before the target has caught up. Returns the rest, if there is any.
+pub(super) async fn definitions(source: &Source, state: &mut State, tables: &Tables, args: &MigrateArgs) -> Result<Option<Evolution>> {
+    // This comes before anything that may fail: the source cannot update a table that has lost its key while it publishes its updates.
+    let (published, [all, _]) = (source.published(&state.slot).await?, publications(&state.slot));
+    for table in tables.values().filter(|table| table.followed != ReplicatedChanges::All && published.get(&table.oid) == Some(&all)) {
+        source.publish(table, Some(&all), None).await?;
+    }
+    let wanted = schema::read(source, args).await;
+    let (version, now) = catalog::read(&source.session).await?;
+    let is_same = now.len() == tables.len() && now.values().zip(tables.values()).all(|(now, then)| now.is_defined_as(then));
+    ensure!(is_same && version == state.catalog_version, Redefined);
+    let wanted = match wanted {
+        Ok(wanted) => wanted,
+        Err(error) if is_transient(&error) => return Err(error),
+        Err(error) => {
+            // Rows can be followed without pg_dump, as long as the tables stay as they are.
+            for table in tables.values().filter(|table| table.is_partitioned) {
+                if !state.tables.contains_key(&table.label) && state.target.has_relation(&table.sql_name()).await? {
+                    state.mark(table, Progress::Excluded).await?;
+                }
+            }
+            return match unchanged(state, tables).await {
+                Err(changed) if changed.is::<Redefined>() => Err(error.context("cannot follow the source's schema")),
+                result => result.map(|()| None).inspect(|_| note!("warning: changes of the schema are not followed: {error:#}")),
+            };
+        }
+    };
+    let mut evolution = Evolution::new(state, wanted).await?;
+    if !evolution.gained().is_empty() {
+        schema::add_roles(source, &state.target).await?;
+    }
+    evolution.begin(state, tables).await?;
+    Ok((!evolution.gained().is_empty()).then_some(evolution))
+}
+
+/// Adds a new table to the state, in the caller's transaction. An excluded table stays excluded under a new name.
+pub(super) async fn admit(state: &mut State, table: &Table) -> Result<()> {
+    if table.is_partitioned || state.tables.values().any(|(known, progress)| known.oid == table.oid && *progress == Progress::Excluded) {
+        return state.put(table, Progress::Excluded).await;
+    }
+    not_followed(table).inspect(|note| say!("{note}"));
+    state.put(table, Progress::Pending).await
+}
+
+/// Takes in the new tables that the user has created in the target, and publishes all tables.
+pub(super) async fn tables(source: &Source, state: &mut State, tables: &Tables) -> Result<()> {
+    let mut problems = vec![];
     for table in tables.values() {
-        let known = match state.tables.get(&table.label) {
-            Some((known, progress)) if known == table || *progress == Progress::Excluded => continue,
-            known => known.map(|(known, _)| known),
-        };
-        let differences = differences(&state.target, table, known).await?;
+        if state.tables.contains_key(&table.label) {
+            continue;
+        }
+        let differences = if table.is_partitioned { vec![] } else { differences(&state.target, table).await? };
         if differences.is_empty() {
-            not_followed(table).inspect(|note| say!("{note}"));
-            state.mark(table, Progress::Pending).await?;
+            state.begin().await?;
+            admit(state, table).await?;
+            state.commit().await?;
         }
         problems.extend(differences.iter().map(|difference| format!("{}: {difference}", table.label)));
     }
-    // This comes before the stop: the source cannot update a table that has lost its key until that table has left the publication.
     publish(source, state, tables).await?;
     ensure!(
         problems.is_empty(),
-        "the source's schema has changed:\n  {}\nMake the same change in Quire and run the command again, or add --exclude SCHEMA.TABLE",
+        "cannot follow the source's schema:\n  {}\nMake the same table in Quire and run the command again, or add --exclude SCHEMA.TABLE",
         problems.join("\n  ")
     );
     Ok(())
@@ -90,29 +143,28 @@ async fn publish(source: &Source, state: &mut State, tables: &Tables) -> Result<
     Ok(())
 }
 
-async fn differences(target: &Session, table: &Table, known: Option<&Table>) -> Result<Vec<String>> {
+async fn differences(target: &Session, table: &Table) -> Result<Vec<String>> {
     let name = table.sql_name();
     if !target.has_relation(&name).await? {
         return Ok(vec!["the table is missing in Quire".into()]);
     }
-    if known.is_none() && !target.rows(&format!("SELECT 1 FROM ONLY {name} LIMIT 1"), &[]).await?.is_empty() {
+    if !target.rows(&format!("SELECT 1 FROM ONLY {name} LIMIT 1"), &[]).await?.is_empty() {
         return Ok(vec![format!("the table is new, but has rows in Quire; --recopy {} replaces them", table.label)]);
     }
     let query = "SELECT attname::text, format_type(atttypid, atttypmod) FROM pg_attribute
                  WHERE attrelid = to_regclass($1::text) AND attnum > 0 AND NOT attisdropped";
     let rows = target.rows(query, &[&name]).await?;
     let types = rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect::<Result<_>>()?;
-    Ok(column_differences(&table.columns, known.map_or(&[], |known| &known.columns), types))
+    Ok(column_differences(&table.columns, types))
 }
 
-/// Describes the differences between a table's columns on the source and on the target. Compares types only for columns that have changed
-/// since `known`, because Quire shows a few types under other names.
-fn column_differences(columns: &[Column], known: &[Column], mut target_types: BTreeMap<&str, &str>) -> Vec<String> {
+/// Describes the differences between a table's columns on the source and on the target.
+fn column_differences(columns: &[Column], mut target_types: BTreeMap<&str, &str>) -> Vec<String> {
     let mut differences = vec![];
-    for column @ Column { name, type_name, .. } in columns {
+    for Column { name, type_name, .. } in columns {
         match target_types.remove(name.as_str()) {
             None => differences.push(format!("the column {name} {type_name} is missing in Quire")),
-            Some(other) if other == type_name || known.contains(column) => {}
+            Some(other) if other == type_name => {}
             Some(other) => differences.push(format!("the column {name} is {type_name}, but {other} in Quire")),
         }
     }
@@ -146,12 +198,11 @@ mod tests {
     #[test]
     fn each_column_that_differs_is_named() {
         let column = |(name, type_name): (&str, &str)| Column { name: name.into(), type_name: type_name.into(), ..Column::default() };
-        let known = [("a", "bpchar"), ("b", "integer"), ("c", "date")].map(column);
-        let now = [("a", "bpchar"), ("b", "bigint"), ("d", "date")].map(column);
+        let now = [("a", "text"), ("b", "bigint"), ("d", "date")].map(column);
         assert_eq!(
-            column_differences(&now, &known, [("a", "text"), ("b", "integer"), ("c", "date")].into()),
+            column_differences(&now, [("a", "text"), ("b", "integer"), ("c", "date")].into()),
             ["the column b is bigint, but integer in Quire", "the column d date is missing in Quire", "the column c is only in Quire"]
         );
-        assert!(column_differences(&now, &known, [("a", "text"), ("b", "bigint"), ("d", "date")].into()).is_empty());
+        assert!(column_differences(&now, [("a", "text"), ("b", "bigint"), ("d", "date")].into()).is_empty());
     }
 }

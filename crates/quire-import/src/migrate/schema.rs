@@ -2,20 +2,20 @@
 //!
 //! That transaction is also the check of what Quire supports: it tries every statement, and commits only if the findings allow that.
 
-use std::collections::BTreeSet;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use quire_kit::say;
+use quire_kit::{note, say};
 use tokio::process::Command;
 
-use super::MigrateArgs;
 use super::catalog::{self, Table};
+use super::evolve::Evolution;
 use super::preflight::Findings;
 use super::script::{self, Statement};
-use super::session::{Session, list, refusal};
+use super::session::{Session, list};
 use super::source::Source;
-use super::state::{self, Progress};
+use super::state::{self, Progress, State};
+use super::{MigrateArgs, definition};
 use crate::connect::quoted;
 
 /// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
@@ -46,7 +46,7 @@ pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs
     findings.add_locale(source, target).await?;
     let tables = catalog::tables(&source.session).await?;
     for label in args.exclude.iter().chain(&args.recopy) {
-        ensure!(tables.contains_key(label), "the source has no table {label}; write it as schema.table");
+        ensure!(tables.get(label).is_some_and(|table| !table.is_partitioned), "the source has no table {label}; write it as schema.table");
     }
     for table in tables.values() {
         let is_taken = target.has_relation(&table.sql_name()).await?;
@@ -71,9 +71,9 @@ pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs
     target.run("ROLLBACK TO late; RELEASE late").await?;
     let mut included: Vec<&Table> = vec![];
     for table in tables.values() {
-        let is_wanted = !args.exclude.contains(&table.label);
+        let is_wanted = !table.is_partitioned && !args.exclude.contains(&table.label);
         let is_created = target.has_relation(&table.sql_name()).await?;
-        if is_wanted && !is_created {
+        if is_wanted && !is_created && !findings.is_missing(&table.label) {
             findings.unsupported.push(format!("the rows of {}, because the table cannot be created", table.label));
         }
         included.extend((is_wanted && is_created).then_some(table));
@@ -94,12 +94,22 @@ pub(super) async fn create(source: &Source, target: &Session, args: &MigrateArgs
 }
 
 async fn attempt(target: &Session, sql: &str, findings: &mut Findings) -> Result<()> {
-    target.run("SAVEPOINT attempt").await?;
-    if let Some(reason) = refusal(target.run(sql).await)? {
-        findings.unsupported.push(format!("{}\n      {reason}", script::summary(sql)));
-        target.run("ROLLBACK TO attempt").await?;
+    if let Some(reason) = target.attempt(sql).await? {
+        findings.add_refusal(sql, &reason);
     }
-    target.run("RELEASE attempt").await
+    Ok(())
+}
+
+/// Creates the roles that the source has begun to use during the migration.
+pub(super) async fn add_roles(source: &Source, target: &Session) -> Result<()> {
+    let mut findings = Findings::default();
+    target.run("BEGIN").await?;
+    create_roles(source, target, &mut findings).await?;
+    target.run("COMMIT").await?;
+    for line in findings.notes.iter().chain(&findings.unsupported) {
+        note!("{line}");
+    }
+    Ok(())
 }
 
 /// Creates the roles that the source database uses on the target, without LOGIN. Roles that the target already has are left unchanged.
@@ -144,11 +154,16 @@ fn definitions<'a>(statements: &[Statement<'a>]) -> Vec<&'a str> {
     statements.iter().filter(|statement| !statement.is_setting() && !statement.is_needless()).map(|statement| statement.sql).collect()
 }
 
-/// Returns summaries of the definitions that the source has lost (-) and gained (+) since its schema was `copied`.
-pub(super) async fn changes(source: &Source, copied: &[String], args: &MigrateArgs) -> Result<Vec<String>> {
+/// Returns the source's present definitions in the order of pg_dump, with each table in its [`definition::parts`].
+pub(super) async fn read(source: &Source, args: &MigrateArgs) -> Result<Vec<String>> {
     let dump = dump(source, args).await?;
-    let now: BTreeSet<&str> = definitions(&script::split(&dump)?).into_iter().collect();
-    let then: BTreeSet<&str> = copied.iter().map(String::as_str).collect();
-    let lost = then.difference(&now).map(|sql| format!("- {}", script::summary(sql)));
-    Ok(lost.chain(now.difference(&then).map(|sql| format!("+ {}", script::summary(sql)))).collect())
+    let statements = script::split(&dump)?;
+    Ok(definitions(&statements).into_iter().flat_map(definition::parts).collect())
+}
+
+/// Returns summaries of the definitions that the source has lost (-) and gained (+), and the target has not.
+pub(super) async fn changes(source: &Source, state: &State, args: &MigrateArgs) -> Result<Vec<String>> {
+    let evolution = Evolution::new(state, read(source, args).await?).await?;
+    let lost = evolution.lost().into_iter().map(|sql| format!("- {}", script::summary(&sql)));
+    Ok(lost.chain(evolution.gained().into_iter().map(|sql| format!("+ {}", script::summary(&sql)))).collect())
 }

@@ -103,6 +103,15 @@ pub(super) fn split(script: &str) -> Result<Vec<Statement<'_>>> {
     Ok(statements)
 }
 
+/// Splits a statement into words, quoted texts and single characters.
+pub(super) fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let (token, rest) = text.split_at_checked(token_bytes(text).unwrap_or(text.len())).filter(|(token, _)| !token.is_empty())?;
+        text = rest;
+        Some(token)
+    })
+}
+
 /// Returns the byte length of a text's first token, or `None` for an unterminated quote. A doubled quote yields two tokens, which does not
 /// affect where statements end.
 fn token_bytes(text: &str) -> Option<usize> {

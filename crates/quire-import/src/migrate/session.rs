@@ -53,6 +53,14 @@ impl Session {
         self.client.batch_execute(statements).await.map_err(explained)
     }
 
+    /// Runs a statement within a transaction. If the server refuses it, undoes it and returns the reason.
+    pub(super) async fn attempt(&self, statement: &str) -> Result<Option<String>> {
+        self.run("SAVEPOINT attempt").await?;
+        let reason = refusal(self.run(statement).await)?;
+        self.run(if reason.is_some() { "ROLLBACK TO attempt; RELEASE attempt" } else { "RELEASE attempt" }).await?;
+        Ok(reason)
+    }
+
     pub(super) async fn execute(&self, statement: &str, parameters: Parameters<'_>) -> Result<u64> {
         self.client.execute(statement, parameters).await.map_err(explained)
     }
@@ -94,6 +102,18 @@ impl std::fmt::Display for Retry {
 }
 
 impl std::error::Error for Retry {}
+
+/// The source's schema has changed, so the migration begins again from its stored state, without delay.
+#[derive(Debug)]
+pub(super) struct Redefined;
+
+impl std::fmt::Display for Redefined {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the source's schema has changed")
+    }
+}
+
+impl std::error::Error for Redefined {}
 
 pub(super) fn is_transient(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {

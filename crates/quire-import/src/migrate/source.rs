@@ -61,6 +61,11 @@ impl Source {
         self.session.value(query, &[]).await
     }
 
+    /// Returns the end of the source's WAL.
+    pub(super) async fn position(&self) -> Result<Position> {
+        self.session.value::<String>("SELECT pg_current_wal_lsn()::text", &[]).await?.parse()
+    }
+
     pub(super) async fn create_publications(&self, slot: &str) -> Result<()> {
         for (name, actions) in publications(slot).iter().zip(["insert, update, delete, truncate", "insert, truncate"]) {
             if self.session.rows("SELECT FROM pg_publication WHERE pubname = $1", &[name]).await?.is_empty() {

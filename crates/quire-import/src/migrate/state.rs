@@ -2,7 +2,7 @@
 //!
 //! A failover can lose an advisory lock. So each run also writes its own number into the state, and each of its commits checks that number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -68,6 +68,8 @@ pub(super) struct State {
     /// The WAL position before which all transactions have been applied. `None` until the slot exists.
     pub(super) position: Option<Position>,
     pub(super) tables: BTreeMap<String, (Table, Progress)>,
+    /// The version of the source's catalog that this run has followed. It is not stored.
+    pub(super) catalog_version: String,
     run: i64,
 }
 
@@ -149,7 +151,7 @@ impl State {
             };
             tables.insert(table.label.clone(), (table, progress));
         }
-        Ok(State { target, slot, phase, position, tables, run })
+        Ok(State { target, slot, phase, position, tables, catalog_version: String::new(), run })
     }
 
     /// Begins a transaction on the target with constraints deferred, since a deferrable constraint need only hold at the end of a source
@@ -168,10 +170,16 @@ impl State {
         self.target.run("COMMIT").await
     }
 
-    /// Stores a table's copy progress, and commits the open transaction.
-    pub(super) async fn commit_table(&mut self, table: &Table, progress: Progress) -> Result<()> {
+    /// Stores a table's definition and copy progress, in the caller's transaction.
+    pub(super) async fn put(&mut self, table: &Table, progress: Progress) -> Result<()> {
         store(&self.target, table, progress).await?;
         self.tables.insert(table.label.clone(), (table.clone(), progress));
+        Ok(())
+    }
+
+    /// Stores a table's copy progress, and commits the open transaction.
+    pub(super) async fn commit_table(&mut self, table: &Table, progress: Progress) -> Result<()> {
+        self.put(table, progress).await?;
         self.commit().await
     }
 
@@ -180,11 +188,11 @@ impl State {
         self.commit_table(table, progress).await
     }
 
+    /// Removes a table from the state, in the caller's transaction.
     pub(super) async fn forget(&mut self, label: &str) -> Result<()> {
-        self.begin().await?;
         self.target.execute("DELETE FROM quire_migrate.tables WHERE name = $1", &[&label]).await?;
         self.tables.remove(label);
-        self.commit().await
+        Ok(())
     }
 
     pub(super) async fn enter(&mut self, phase: Phase) -> Result<()> {
@@ -194,12 +202,24 @@ impl State {
     }
 
     pub(super) fn tables_where(&self, is_wanted: impl Fn(Progress) -> bool) -> Vec<Table> {
-        self.tables.values().filter(|(_, progress)| is_wanted(*progress)).map(|(table, _)| table.clone()).collect()
+        self.tables
+            .values()
+            .filter(|(table, progress)| !table.is_partitioned && is_wanted(*progress))
+            .map(|(table, _)| table.clone())
+            .collect()
     }
 
-    /// Returns the DDL statements of the source's schema as of the start of the migration.
+    /// Returns the DDL statements of the source's schema, as far as the target has followed it.
     pub(super) async fn statements(&self) -> Result<Vec<String>> {
         self.target.values("SELECT statement FROM quire_migrate.statements", &[]).await
+    }
+
+    /// Replaces the stored DDL statements, in the caller's transaction.
+    pub(super) async fn store_statements(&self, statements: &BTreeSet<String>) -> Result<()> {
+        let statements: Vec<&str> = statements.iter().map(String::as_str).collect();
+        self.target.run("DELETE FROM quire_migrate.statements").await?;
+        self.target.execute("INSERT INTO quire_migrate.statements SELECT unnest($1::text[])", &[&statements]).await?;
+        Ok(())
     }
 
     /// Whether another `quire migrate` process is waiting to take over the migration. Must be called outside a transaction.
