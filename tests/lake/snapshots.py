@@ -65,7 +65,8 @@ def readable(readers: Readers, second_row_lsn: int) -> set[str]:
 
 def expiry(args: argparse.Namespace) -> str:
     """Reads every listed snapshot of an idle database, until the replaced one has left the list and the bucket."""
-    with serving(args, "--history", f"{HISTORY_SECONDS}s") as lake, lake.connect() as quire:
+    # The history is never shorter than the retention.
+    with serving(args, "--history", f"{HISTORY_SECONDS}s", "--retention", f"{HISTORY_SECONDS}s") as lake, lake.connect() as quire:
         readers, published = Readers(lake), []
         for change in ("CREATE TABLE t AS SELECT 1 AS id", "INSERT INTO t VALUES (2)"):
             quire.execute(change)
