@@ -227,7 +227,10 @@ page-kills: setup-tests release ## kill page servers under TPC-H, pgbench and co
 branches: setup-tests release ## check the time, size and contents of branches
 	@scripts/elastic.sh $(BIN) branches --packages $(CACHE)/clients
 
-lake: setup release ## read published tables with PyIceberg, Polars and DuckDB
+files: setup release ## load other programs' files, and compare with pandas and DuckDB; ONLY= chooses parts
+	@scripts/files.sh $(BIN)
+
+lake: setup release ## read published tables with PyIceberg, Polars, DuckDB and Spark; check buckets and encryption
 	@scripts/lake.sh $(BIN)
 
 migrate: setup-tests release ## migrate from PostgreSQL under pgbench and kills
@@ -235,7 +238,7 @@ migrate: setup-tests release ## migrate from PostgreSQL under pgbench and kills
 
 # Uses the program that was built last.
 migrate-slice:
-	@$(TIMED) migrate scripts/elastic.sh $(BIN) migrate --only kinds kills --scale 1 --kills 5 --rate 100 --pause 0.5
+	@$(TIMED) migrate scripts/elastic.sh $(BIN) migrate --only kinds missed_deployments kills --scale 1 --kills 5 --rate 100 --pause 0.5
 
 REPLICATION := scripts/elastic.sh $(BIN) replication --packages $(CACHE)/clients
 
@@ -285,7 +288,7 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch transaction vectors versions
+BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp

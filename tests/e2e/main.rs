@@ -98,6 +98,7 @@ mod storage_group;
 mod stored_indexes;
 mod table_locks;
 mod tpch_refresh;
+mod traces;
 mod transactions;
 mod undo;
 mod unique_indexes;
