@@ -30,7 +30,6 @@ use crate::session_slot::SessionSlot;
 use crate::signal::Signal;
 use crate::startup::{ClientInfo, refuse, shutting_down};
 use crate::statement_events::EventState;
-use crate::traceparent::TraceParent;
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields, replication};
 
@@ -357,7 +356,7 @@ impl Connection {
 
     /// Runs the statements of a simple Query message in order, up to the first that fails.
     async fn simple(&mut self, mut sql: String) -> Result<(), WireError> {
-        self.events.parent = TraceParent::take(&mut sql);
+        self.take_parent(&mut sql);
         if self.is_replication {
             self.exported = None;
             if let Some(word) = command_word(&sql) {

@@ -145,7 +145,7 @@ impl Connection {
     }
 
     pub(crate) async fn parse(&mut self, mut parse: Parse) -> Result<(), WireError> {
-        self.events.parent = TraceParent::take(&mut parse.query);
+        self.take_parent(&mut parse.query);
         let name = parse.name.unwrap_or_default();
         if let Err(error) = self.session.check_statement_name(&name) {
             self.reject(&error);

@@ -81,6 +81,11 @@ struct Ended<'a> {
 }
 
 impl Connection {
+    /// Takes the caller's trace context out of a query string, if the node sends traces. On other nodes the text stays whole.
+    pub(crate) fn take_parent(&mut self, sql: &mut String) {
+        self.events.parent = self.shared.options.sampling.traces.as_ref().and_then(|_| TraceParent::take(sql));
+    }
+
     /// Updates the statement metrics and reports the statement. `sql` is called only if the statement is logged or traced.
     pub(crate) fn log(&mut self, sql: impl FnOnce() -> String, began: Instant, bytes: u64, outcome: Result<&Completion, &SqlError>) {
         let duration = clock::since(began);
