@@ -238,7 +238,9 @@ async fn a_token_is_renewed_by_exchange() -> Result<()> {
     let expired = format!("{EXCHANGE}&subject_token=YW5hbHlzdA.1.AA");
     assert_eq!(token("", &expired).await?, "invalid_request");
     assert_eq!(status(&token(BASIC[0], &expired).await?).await?, 200);
-    admin.batch_execute("ALTER ROLE analyst PASSWORD 'another'").await?;
+    admin.batch_execute("ALTER ROLE analyst NOLOGIN").await?;
+    assert_eq!(token("", &renewal).await?, "invalid_request");
+    admin.batch_execute("ALTER ROLE analyst LOGIN PASSWORD 'another'").await?;
     assert_eq!(token("", &renewal).await?, "invalid_request");
     assert_eq!(token(BASIC[0], &renewal).await?, "invalid_client");
     Ok(())

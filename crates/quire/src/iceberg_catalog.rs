@@ -117,8 +117,8 @@ async fn exchange(request: &Request, form: &HashMap<String, String>) -> Result<S
         let is_own = token.split('.').next() == subject.split('.').next();
         return if is_own { Ok(token) } else { Err(invalid("the subject_token was not issued to this client")) };
     }
-    match request.with_token(subject).await {
-        Ok(visitor) => Ok(request.catalog.server.token(&visitor).await),
+    match request.renewed(subject).await {
+        Ok(token) => Ok(token),
         Err(ErrorResponse(status, _, message)) if status.is_client_error() => Err(invalid(&message)),
         Err(ErrorResponse(status, _, message)) => Err(OAuthError(status, "invalid_request", message)),
     }
@@ -193,6 +193,11 @@ fn form_decoded(value: &str) -> String {
     url::form_urlencoded::parse(pair.as_bytes()).map(|(_, value)| value).collect()
 }
 
+/// Whether an encoder of forms may have written this text. Encoders differ in the marks that they leave as they are.
+fn may_be_form_encoded(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || "%+-._~*!'()".contains(c))
+}
+
 fn unauthorized(why: &str) -> ErrorResponse {
     ErrorResponse(StatusCode::UNAUTHORIZED, "NotAuthorizedException", why.into())
 }
@@ -249,8 +254,11 @@ impl Request {
     }
 
     /// Logs in by Basic authentication at the token endpoint. RFC 6749 has the name and the password form-encoded, but Java's client and
-    /// curl send them as they are. So both readings are tried, the likelier first.
+    /// curl send them as they are. Where both readings are possible, the likelier is tried first, because each counts as an attempt.
     async fn with_either_reading(&self, user: String, password: String) -> Result<ConsoleUser, ErrorResponse> {
+        if !may_be_form_encoded(&user) || !may_be_form_encoded(&password) {
+            return self.with_password(user, password).await;
+        }
         let has_escapes = user.contains('%') || password.contains('%');
         let decoded = (form_decoded(&user), form_decoded(&password));
         let (first, second) = if has_escapes { (decoded, (user, password)) } else { ((user, password), decoded) };
@@ -259,6 +267,14 @@ impl Request {
             Err(ErrorResponse(StatusCode::UNAUTHORIZED, ..)) if is_ambiguous => self.with_password(second.0, second.1).await,
             outcome => outcome,
         }
+    }
+
+    /// Issues a new token for a valid one.
+    async fn renewed(&self, token: &str) -> Result<String, ErrorResponse> {
+        let visitor = self.with_token(token).await?;
+        // The role may have lost LOGIN or the CONNECT privilege.
+        self.catalog.server.run(&visitor, self.browser, "", None).await?;
+        Ok(self.catalog.server.token(&visitor).await)
     }
 
     /// Issues a token for the client whose credentials are in the header or in the form.
