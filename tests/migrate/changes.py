@@ -12,6 +12,11 @@ SETTINGS = ("DateStyle = 'SQL, DMY'", "IntervalStyle = sql_standard", "extra_flo
 GROWTH_KB_MAX = 200_000
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)"
 WRITE = "UPDATE t SET n = n + 1 WHERE id = 1"
+COLUMN_DETAILS = """
+    SELECT concat_ws(' ', table_name, column_name, column_default, is_nullable, collation_name) FROM information_schema.columns
+    WHERE table_schema = 'public' AND table_name <> 'v'
+"""
+KEYS = "SELECT tablename || ' ' || indexname FROM pg_indexes WHERE schemaname = 'public'"
 CANNOT_FOLLOW = "cannot follow the source's schema"
 
 
@@ -97,6 +102,39 @@ def schema_changes(stage: Stage) -> None:
         expect(run.said().count("copied public.t:") - before, copies, f"copies after {change}")
     stage.finish()
     expect(stage.target.values("SELECT to_regclass('later') IS NOT NULL"), [True], "the new index")
+
+
+def reused_names(stage: Stage) -> None:
+    """A name passes to another column, table or label, so that the same definitions and values mean something else."""
+    source, target = stage.source, stage.target
+    source.run("""
+        CREATE TYPE mood AS ENUM ('sad');
+        CREATE TABLE t (id int PRIMARY KEY, n int, a int DEFAULT 1, b int DEFAULT 2, feels mood DEFAULT 'sad', word text);
+        INSERT INTO t (id, n) VALUES (1, 0), (2, 0);
+        CREATE VIEW v AS SELECT id, n FROM t;
+        CREATE TABLE u (id int PRIMARY KEY, n int);
+        INSERT INTO u VALUES (1, 50), (3, 50)
+    """)
+    run = stage.follow()
+
+    def expect_same_answers() -> None:
+        for query in ("SELECT v::text FROM v ORDER BY 1", COLUMN_DETAILS, KEYS):
+            expect(sorted(target.values(query)), sorted(source.values(query)), query)
+
+    for change in [
+        "ALTER TABLE t RENAME a TO c; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME c TO b",
+        "ALTER TABLE t DROP a; ALTER TABLE t ADD a int DEFAULT 7",
+        "ALTER TABLE t RENAME a TO former; ALTER TABLE t ADD a int DEFAULT 7",
+        "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'; ALTER TYPE mood ADD VALUE 'sad'",
+        'ALTER TABLE t ALTER word TYPE text COLLATE "C"',
+        """ALTER TABLE t RENAME TO t_old; ALTER INDEX t_pkey RENAME TO old_pkey; ALTER TABLE u RENAME TO t;
+        ALTER INDEX u_pkey RENAME TO t_pkey; CREATE OR REPLACE VIEW v AS SELECT id, n FROM t""",
+        "ALTER TABLE t RENAME TO u; ALTER TABLE t_old RENAME TO t; ALTER TABLE u RENAME TO t_old",
+    ]:
+        source.run(f"{WRITE}; {change}; {WRITE}")
+        stage.becomes_equal(run)
+        stage.soon(run, expect_same_answers)
+    stage.finish()
 
 
 def stops(stage: Stage) -> None:

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import signal
 import time
 from collections.abc import Iterator
 
@@ -21,8 +22,8 @@ UPDATE document SET version = version + 1, id = id * (:sign) WHERE abs(id) = :id
 """
 # The first runs are killed within so many seconds after they have said this.
 EARLY_KILLS = [("", 0.3), ("created the schema", 0.05), ("copied public.document", 0.3)]
-# PostgreSQL needs a checkpoint, and the command a moment to notice that the source is gone.
-STOP_SECONDS_MAX = 10
+# PostgreSQL needs a checkpoint, and the command up to five seconds to notice a smart shutdown.
+STOP_SECONDS_MAX = 15
 
 
 def kills(stage: Stage) -> None:
@@ -133,8 +134,8 @@ def connections(stage: Stage) -> None:
     run.ends(0, "trying again", "takes over")
 
 
-def stops_in_time(server: Process) -> bool:
-    os.kill(server.pid, server.stop_signal)
+def stops_in_time(server: Process, mode: signal.Signals) -> bool:
+    os.kill(server.pid, mode)
     end = time.monotonic() + STOP_SECONDS_MAX
     while server.runs() and time.monotonic() < end:
         time.sleep(POLL_SECONDS)
@@ -142,21 +143,22 @@ def stops_in_time(server: Process) -> bool:
 
 
 def shutdown(stage: Stage) -> None:
-    """The source stops fast while the command waits for a lock in Quire and cannot confirm the changes that it has received."""
+    """The source stops while the command waits for a lock in Quire and cannot confirm the changes that it has received."""
     source, postgres = stage.source, stage.postgres
     source.run("CREATE TABLE log (n int, t text)")
     run = stage.follow()
-    # The second transaction is more than the sockets hold, so that the source is still sending when it is stopped.
-    for rows in (1, 50_000):
+    # The second transaction is more than the sockets hold, so that the source is still sending when it is stopped. SIGINT is
+    # a fast shutdown, and SIGTERM a smart one, which waits for all sessions.
+    for rows, mode in [(1, signal.SIGINT), (50_000, signal.SIGINT), (1, signal.SIGTERM)]:
         with holding(stage.target, "LOCK log IN SHARE MODE"):
             source.run("INSERT INTO log VALUES (0)")
             reaches_lock(run, stage.target)
             source.run(f"INSERT INTO log SELECT n, repeat(md5(n::text), 16) FROM generate_series(1, {rows}) n")
             source.run("CHECKPOINT")
-            is_down = stops_in_time(postgres.process)
+            is_down = stops_in_time(postgres.process, mode)
         postgres.stop()
         postgres.start()
-        expect(is_down, True, f"the source is down {STOP_SECONDS_MAX} s after a fast shutdown")
+        expect(is_down, True, f"the source is down {STOP_SECONDS_MAX} s after {mode.name}")
         stage.catch_up(run)
         stage.expect_equal()
     stage.finish()

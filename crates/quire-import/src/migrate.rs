@@ -130,7 +130,13 @@ impl Run {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
             let began = clock::now();
-            let Err(error) = Box::pin(self.attempt()).await else { break };
+            let shutdown = Box::pin(source::shutdown(self.from.clone()));
+            let result = tokio::select! {
+                biased;
+                result = Box::pin(self.attempt()) => result,
+                error = shutdown => Err(error),
+            };
+            let Err(error) = result else { break };
             if self.slot.is_some() && is_transient(&error) {
                 note!("{error:#}; trying again");
             } else if error.is::<Redefined>() || Box::pin(self.is_catalog_outdated()).await {
@@ -152,7 +158,7 @@ impl Run {
     async fn is_catalog_outdated(&self) -> bool {
         let Some(seen) = &self.catalog else { return false };
         let Ok(source) = Source::open(&self.from).await else { return false };
-        catalog::read(&source.session).await.is_ok_and(|now| now != *seen)
+        catalog::read(&source.session).await.is_ok_and(|(version, tables)| (version, catalog::without_files(tables)) != *seen)
     }
 
     async fn attempt(&mut self) -> Result<()> {
@@ -183,7 +189,7 @@ impl Run {
         }
 
         let (version, tables) = catalog::read(&source.session).await?;
-        self.catalog = Some((version.clone(), tables.clone()));
+        self.catalog = Some((version.clone(), catalog::without_files(tables.clone())));
         state.catalog_version = version;
         reconcile::choose(&mut state, &tables, args).await?;
         // A retry must not discard the new copies.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 
 use super::catalog::{Column, Table, Tables, sql_name};
-use super::definition::{Renames, mentions};
+use super::definition::{Renames, is_renamed, mentions};
 use super::reconcile::is_watched;
 use super::script::tokens;
 use super::session::{Session, list, literal};
@@ -33,13 +33,18 @@ pub(super) struct Alterations {
     pub(super) dropped: Vec<Table>,
     /// The former and the present definition of each table that has changed, with its progress.
     changed: Vec<(Table, Table, Progress)>,
+    /// The names that have passed to another table or column: a table's label, and the name of its column if that is what has passed.
+    passed: Vec<(String, Option<String>)>,
 }
 
 impl Alterations {
     pub(super) fn new(state: &State, tables: &Tables) -> Alterations {
         let by_oid: BTreeMap<u32, &Table> = tables.values().map(|table| (table.oid, table)).collect();
-        let (mut dropped, mut changed) = (vec![], vec![]);
+        let (mut dropped, mut changed, mut passed) = (vec![], vec![], vec![]);
         for (old, progress) in state.tables.values().filter(|(old, progress)| is_watched(old, *progress)) {
+            if tables.get(&old.label).is_some_and(|new| new.oid != old.oid) {
+                passed.push((old.label.clone(), None));
+            }
             match by_oid.get(&old.oid).copied() {
                 None => dropped.push(old.clone()),
                 Some(new) if old.columns != new.columns && new.storage.as_ref().is_some_and(|storage| !storage.is_postgres) => {
@@ -49,7 +54,11 @@ impl Alterations {
                 Some(_) => {}
             }
         }
-        Alterations { dropped, changed }
+        for (old, new, _) in &changed {
+            let has_passed = |was: &&Column| new.columns.iter().any(|now| now.name == was.name && now.number != was.number);
+            passed.extend(old.columns.iter().filter(has_passed).map(|was| (old.label.clone(), Some(was.name.clone()))));
+        }
+        Alterations { dropped, changed, passed }
     }
 
     pub(super) async fn renames(&self, target: &Session) -> Result<Renames> {
@@ -68,10 +77,14 @@ impl Alterations {
 
     /// Whether a view's definition names a table or a column that goes or changes its type, which the view would prevent.
     pub(super) fn breaks(&self, view: &str) -> bool {
-        let is_lost = |was: &Column, new: &Table| new.column(was.number).is_none_or(|now| !now.has_type_of(was));
-        let loses = |old: &Table, new: &Table| old.columns.iter().any(|was| is_lost(was, new) && mentions(view, &was.name));
+        let loses = |old: &Table, new: &Table| old.columns.iter().any(|was| !old.keeps_type(was, new) && mentions(view, &was.name));
         self.dropped.iter().any(|table| mentions(view, &table.label))
             || self.changed.iter().any(|(old, new, _)| loses(old, new) && mentions(view, &old.label))
+    }
+
+    /// Whether a definition has a name that has passed to another table or column, so that the same text now means something else.
+    pub(super) fn displaces(&self, sql: &str) -> bool {
+        self.passed.iter().any(|(table, column)| mentions(sql, table) && column.as_ref().is_none_or(|column| mentions(sql, column)))
     }
 
     /// Drops and renames tables and columns. `known` has the source's definitions; an object that they do not name is the user's own.
@@ -128,31 +141,25 @@ impl Alterations {
     }
 
     /// Changes the types of columns and adds the new ones. Then stores each table's definition, and whether it must be copied again.
-    pub(super) async fn add_and_store(&self, state: &mut State) -> Result<()> {
+    pub(super) async fn add_and_store(&self, state: &mut State, renames: &Renames) -> Result<()> {
         let target = &state.target;
-        let (mut added, mut doubtful) = (vec![], BTreeSet::new());
+        let (mut added, mut recomputed, mut doubtful) = (vec![], vec![], BTreeSet::new());
         for (old, new, _) in &self.changed {
             let name = new.sql_name();
             let present: Vec<String> = target.values(COLUMNS, &[&name]).await?;
             let inherited: Vec<String> = target.values(INHERITED, &[&name]).await?;
             for column in &new.columns {
-                let (column_name, type_name) = (quoted(&column.name), &column.type_name);
                 match old.column(column.number) {
                     None if present.contains(&column.name) => doubtful.extend([new.oid]),
                     None if target.has_relation(&name).await? => added.push((new, column)),
-                    Some(was) if !was.has_type_of(column) && present.contains(&column.name) && !inherited.contains(&column.name) => {
-                        let change = match (was.is_generated, column.is_generated) {
-                            (true, false) => "DROP EXPRESSION IF EXISTS".to_string(),
-                            (_, true) => format!("TYPE {type_name}"),
-                            (false, false) => format!("TYPE {type_name} USING {column_name}::{type_name}"),
-                        };
-                        let alter = format!("ALTER TABLE {name} ALTER COLUMN {column_name}");
-                        if new.is_partitioned || was.is_generated || column.is_generated {
-                            apply(target, &format!("{alter} {change}")).await?;
-                        } else if target.attempt(&format!("{alter} {change}")).await?.is_some() {
-                            // The source's USING is unknown. Where no cast does its job, the table is empty until it is copied again.
-                            copy::empty(target, new).await?;
-                            apply(target, &format!("{alter} TYPE {type_name} USING NULL")).await?;
+                    Some(was) if present.contains(&column.name) && !inherited.contains(&column.name) => {
+                        if !old.keeps_type(was, new) {
+                            change_type(target, new, was, column).await?;
+                        }
+                        if let (Some(before), Some(now)) = (old.expression(was), new.expression(column))
+                            && !is_renamed(before, now, renames)
+                        {
+                            recomputed.push(format!("ALTER TABLE {name} ALTER COLUMN {} SET EXPRESSION AS ({now})", quoted(&column.name)));
                         }
                     }
                     _ => {}
@@ -175,8 +182,9 @@ impl Alterations {
                     |leaf: &Table, other: &Column| other.name == column.name && other.has_type_of(column) && leaf.is_inherited(other);
                 value = added.iter().filter(|(leaf, other)| is_heir(leaf, other)).find_map(|&(leaf, other)| leaf.missing_value(other));
             }
-            let (column_name, clause) = (quoted(&column.name), table.clause(column));
-            let add = format!("ALTER TABLE {name} ADD COLUMN {column_name} {}{clause}", column.type_name);
+            let (column_name, collation) = (quoted(&column.name), table.collation(column));
+            let generated = table.expression(column).map(|it| format!(" GENERATED ALWAYS AS ({it}) STORED")).unwrap_or_default();
+            let add = format!("ALTER TABLE {name} ADD COLUMN {column_name} {}{collation}{generated}", column.type_name);
             match value {
                 Some(value) => {
                     apply(target, &format!("{add} DEFAULT {}", literal(value))).await?;
@@ -185,6 +193,10 @@ impl Alterations {
                 None => apply(target, &add).await?,
             }
             passed_on.entry(column.name.as_str()).or_default().insert(value);
+        }
+        // A new expression may read a new column.
+        for sql in recomputed {
+            apply(target, &sql).await?;
         }
         for old in self.dropped.iter().chain(self.changed.iter().map(|(old, ..)| old)) {
             state.forget(&old.label).await?;
@@ -198,6 +210,32 @@ impl Alterations {
         }
         Ok(())
     }
+}
+
+/// Gives a column the type and the collation that it has in `table`, which must then be copied again.
+async fn change_type(target: &Session, table: &Table, was: &Column, column: &Column) -> Result<()> {
+    let (name, type_name) = (quoted(&column.name), &column.type_name);
+    let alter = format!("ALTER TABLE {} ALTER COLUMN {name}", table.sql_name());
+    let change = format!("{alter} TYPE {type_name}{}", table.collation(column));
+    if column.is_generated {
+        return apply(target, &change).await;
+    }
+    if was.is_generated {
+        apply(target, &format!("{alter} DROP EXPRESSION IF EXISTS")).await?;
+        if (was.type_oid, was.type_modifier) == (column.type_oid, column.type_modifier) {
+            return Ok(());
+        }
+    }
+    let cast = format!("{change} USING {name}::{type_name}");
+    if table.is_partitioned {
+        return apply(target, &cast).await;
+    }
+    if target.attempt(&cast).await?.is_some() {
+        // The source's USING is unknown. Where no cast does its job, the table is empty until it is copied again.
+        copy::empty(target, table).await?;
+        apply(target, &format!("{change} USING NULL")).await?;
+    }
+    Ok(())
 }
 
 /// Gives the columns of `old` the numbers that their names have in `new`, and 0 to the others. Quire numbers a table's columns anew when

@@ -49,8 +49,12 @@ pub(super) struct Storage {
     /// The values that added columns have in the rows from before, except for NULL.
     pub(super) missing_values: BTreeMap<String, String>,
     pub(super) inherited: Vec<String>,
-    /// The COLLATE and GENERATED clauses of the columns that have any.
-    pub(super) clauses: BTreeMap<String, String>,
+    /// The COLLATE clauses of the columns that have one.
+    pub(super) collations: BTreeMap<String, String>,
+    /// The expressions of the generated columns.
+    pub(super) expressions: BTreeMap<String, String>,
+    /// The labels of the enums that the columns use, by oid, which a label keeps when it is renamed.
+    pub(super) labels: BTreeMap<String, String>,
 }
 
 /// Which changes of a table are replicated to the target before `--finish`.
@@ -101,8 +105,18 @@ impl Table {
         self.storage.as_ref().is_some_and(|storage| storage.inherited.contains(&column.name))
     }
 
-    pub(super) fn clause(&self, column: &Column) -> &str {
-        self.storage.as_ref().and_then(|storage| storage.clauses.get(&column.name)).map_or("", String::as_str)
+    pub(super) fn collation(&self, column: &Column) -> &str {
+        self.storage.as_ref().and_then(|storage| storage.collations.get(&column.name)).map_or("", String::as_str)
+    }
+
+    pub(super) fn expression(&self, column: &Column) -> Option<&String> {
+        self.storage.as_ref()?.expressions.get(&column.name)
+    }
+
+    /// Whether `new`, a later definition of this table, has the column with the same type and collation.
+    pub(super) fn keeps_type(&self, was: &Column, new: &Table) -> bool {
+        let collates_alike = |now: &Column| self.storage.is_none() || self.collation(was) == new.collation(now);
+        new.column(was.number).is_some_and(|now| now.has_type_of(was) && collates_alike(now))
     }
 
     pub(super) fn sql_name(&self) -> String {
@@ -123,6 +137,14 @@ impl Table {
 
 pub(super) fn sql_name(schema: &str, name: &str) -> String {
     format!("{}.{}", quoted(schema), quoted(name))
+}
+
+/// Erases what TRUNCATE and VACUUM FULL change, so that only DDL makes two readings differ.
+pub(super) fn without_files(mut tables: Tables) -> Tables {
+    for storage in tables.values_mut().filter_map(|table| table.storage.as_mut()) {
+        storage.file = 0;
+    }
+    tables
 }
 
 /// Returns the catalog's [`version`] and its [`tables`].
@@ -158,10 +180,15 @@ async fn version(source: &Session) -> Result<String> {
 /// A deferrable key is not a replica identity. A key with a generated column is unusable, because its value is not sent; since version 18
 /// PostgreSQL refuses to update a published table whose identity has such a column.
 pub(super) async fn tables(source: &Session) -> Result<Tables> {
-    // Quire's catalog has neither versions of its rows nor missing values.
+    const LABELS: &str = "(SELECT json_object_agg(oid::text, enumlabel) FROM pg_enum WHERE enumtypid = ANY (s.types))";
+    const TYPES: &str = "array_agg(atttypid) || array_agg(typelem) || array_agg(typbasetype)";
+    // Quire's catalog has no versions of its rows, no missing values, and no lasting oids of labels.
     let is_postgres = !source.is_quire().await?;
-    let (version, missing) =
-        if is_postgres { ("a.xmin::text", "array_to_string(attmissingval, '')") } else { ("relfilenode::text", "NULL::text") };
+    let (version, missing, labels, types) = if is_postgres {
+        ("a.xmin::text", "array_to_string(attmissingval, '')", LABELS, TYPES)
+    } else {
+        ("relfilenode::text", "NULL::text", "NULL::json", "NULL::text")
+    };
     let query = format!(
         "SELECT json_build_object(
             'oid', c.oid::int8, 'label', format('%I.%I', nspname, relname), 'schema', nspname, 'name', relname,
@@ -169,7 +196,8 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
             'storage', json_build_object(
                 'file', relfilenode::int8, 'columns_version', coalesce(s.version, ''), 'last_column', relnatts,
                 'is_postgres', {is_postgres}, 'missing_values', coalesce(s.missing, '{{}}'::json),
-                'inherited', coalesce(s.inherited, '[]'::json), 'clauses', coalesce(s.clauses, '{{}}'::json)),
+                'inherited', coalesce(s.inherited, '[]'::json), 'collations', coalesce(s.collations, '{{}}'::json),
+                'expressions', coalesce(s.expressions, '{{}}'::json), 'labels', coalesce({labels}, '{{}}'::json)),
             'followed', CASE
                 WHEN relpersistence <> 'p' OR relkind = 'p' THEN 'Nothing'
                 WHEN relreplident <> 'f' AND key IS NOT NULL THEN 'All'
@@ -189,15 +217,17 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
                 AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'n' THEN false ELSE indisprimary END
         ) i (key) ON NOT key && generated
         LEFT JOIN (
-            SELECT attrelid, md5(string_agg(version, ' ' ORDER BY attnum)) AS version,
+            SELECT attrelid, md5(string_agg(version, ' ' ORDER BY attnum)) AS version, {types} AS types,
                 json_object_agg(attname, missing) FILTER (WHERE missing IS NOT NULL) AS missing,
                 json_agg(attname ORDER BY attnum) FILTER (WHERE attinhcount > 0) AS inherited,
-                json_object_agg(attname, clause) FILTER (WHERE clause <> '') AS clauses
+                json_object_agg(attname, clause) FILTER (WHERE clause IS NOT NULL) AS collations,
+                json_object_agg(attname, expression) FILTER (WHERE expression IS NOT NULL) AS expressions
             FROM (
-                SELECT attrelid, attnum, attname::text, attinhcount, {version} AS version, {missing} AS missing,
-                    concat(CASE WHEN attcollation <> typcollation THEN format(' COLLATE %s.%I', collnamespace::regnamespace, collname) END,
-                        CASE WHEN attgenerated <> '' THEN format(' GENERATED ALWAYS AS (%s) STORED', pg_get_expr(adbin, adrelid)) END
-                    ) AS clause
+                SELECT attrelid, attnum, attname::text, attinhcount, atttypid, typelem, typbasetype,
+                    {version} AS version, {missing} AS missing,
+                    CASE WHEN attcollation <> typcollation
+                        THEN format(' COLLATE %s.%I', collnamespace::regnamespace, collname) END AS clause,
+                    CASE WHEN attgenerated <> '' THEN pg_get_expr(adbin, adrelid) END AS expression
                 FROM {RELATIONS} JOIN pg_attribute a ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid
                     LEFT JOIN pg_collation l ON l.oid = attcollation LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
                 WHERE relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped) details

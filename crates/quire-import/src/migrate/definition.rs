@@ -49,6 +49,11 @@ pub(super) fn created_table(sql: &str) -> Option<&str> {
     if let ["CREATE", "TABLE", name, ..] = words(sql)[..] { Some(name) } else { None }
 }
 
+/// Returns the list of the tables from which a CREATE TABLE inherits.
+pub(super) fn parents(sql: &str) -> Option<&str> {
+    words(sql).into_iter().skip_while(|word| *word != "INHERITS").nth(1)
+}
+
 /// Whether a statement has the name, and not just as a part of a longer word.
 pub(super) fn mentions(sql: &str, name: &str) -> bool {
     let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';

@@ -50,7 +50,8 @@ impl Evolution {
         // A rename changes the text of the definitions that use the name, and the target follows it by itself.
         let (renames, mut renamed) = (alterations.renames(target).await?, vec![]);
         if !renames.is_empty() {
-            let gained = self.gained();
+            let gained: Vec<String> =
+                self.wanted.iter().filter(|sql| !self.present.contains(*sql) || alterations.displaces(sql)).cloned().collect();
             for old in self.lost() {
                 if let Some(new) = gained.iter().find(|new| definition::is_renamed(&old, new, &renames)) {
                     self.present.remove(&old);
@@ -58,19 +59,16 @@ impl Evolution {
                 }
             }
         }
-        let broken = self.broken_views(&alterations);
+        let broken = self.broken(&alterations);
         self.undo(target, &broken).await?;
         self.create(target, |sql| sql.starts_with("CREATE SCHEMA ")).await?;
         let columns = alterations.drop_and_rename(target, &before).await?;
-        // A table that takes the name of a dropped or renamed one needs all its definitions, even if their text is the same.
         for table in &alterations.dropped {
             self.forget(|sql| mentions(sql, &table.label));
         }
-        for (label, (old, _)) in &state.tables {
-            if tables.get(label).is_some_and(|new| new.oid != old.oid) && !target.has_relation(&old.sql_name()).await? {
-                self.forget(|sql| mentions(sql, label));
-            }
-        }
+        self.forget(|sql| alterations.displaces(sql));
+        // A view that could not be dropped reads the wrong table or column, and so is a difference.
+        self.present.retain(|sql| !(sql.starts_with("CREATE VIEW ") && alterations.displaces(sql)));
         for (table, column) in &columns {
             self.forget(|sql| mentions(sql, table) && mentions(sql, column));
         }
@@ -89,7 +87,7 @@ impl Evolution {
         let is_for_columns =
             |sql: &str| matches!(words(sql)[..], ["CREATE", "EXTENSION" | "TYPE" | "DOMAIN" | "COLLATION" | "FUNCTION", ..]);
         self.create(target, is_for_columns).await?;
-        alterations.add_and_store(state).await?;
+        Box::pin(alterations.add_and_store(state, &renames)).await?;
         let mut new_tables = vec![];
         for table in tables.values() {
             if !state.tables.contains_key(&table.label) && !state.target.has_relation(&table.sql_name()).await? {
@@ -137,13 +135,16 @@ impl Evolution {
         self.present.retain(|sql| !is_gone(sql) || stays(sql));
     }
 
-    /// Returns the definitions of the source's views that are in the way of the alterations, and of the views that read those.
-    fn broken_views(&self, alterations: &Alterations) -> Vec<String> {
+    /// Returns the definitions that must be undone and made again: those that the alterations displace, the views that are in their way,
+    /// and the views that read those.
+    fn broken(&self, alterations: &Alterations) -> Vec<String> {
         let views = self.present.iter().filter(|sql| sql.starts_with("CREATE VIEW ") || sql.starts_with(MATERIALIZED));
-        let (mut broken, mut rest): (Vec<String>, Vec<String>) = views.cloned().partition(|sql| alterations.breaks(sql));
+        let (mut broken, mut rest): (Vec<String>, Vec<String>) =
+            views.cloned().partition(|sql| alterations.breaks(sql) || alterations.displaces(sql));
         while let Some(at) = rest.iter().position(|sql| broken.iter().filter_map(|view| created(view)).any(|name| mentions(sql, name))) {
             broken.push(rest.swap_remove(at));
         }
+        broken.extend(self.present.iter().filter(|sql| alterations.displaces(sql)).cloned());
         broken
     }
 
@@ -153,12 +154,13 @@ impl Evolution {
         for sql in &gained {
             let Some((name, labels)) = definition::enumeration(sql) else { continue };
             let Some(old) = lost.iter().find(|old| created(old) == Some(name)) else { continue };
-            let query = "SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text)";
+            let query = "SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text) ORDER BY enumsortorder";
             let found: Vec<String> = target.values::<String>(query, &[&name]).await?.iter().map(|label| literal(label)).collect();
             let has = |label: &str| found.iter().any(|other| other == label);
             let former = definition::enumeration(old).map(|(_, former)| former).unwrap_or_default();
+            let places = found.iter().filter_map(|label| labels.iter().position(|other| *other == label.as_str()));
             ensure!(
-                former.iter().all(|label| labels.contains(label) || !has(label)),
+                places.is_sorted() && former.iter().all(|label| labels.contains(label) || !has(label)),
                 "the source has renamed a label of {name}, or has replaced the type: make the same change in Quire, \
                  and run the command with --recopy for each table that uses the type"
             );
@@ -214,7 +216,9 @@ impl Evolution {
             let own = (subject(&sql), created_table(&sql));
             let replaced = subjects.iter().position(|other| own != (None, None) && *other == own).map(|at| &lost[at]);
             let is_late = !script::early_and_late(&script::split(&sql)?).1.is_empty();
-            let reason = if is_late || has_already(target, &sql).await? {
+            let reason = if own.1.is_some() && replaced.is_some_and(|old| definition::parents(old) != definition::parents(&sql)) {
+                Some("INHERIT and NO INHERIT are not followed".to_string())
+            } else if is_late || has_already(target, &sql).await? {
                 None
             } else if replaced.is_some() && sql.starts_with("CREATE SEQUENCE ") {
                 target.attempt(&sql.replacen("CREATE", "ALTER", 1)).await?

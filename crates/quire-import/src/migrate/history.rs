@@ -29,17 +29,17 @@ pub(super) fn continued(old: &Table, new: &Table) -> Option<History> {
     if old.oid != new.oid || old.followed != new.followed || keys(old) != keys(new) {
         return None;
     }
-    // TRUNCATE and VACUUM FULL give a table a new file too, but change no column.
-    if let (Some(old), Some(new)) = (&old.storage, &new.storage)
-        && old.file != new.file
-        && old.columns_version != new.columns_version
-    {
-        return None;
+    if let (Some(old), Some(new)) = (&old.storage, &new.storage) {
+        // TRUNCATE and VACUUM FULL give a table a new file too, but change no column.
+        let is_rewritten = old.file != new.file && old.columns_version != new.columns_version;
+        if is_rewritten || old.labels.iter().any(|(oid, label)| new.labels.get(oid).is_some_and(|now| now != label)) {
+            return None;
+        }
     }
     let mut history = old.history.clone();
     for column in &old.columns {
         let now = new.column(column.number);
-        if now.is_some_and(|now| !now.has_type_of(column)) {
+        if now.is_some() && !old.keeps_type(column, new) {
             return None;
         }
         if now.is_none_or(|now| now.name != column.name) {

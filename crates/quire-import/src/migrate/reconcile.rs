@@ -87,7 +87,7 @@ pub(super) async fn definitions(source: &Source, state: &mut State, tables: &Tab
     if !evolution.gained().is_empty() {
         schema::add_roles(source, &state.target).await?;
     }
-    evolution.begin(state, tables).await?;
+    Box::pin(evolution.begin(state, tables)).await?;
     Ok((!evolution.gained().is_empty()).then_some(evolution))
 }
 

@@ -19,6 +19,8 @@ use crate::connect::{Server, ServerError};
 const VERSION_MIN: i32 = 12;
 /// How long an operation on the source may block before a message tells the user what the command is waiting for.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// The interval at which the source is asked whether it is shutting down. Each question is a connection, which the source may log.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) struct Source {
     pub(super) server: Server,
@@ -146,6 +148,19 @@ impl Snapshot {
         let result = read.await?;
         self.session.run("ROLLBACK TO reading; RELEASE reading").await?;
         Ok(result)
+    }
+}
+
+/// Returns the source's error once it refuses new sessions. The migration must then close its own, because a smart shutdown waits for them
+/// without telling them. Other failures show in those sessions.
+pub(super) async fn shutdown(server: Server) -> anyhow::Error {
+    loop {
+        clock::sleep(PROBE_EVERY).await;
+        if let Err(error) = server.connect().await
+            && error.downcast_ref::<ServerError>().is_some_and(|sent| sent.code == SqlState::CANNOT_CONNECT_NOW)
+        {
+            return error;
+        }
     }
 }
 
