@@ -1,6 +1,7 @@
 """Parquet files of unusual writers, and Arrow IPC."""
 
 import argparse
+import datetime
 import decimal
 from collections.abc import Callable
 
@@ -35,10 +36,16 @@ def dictionary_page_at_zero(loader: Loader) -> None:
 
 
 def durations_of_fastparquet(loader: Loader) -> None:
+    """The file calls them times, and so does the table while all of them fit into a day."""
     path = loader.folder / "t.parquet"
     frame = pandas.DataFrame({"id": [1, 2, 3], "took": pandas.to_timedelta(["28h", "90s", None]).as_unit("ns")})
     frame.to_parquet(path, engine="fastparquet", index=False)
     loader.loads(pandas.read_parquet(path, engine="fastparquet"), path)
+    short = loader.folder / "short.parquet"
+    frame[1:].to_parquet(short, engine="fastparquet", index=False)
+    loader.loads(frame[1:].assign(took=[datetime.time(0, 1, 30), None]), short, "--table", "t")
+    loader.loads(frame[1:], short, "--table", "t", "--type", "took=interval")
+    loader.loads(pandas.concat([frame[1:], frame]), short, path, "--table", "t")
 
 
 def typed_orders() -> pandas.DataFrame:

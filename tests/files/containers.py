@@ -114,13 +114,25 @@ def too_dense(loader: Loader) -> None:
     refused_at_once(loader, "t.zip", zipped({"t.csv": b"1" * (64 << 20)}), "1000 times")
 
 
-def too_dense_workbook(loader: Loader) -> None:
+def workbook_with_text(text: bytes) -> dict[str, bytes]:
     book = io.BytesIO()
     orders().to_excel(book, index=False, engine="xlsxwriter")
     with zipfile.ZipFile(book) as archive:
         members = {name: archive.read(name) for name in archive.namelist()}
-    members["xl/sharedStrings.xml"] = members["xl/sharedStrings.xml"].replace(b"customer", b"c" * (128 << 20))
-    refused_at_once(loader, "t.xlsx", zipped(members), "1000 times")
+    members["xl/sharedStrings.xml"] = members["xl/sharedStrings.xml"].replace(b"customer", text)
+    return members
+
+
+def too_dense_workbook(loader: Loader) -> None:
+    refused_at_once(loader, "t.xlsx", zipped(workbook_with_text(b"c" * (128 << 20))), "1000 times")
+
+
+def too_many_texts(loader: Loader) -> None:
+    """The member stays below the greatest ratio."""
+    book = bytearray(zipped(workbook_with_text(b"c" * (2 << 20)), zipfile.ZIP_STORED))
+    entry = book.rfind(ENTRY, 0, book.rfind(b"xl/sharedStrings.xml"))
+    struct.pack_into("<I", book, entry + SIZE_AT, (1 << 30) + 1)
+    refused_at_once(loader, "t.xlsx", bytes(book), "1 GiB")
 
 
 def longer_than_declared(loader: Loader) -> None:
@@ -128,4 +140,4 @@ def longer_than_declared(loader: Loader) -> None:
 
 
 def limits(args: argparse.Namespace) -> str:
-    return run_cases(args, too_large, too_many_members, too_dense, too_dense_workbook, longer_than_declared)
+    return run_cases(args, too_large, too_many_members, too_dense, too_dense_workbook, too_many_texts, longer_than_declared)

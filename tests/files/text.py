@@ -127,7 +127,7 @@ def rejects(args: argparse.Namespace) -> str:
 def array_of_pandas(loader: Loader) -> None:
     for indent in (0, 2):
         path = loader.folder / "t.json"
-        orders().to_json(path, orient="records", indent=indent)
+        orders().to_json(path, orient="records", indent=indent, double_precision=3)
         loader.loads(pandas.read_json(path, precise_float=True), path)
 
 

@@ -23,12 +23,20 @@ from .replication import replication
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS
 from .targets import TARGETS, Case
+from .traces import TRACE_TARGETS
 from .transactions import TRANSACTION_TARGETS
 from .vectors import vectors
 from .wire import ANSWER_SECONDS_MAX, Closed, Connection, Silence
 
 WITH_OWN_PROCESSES = (
-    STANDALONE_TARGETS | CALL_TARGETS | PAGE_SERVER_TARGETS | HANDOVER_TARGETS | TRANSACTION_TARGETS | LOAD_TARGETS | MIGRATE_TARGETS
+    STANDALONE_TARGETS
+    | CALL_TARGETS
+    | PAGE_SERVER_TARGETS
+    | HANDOVER_TARGETS
+    | TRANSACTION_TARGETS
+    | LOAD_TARGETS
+    | MIGRATE_TARGETS
+    | TRACE_TARGETS
 )
 WITH_SESSIONS: dict[str, Callable[[Callable[..., Connection]], Case]] = {**TARGETS, "replication": replication, "vectors": vectors}
 NAMES = [*WITH_SESSIONS, *WITH_OWN_PROCESSES]

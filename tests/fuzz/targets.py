@@ -266,21 +266,6 @@ def parameter(sql: bytes, texts: list[str]) -> Callable[[Connect], Case]:
     return target
 
 
-def traceparents(connect: Connect) -> Case:
-    """Comments with a trace context, before and after a statement, in both protocols."""
-    session = Session(connect)
-    comment = b"/*action='a',traceparent='00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01'*/"
-    samples = [comment + " SELECT 'é'".encode(), b"SELECT 1 " + comment + b";", comment + b"SELECT $$--$$" + comment]
-
-    def run(rng: random.Random) -> tuple[bytes, str | None]:
-        sent = mutated(rng.choice(samples), samples, rng).replace(b"\0", b"")
-        connection = session.get()
-        connection.send(rng.choice([message(b"Q", sent + b"\0"), parse(sent) + bind([], False) + EXECUTE + SYNC]))
-        return sent, internal(connection.answer())
-
-    return run
-
-
 DATES = ["date", "time", "timetz", "timestamp", "timestamptz", "interval"]
 NUMBERS = ["numeric", "numeric(6,3)", "float8", "int8", "money"]
 ARRAYS = ["int4[]", "text[]", "numeric[]", "int4range", "tstzmultirange"]
@@ -304,5 +289,4 @@ TARGETS: dict[str, Callable[[Connect], Case]] = {
     "xpath-documents": parameter(b"SELECT xpath('//node() | //@*', $1::text::xml)", [XPATH_DOCUMENT, *VALUES["xml"]]),
     "statements": statements,
     "templates": templates,
-    "traceparents": traceparents,
 }

@@ -14,8 +14,8 @@ use super::value::{COLUMNS_MAX, Cell, Reject, Row, excerpt};
 /// Reads a JSON Lines file. Calls `each` with a row for every object, and `reject` for every other line that is not blank.
 pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>, reject: &mut Reject<'_>) -> Result<()> {
     let mut keys = Keys::default();
-    while let Some((line, text)) = lines.next_text()? {
-        let text = text.trim_end();
+    while let Some((line, raw)) = lines.next_text()? {
+        let text = raw.trim_end();
         if text.is_empty() {
             continue;
         }
@@ -23,7 +23,7 @@ pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>, re
             Ok(cells) => each(Row { line, names: &keys.names, cells })?,
             // The objects of this file span several lines, so every line would be a bad row.
             Err(error) if keys.names.is_empty() && text.trim_start() == "{" => return Err(error),
-            Err(error) => reject(line, text, error)?,
+            Err(error) => reject(line, raw, error)?,
         }
     }
     Ok(())

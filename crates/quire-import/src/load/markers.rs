@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::numbers::are_digits;
+
 /// The most names that the note lists.
 const LISTED_MAX: usize = 5;
 const MARKERS: &[&str] = &["_SUCCESS", "_metadata", "_common_metadata", "_temporary", "_spark_metadata", "__MACOSX", ".DS_Store"];
@@ -11,7 +13,8 @@ const DELTA_LOG: &str = "_delta_log";
 /// Whether a well-known program writes files or folders of this name beside its data.
 pub(super) fn is_marker(name: &str) -> bool {
     MARKERS.contains(&name)
-        || ["._", "_started_", "_committed_"].iter().any(|start| name.starts_with(start))
+        || name.starts_with("._")
+        || ["_started_", "_committed_", "_committed_vacuum"].iter().any(|start| name.strip_prefix(*start).is_some_and(are_digits))
         || [".crc", "_$folder$"].iter().any(|end| name.ends_with(end))
 }
 
@@ -95,6 +98,7 @@ mod tests {
     fn only_unknown_names_are_reported() {
         assert_eq!(kept("", "_SUCCESS .a.crc a _k=1/b k=1_$folder$ _temporary/0/c __MACOSX/._a"), ("a _k=1/b".into(), 0));
         assert_eq!(kept("", "a _b .git/c .git/d"), ("a".into(), 2));
+        assert_eq!(kept("", "a _started_12 _committed_12 _started_jobs.csv"), ("a".into(), 1));
     }
 
     #[test]

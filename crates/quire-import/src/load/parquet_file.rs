@@ -36,19 +36,11 @@ impl ParquetFile {
     /// Returns each column's name and SQL type. The type is `None` for Parquet's null type.
     pub(super) fn columns(&self) -> impl Iterator<Item = (String, Option<String>)> {
         let fields = self.footer.schema().fields().iter().zip(self.footer.parquet_schema().root_schema().get_fields());
-        let durations = self.pandas_durations();
-        fields.map(move |(field, stored)| {
-            let sql_type = match field.data_type() {
-                DataType::Null => None,
-                DataType::Time64(_) if durations.contains(field.name()) => Some("interval".into()),
-                other => Some(sql_type(other, stored)),
-            };
-            (field.name().clone(), sql_type)
-        })
+        fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
     }
 
     /// Returns the names of the columns that were durations in pandas. fastparquet stores them as times of day, whatever their length.
-    fn pandas_durations(&self) -> Vec<String> {
+    pub(super) fn pandas_durations(&self) -> Vec<String> {
         let pairs = self.footer.metadata().file_metadata().key_value_metadata();
         let text = pairs.into_iter().flatten().find(|pair| pair.key == "pandas").and_then(|pair| pair.value.as_deref());
         let pandas: serde_json::Value = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
@@ -122,11 +114,12 @@ fn sql_type(data_type: &DataType, mut stored: &Type) -> String {
 
 /// Returns whichever of two SQL types holds all values of both exactly, or `None` if neither does.
 pub(super) fn wider<'a>(a: &'a str, b: &'a str) -> Option<&'a str> {
-    let chains: [&[&str]; 4] = [
+    let chains: [&[&str]; 5] = [
         &[a],
         &["smallint", "integer", "bigint", "numeric(20,0)"],
         &["smallint", "real", "double precision"],
         &["integer", "double precision"],
+        &["time", "interval"],
     ];
     let chain = chains.into_iter().find(|chain| chain.contains(&a) && chain.contains(&b))?;
     chain.iter().copied().rfind(|name| [a, b].contains(name))

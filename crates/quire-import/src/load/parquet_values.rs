@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use arrow::array::Array;
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::array::{Array, AsArray};
+use arrow::datatypes::{DataType, Time64MicrosecondType, TimeUnit};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use parquet::arrow::ProjectionMask;
 use parquet::basic::Type as Physical;
@@ -17,6 +17,7 @@ use super::parquet_file::{self, ParquetFile};
 
 /// The number of values that are read in one batch.
 const BATCH_ROWS: usize = 8 << 10;
+const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Whether some values of the SQL type `from` would be rounded or truncated in a column of the type `to`, which is spelled as the server
 /// prints it.
@@ -47,6 +48,25 @@ pub(super) fn read(file: &ParquetFile, column: usize, each: &mut dyn FnMut(u64, 
         }
     }
     Ok(())
+}
+
+/// Returns the indexes of the columns in which fastparquet has stored a duration as a time, though it is negative or longer than a day.
+pub(super) fn with_long_durations(file: &ParquetFile) -> Result<Vec<usize>> {
+    let (names, mut columns) = (file.pandas_durations(), vec![]);
+    for (column, field) in file.footer.schema().fields().iter().enumerate() {
+        if *field.data_type() != DataType::Time64(TimeUnit::Microsecond) || !names.contains(field.name()) {
+            continue;
+        }
+        for batch in file.batches(ProjectionMask::roots(file.footer.parquet_schema(), [column]))? {
+            let batch = batch?;
+            let times = batch.column(0).as_primitive::<Time64MicrosecondType>();
+            if times.iter().flatten().any(|micros| !(0..=DAY_MICROS).contains(&micros)) {
+                columns.push(column);
+                break;
+            }
+        }
+    }
+    Ok(columns)
 }
 
 /// Returns the indexes of the columns that contain a time or duration with sub-microsecond precision, also inside a list or struct.

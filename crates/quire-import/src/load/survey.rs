@@ -99,8 +99,11 @@ fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, ar
         bail!("{option} does not apply to Parquet");
     }
     let file = ParquetFile::open(source.stored()?)?;
-    let (names, types): (Vec<_>, Vec<_>) = file.columns().unzip();
+    let (names, mut types): (Vec<_>, Vec<_>) = file.columns().unzip();
     ensure!(!names.is_empty(), "the file has no columns");
+    for at in parquet_values::with_long_durations(&file).context("the file is damaged")? {
+        types[at] = Some("interval".into());
+    }
     let mut indexes = vec![];
     columns.resolve(&names, &mut indexes)?;
     for (at, here) in types.into_iter().enumerate() {

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::io::{BufReader, Write};
 use std::ops::RangeInclusive;
 
-use anyhow::{Context, Result, bail, ensure};
-use calamine::{DataRef, ExcelDateTime, Reader, SheetType, Xlsx};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use calamine::{DataRef, ExcelDateTime, Reader, SheetType, Xlsx, XlsxError};
 
 use super::archive::{RATIO_MAX, unpacked_bytes_max};
 use super::spool::{Extent, Seekable};
@@ -16,7 +16,6 @@ const ROWS_MAX: u32 = 1 << 20;
 /// The day after 9999-12-31, counted from 1900. A spreadsheet has no later date.
 const DAYS_END: f64 = 2_958_466.0;
 const DAY_MILLIS: f64 = 86_400_000.0;
-const DAMAGED: &str = "this is not an .xlsx workbook, or it is damaged";
 
 type Workbook = Xlsx<BufReader<Seekable>>;
 /// A cell's row and column, from zero.
@@ -25,10 +24,15 @@ type Position = (u32, u32);
 /// Writes the named sheet, or the only one with data, as CSV. A row of the sheet is the line of the same number, unless a text above it
 /// has line breaks.
 pub(super) fn to_csv(bytes: &Extent, sheet: Option<&str>, out: &mut impl Write, notes: &mut Vec<String>) -> Result<()> {
-    let mut workbook = Workbook::new(bytes.seekable()).context(DAMAGED)?;
+    let mut workbook = Workbook::new(bytes.seekable()).map_err(damaged)?;
     let sheet = choose(&mut workbook, sheet)?;
     let columns = survey(&mut workbook, &sheet, notes).with_context(|| format!("sheet {sheet:?}"))?;
     write(&mut workbook, &sheet, columns, unpacked_bytes_max(bytes.end - bytes.start), out).with_context(|| format!("sheet {sheet:?}"))
+}
+
+/// The library's message already contains its cause.
+fn damaged(error: XlsxError) -> anyhow::Error {
+    anyhow!("this is not an .xlsx workbook, or it is damaged: {error}")
 }
 
 fn choose(workbook: &mut Workbook, wanted: Option<&str>) -> Result<String> {
@@ -42,8 +46,8 @@ fn choose(workbook: &mut Workbook, wanted: Option<&str>) -> Result<String> {
     }
     let mut filled = vec![];
     for name in names {
-        let mut cells = workbook.worksheet_cells_reader(&name).context(DAMAGED)?;
-        while let Some(cell) = cells.next_cell().context(DAMAGED)? {
+        let mut cells = workbook.worksheet_cells_reader(&name).map_err(damaged)?;
+        while let Some(cell) = cells.next_cell().map_err(damaged)? {
             if has_value(cell.get_value()) {
                 filled.push(name.clone());
                 break;
@@ -68,14 +72,14 @@ fn has_value(value: &DataRef) -> bool {
 
 /// Returns the range of the columns that have values, and adds notes on special cells. The size that a sheet declares is often wrong.
 fn survey(workbook: &mut Workbook, sheet: &str, notes: &mut Vec<String>) -> Result<RangeInclusive<u32>> {
-    let mut cells = workbook.worksheet_cells_reader(sheet).context(DAMAGED)?;
+    let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
     let (mut first, mut last) = (u32::MAX, None::<Position>);
     let mut special: [(&str, u64, Position); 3] = [
         ("cells with an error such as #DIV/0! are NULL", 0, (0, 0)),
         ("formulas without a stored result are NULL (a spreadsheet program stores the results when it saves)", 0, (0, 0)),
         ("durations are read as hours:minutes:seconds (--type COLUMN=interval makes them intervals)", 0, (0, 0)),
     ];
-    while let Some(cell) = cells.next_cell_with_formula_metadata().context(DAMAGED)? {
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
         let kind = match &cell.value {
             DataRef::Error(_) => Some(0),
             DataRef::Empty if cell.formula.is_some() => Some(1),
@@ -100,11 +104,11 @@ fn survey(workbook: &mut Workbook, sheet: &str, notes: &mut Vec<String>) -> Resu
 }
 
 fn write(workbook: &mut Workbook, sheet: &str, columns: RangeInclusive<u32>, bytes_max: u64, out: &mut impl Write) -> Result<()> {
-    let mut cells = workbook.worksheet_cells_reader(sheet).context(DAMAGED)?;
+    let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
     let (first, last) = columns.into_inner();
     let repeat = |text: &mut String, c: char, count: u32| text.extend(std::iter::repeat_n(c, count as usize));
     let (mut text, mut written, mut previous) = (String::new(), 0, None::<Position>);
-    while let Some(cell) = cells.next_cell().context(DAMAGED)? {
+    while let Some(cell) = cells.next_cell().map_err(damaged)? {
         let (row, column) = cell.get_position();
         if !has_value(cell.get_value()) {
             continue;
