@@ -130,6 +130,8 @@ def reused_names(stage: Stage) -> None:
         """ALTER TABLE t RENAME TO t_old; ALTER INDEX t_pkey RENAME TO old_pkey; ALTER TABLE u RENAME TO t;
         ALTER INDEX u_pkey RENAME TO t_pkey; CREATE OR REPLACE VIEW v AS SELECT id, n FROM t""",
         "ALTER TABLE t RENAME TO u; ALTER TABLE t_old RENAME TO t; ALTER TABLE u RENAME TO t_old",
+        "CREATE TABLE s (id serial)",
+        "DROP TABLE s; CREATE TABLE s (id serial); INSERT INTO s DEFAULT VALUES",
     ]:
         source.run(f"{WRITE}; {change}; {WRITE}")
         stage.becomes_equal(run)

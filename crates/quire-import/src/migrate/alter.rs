@@ -18,6 +18,7 @@ use crate::connect::quoted;
 const COLUMNS: &str = "SELECT attname::text FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped AND attrelid = to_regclass($1::text)";
 const INHERITED: &str = "SELECT attname::text FROM pg_attribute JOIN pg_inherits ON inhparent = attrelid
     WHERE attnum > 0 AND NOT attisdropped AND inhrelid = to_regclass($1::text)";
+const HEIRS: &str = "SELECT 1 FROM pg_inherits WHERE inhparent = to_regclass($1::text) LIMIT 1";
 /// A query for the objects that go with a table without CASCADE, each with its name and its definition.
 const DEPENDENTS: &str = "
     SELECT quote_ident(relname), pg_get_indexdef(indexrelid) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
@@ -192,7 +193,9 @@ impl Alterations {
                 }
                 None => apply(target, &add).await?,
             }
-            passed_on.entry(column.name.as_str()).or_default().insert(value);
+            if !target.rows(HEIRS, &[&name]).await?.is_empty() {
+                passed_on.entry(column.name.as_str()).or_default().insert(value);
+            }
         }
         // A new expression may read a new column.
         for sql in recomputed {

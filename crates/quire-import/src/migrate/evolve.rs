@@ -72,6 +72,13 @@ impl Evolution {
         for (table, column) in &columns {
             self.forget(|sql| mentions(sql, table) && mentions(sql, column));
         }
+        // A sequence goes with the column that owns it, and the source may have made another of the same name.
+        for sql in &before {
+            let ["ALTER", "SEQUENCE", name, "OWNED", ..] = words(sql)[..] else { continue };
+            if !self.present.contains(sql) && !target.has_relation(name).await? {
+                self.forget(|other| mentions(other, name));
+            }
+        }
         self.present.extend(renamed);
         for sql in self.lost() {
             let is_gone = match words(&sql)[..] {
