@@ -225,7 +225,7 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
             FROM (
                 SELECT attrelid, attnum, attname::text, attinhcount, atttypid, typelem, typbasetype,
                     {version} AS version, {missing} AS missing,
-                    CASE WHEN attcollation <> typcollation
+                    CASE WHEN l.oid <> typcollation
                         THEN format(' COLLATE %s.%I', collnamespace::regnamespace, collname) END AS clause,
                     CASE WHEN attgenerated <> '' THEN pg_get_expr(adbin, adrelid) END AS expression
                 FROM {RELATIONS} JOIN pg_attribute a ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid
