@@ -179,7 +179,7 @@ impl Follower<'_> {
             self.check_catalog().await?;
             // The catalog does not show a change that has been undone since.
             self.state.mark(&table, Progress::Pending).await?;
-            bail!(Redefined);
+            bail!(Retry(format!("{} has had other columns for a while, and needs a new copy", table.label)));
         }
         self.batch_bytes += writer.add(&self.state.target, change).await.map_err(|error| not_applied(error, writer))?;
         self.changed.insert(oid);
