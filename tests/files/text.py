@@ -35,6 +35,7 @@ def header_one_name_short(loader: Loader) -> None:
     for content in ('"a","b"\n"1",1,2\n', '"mpg","cyl"\n"Mazda RX4",21,6\n"Datsun 710",22.8,4\n'):
         path = loader.write("t.csv", content)
         loader.loads(pandas.read_csv(path).reset_index(names="row_name"), path, note="row_name")
+    loader.refuses(["fields"], loader.write("t.csv", "a,b\n1,2,\n3,4,\n5,6,x\n"))
 
 
 def footers(loader: Loader) -> None:

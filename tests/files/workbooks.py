@@ -52,6 +52,14 @@ def formulas(loader: Loader) -> None:
     loader.loads(pandas.read_excel(path), path)
 
 
+def numbers_beside_texts_with_decimal_commas(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    pandas.DataFrame({"mixed": ["1,5", 1.234], "stored": [1.234, 2.345]}).to_excel(path, index=False)
+    expected = pandas.DataFrame({"mixed": [1.5, 1.234], "stored": [1.234, 2.345]})
+    loader.loads(expected, path)
+    loader.loads(expected, path, "--decimal-mark", "comma")
+
+
 def several_sheets(loader: Loader) -> None:
     path = loader.folder / "t.xlsx"
     with pandas.ExcelWriter(path) as writer:
@@ -71,4 +79,5 @@ def empty_sheets(loader: Loader) -> None:
 
 
 def workbooks(args: argparse.Namespace) -> str:
-    return run_cases(args, usual_types, times_and_dates_from_1904, table_below_a_title, formulas, several_sheets, empty_sheets)
+    cells = (usual_types, times_and_dates_from_1904, formulas, numbers_beside_texts_with_decimal_commas)
+    return run_cases(args, *cells, table_below_a_title, several_sheets, empty_sheets)

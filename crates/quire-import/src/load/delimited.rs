@@ -125,7 +125,7 @@ impl Record {
             let end = rest.bytes().position(|byte| Some(byte) == dialect.separator);
             let field = end.map_or_else(|| rest.trim_end_matches(['\r', '\n']), |end| &rest[..end]);
             if is_quoted {
-                let advice = "write a quote inside quotes as \"\", or give --escape or --no-quotes";
+                let advice = "write a quote inside quotes as \"\", or give --separator, --escape or --no-quotes";
                 ensure!(field.trim().is_empty(), "line {line}: {} follows a closing quote; {advice}", excerpt(field));
             } else {
                 self.text.push_str(field);

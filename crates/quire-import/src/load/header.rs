@@ -25,7 +25,8 @@ pub(super) fn is_one_name_short(sample: &Sample, args: &LoadArgs) -> bool {
     let rows: Vec<&Record> = below.iter().filter(|row| row.width() == header.width() + 1).collect();
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return false };
     let has_row_names = rows.iter().map(|row| row.field(0)).filter(|name| !name.is_empty()).collect::<HashSet<_>>().len() == rows.len();
-    let has_last_column = rows.iter().any(|row| !row.field(header.width()).is_empty());
+    // A last field that is mostly empty could just follow a trailing separator.
+    let has_last_column = rows.iter().filter(|row| !row.field(header.width()).is_empty()).count() * 2 > rows.len();
     let is_second_header = first.trimmed().zip(last.trimmed()).any(|(a, b)| !is_missing(a) && !is_typed(a) && is_typed(b));
     // A single name could be a title, or stand above numbers with decimal commas. A single row could just be too long.
     let is_clear = match header.width() {

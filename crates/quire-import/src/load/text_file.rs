@@ -146,7 +146,7 @@ impl<'a> TextFile<'a> {
             // Spreadsheets write empty rows below their data. Above a row, an empty row could as well be a row of NULLs.
             match first_empty.filter(|empty| *empty < record.line) {
                 Some(empty) => Err(empty_row(empty)),
-                None => each(row(record, layout), &record.raw),
+                None => each(row(record, layout, is_sheet), &record.raw),
             }
         };
         // A row that looks like totals, and the records below it that could be a footer, wait here until it is known that no row follows.
@@ -234,8 +234,16 @@ fn fits(record: &Record, layout: &Layout) -> bool {
     record.width() == layout.names.len() || layout.has_trailing_separator && record.width() + 1 == layout.names.len()
 }
 
-fn row<'a>(record: &'a Record, layout: &'a Layout) -> Row<'a> {
+fn row<'a>(record: &'a Record, layout: &'a Layout, is_sheet: bool) -> Row<'a> {
     let mut cells: Vec<Cell> = record.cells().collect();
+    if is_sheet {
+        // Only a sheet's texts are quoted. Its numbers have a decimal point, whatever mark its texts use.
+        for (cell, (text, is_quoted)) in cells.iter_mut().zip(record.fields()) {
+            if !is_quoted && !text.is_empty() {
+                *cell = Cell::Json(text);
+            }
+        }
+    }
     if layout.has_trailing_separator && record.width() == layout.names.len() {
         cells.pop_if(|last| last.text().trim().is_empty());
     }

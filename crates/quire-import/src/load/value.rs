@@ -24,7 +24,7 @@ pub(super) enum Cell<'a> {
     /// A field of a delimited file.
     Field(&'a str),
     JsonString(String),
-    /// A JSON number, boolean, array or object, as it is written; or a number or a time from Parquet.
+    /// A JSON number, boolean, array or object, as it is written; or a number or a time from Parquet or a workbook.
     Json(&'a str),
 }
 
