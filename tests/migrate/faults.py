@@ -22,8 +22,10 @@ UPDATE document SET version = version + 1, id = id * (:sign) WHERE abs(id) = :id
 """
 # The first runs are killed within so many seconds after they have said this.
 EARLY_KILLS = [("", 0.3), ("created the schema", 0.05), ("copied public.document", 0.3)]
-# PostgreSQL needs a checkpoint, and the command up to five seconds to notice a smart shutdown.
-STOP_SECONDS_MAX = 15
+# PostgreSQL needs a checkpoint, and the command a moment to notice that the source is gone.
+STOP_SECONDS_MAX = 10
+# The command notices a smart shutdown only when it next tries to connect.
+PROBE_SECONDS = 5
 
 
 def kills(stage: Stage) -> None:
@@ -136,7 +138,7 @@ def connections(stage: Stage) -> None:
 
 def stops_in_time(server: Process, mode: signal.Signals) -> bool:
     os.kill(server.pid, mode)
-    end = time.monotonic() + STOP_SECONDS_MAX
+    end = time.monotonic() + STOP_SECONDS_MAX + (PROBE_SECONDS if mode == signal.SIGTERM else 0)
     while server.runs() and time.monotonic() < end:
         time.sleep(POLL_SECONDS)
     return not server.runs()
