@@ -25,7 +25,8 @@ fn outcome(files: &[&[u8]], options: &str, table: &[(&str, &str)]) -> String {
         for (number, bytes) in files.iter().enumerate() {
             std::fs::write(format!("{prefix}f{number}"), bytes)?;
         }
-        let args = Command::try_parse_from(["load", &format!("{prefix}*")].into_iter().chain(options.split_whitespace()))?.args;
+        // A glob that ends with `*` would leave out an empty file.
+        let args = Command::try_parse_from(["load", &format!("{prefix}f?")].into_iter().chain(options.split_whitespace()))?.args;
         let columns = table.iter().map(|(name, sql_type)| Column::new(name.to_string(), Some(sql_type.to_string())));
         let (existing, progress) = ((!table.is_empty()).then(|| columns.collect()), Progress::hidden());
         let mut plan = Plan::new("t".into(), existing, source::find(&args, &progress, &mut vec![])?, &args, &progress)?;
