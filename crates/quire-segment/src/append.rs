@@ -1,7 +1,9 @@
 //! Adds runs to a finished segment. They go before the footer, so all pages keep their bytes and their offsets.
 
 use bytes::Bytes;
-use parquet::file::metadata::{FileMetaData, KeyValue, ParquetMetaData, ParquetMetaDataReader, ParquetMetaDataWriter};
+use parquet::file::metadata::{
+    FileMetaData, KeyValue, ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader, ParquetMetaDataWriter,
+};
 use quire_types::SegmentMeta;
 
 use crate::assemble::footer;
@@ -26,7 +28,9 @@ pub fn with_runs(segment: &SegmentMeta, file: &[u8], runs: &[EncodedRun]) -> Res
         places.push(run.place(out.len() as u64)?.to_string());
         out.extend_from_slice(&run.bytes);
     }
-    let old = ParquetMetaDataReader::decode_metadata(&segment.footer)?;
+    // The library writes the pages' encodings, by which readers keep dictionaries, only if it has read them in full.
+    let options = ParquetMetaDataOptions::new().with_encoding_stats_as_mask(false);
+    let old = ParquetMetaDataReader::decode_metadata_with_options(&segment.footer, Some(&options))?;
     let described = old.file_metadata();
     let kept = described.key_value_metadata().into_iter().flatten().filter(|pair| pair.key != RUNS_KEY).cloned();
     let described = FileMetaData::new(

@@ -142,6 +142,7 @@ fn a_run_is_added_without_moving_pages_or_other_runs() {
     let footer = Footer::parse(&new.meta).unwrap();
     assert_eq!(footer.run_ids().collect::<Vec<_>>(), [PlainRun::of(&table, &form(&[1])).unwrap().id, ID]);
     assert!(footer.run_ids().all(|id| footer.run(&new.meta, id).unwrap().cut_from(&new.bytes, 5000).is_ok()));
+    assert!(footer.reader.metadata().row_group(0).columns().iter().all(|chunk| chunk.page_encoding_stats_mask().is_some()));
     assert!(footer.has_field_ids() && footer.knows_filters() && footer.sorted_by() == [ColumnId(10)]);
     assert_eq!((&decoded(&new, 0, ColumnId(11), SqlType::Int4), new.meta.bytes), (&columns[1], new.bytes.len() as u64));
     assert!(crate::with_runs(&old.meta, &old.bytes[..old.bytes.len() - 1], &[]).is_err());
