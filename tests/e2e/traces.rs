@@ -126,3 +126,24 @@ async fn an_endpoint_that_is_no_url_stops_the_start() -> Result<()> {
     ensure!(ran.err.contains("--otlp-endpoint must be a URL"), "{ran:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_event_of_a_query_has_its_time_in_the_queue() -> Result<()> {
+    let mut quire = Quire::builder().flag("--max-large-queries", "1").start().await?;
+    let clients = [quire.connect().await?, quire.connect().await?];
+    clients[0].batch_execute("CREATE TABLE t AS SELECT i % 1000 AS b FROM generate_series(1, 200000) i").await?;
+    let endless = "SELECT count(*) FROM t x, t y, t z WHERE x.b + y.b + z.b < 0";
+    for client in &clients {
+        client.batch_execute("SET statement_timeout = '1s'").await?;
+    }
+    let (first, second) = tokio::join!(sqlstate(&clients[0], endless), sqlstate(&clients[1], endless));
+    ensure!(first? == "57014" && second? == "57014");
+    quire.stop().await?;
+    let log = quire.process().log()?;
+    let mut events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    ensure!(
+        events.any(|event| event["sql"] == endless && event["queue_milliseconds"].as_f64().is_some_and(|waited| waited > 100.0)),
+        "{log}"
+    );
+    Ok(())
+}

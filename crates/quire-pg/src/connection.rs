@@ -305,6 +305,11 @@ impl Connection {
         Ok(ended)
     }
 
+    /// Begins to compute and encode a query's rows. The waits of that work count for the statement.
+    pub(crate) fn results(&self, rows: quire_sql::Rows, formats: Formats) -> Results {
+        self.events.phases.within(|| Results::new(rows, formats, self.wire.encoding.clone()))
+    }
+
     async fn ready(&mut self) -> Result<(), WireError> {
         self.events.reset();
         self.send_notices_and_parameters();
@@ -517,7 +522,7 @@ impl Connection {
             Response::Rows(rows) => {
                 let formats = Formats::all(rows.is_binary(), rows.columns.len());
                 let described = self.wire.send_description(&rows.columns, Some(&formats));
-                self.send_all(described.map(|()| Results::new(rows, formats, self.wire.encoding.clone()))).await
+                self.send_all(described.map(|()| self.results(rows, formats))).await
             }
             Response::Values(values) => {
                 let formats = Formats::all(false, values.columns.len());

@@ -408,7 +408,7 @@ impl Connection {
         }
         let rows = self.session.execute_cursor(name, limit)?;
         let formats = Formats::new(&[], rows.columns.len())?;
-        let progress = Progress::Rows(Results::new(rows, formats.clone(), self.wire.encoding.clone()));
+        let progress = Progress::Rows(self.results(rows, formats.clone()));
         Ok(Portal { prepared: None, parameters: vec![], formats, progress, parent: None })
     }
 
@@ -428,7 +428,7 @@ impl Connection {
                 Ok(Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, CHANGED_RESULT)))
             }
             Ok(Response::Rows(rows)) => {
-                portal.progress = Progress::Rows(Results::new(rows, portal.formats.clone(), self.wire.encoding.clone()));
+                portal.progress = Progress::Rows(self.results(rows, portal.formats.clone()));
                 Ok(Ok(None))
             }
             Ok(Response::Values(values)) => Ok(Results::of_values(&values, &portal.formats, &self.session).map(|results| {
