@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use quire_tests::program::{self, Ran};
-use quire_tests::{Quire, lines, sqlstate};
+use quire_tests::{Cluster, Quire, lines, sqlstate};
 use tempfile::TempDir;
 use tokio_postgres::Client;
 
@@ -127,6 +127,16 @@ async fn folders_that_are_named_key_and_value_give_columns() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_columns_of_a_parquet_file_take_plain_names() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let query = r#"SELECT 1.5::numeric(5, 2) AS "Unit Price", ARRAY[1, 2] AS "Order", 'x' AS kept, date '2024-01-31' AS "2024""#;
+    load(&quire, &[("t.parquet", &parquet(&client, query).await?)], &["--plain-names"]).await?.ok()?;
+    assert_eq!(lines(&client, "SELECT concat_ws(' ', unit_price, order_, kept, _2024) FROM t").await?, ["1.50 {1,2} x 2024-01-31"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_row_groups_of_a_parquet_file_count_its_rows() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
@@ -220,5 +230,17 @@ async fn sequences_move_past_loaded_ids_if_the_role_may_move_them() -> Result<()
     noted(&load_in(&quire, "ann", directory.path(), &["t.csv"]).await?, "sequence")?;
     assert_eq!(lines(&client, "SELECT max(id) FROM t").await?, ["50000"]);
     assert_eq!(lines(&client, "INSERT INTO t DEFAULT VALUES RETURNING id < 50000").await?, ["t"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_node_hands_out_a_loaded_id_that_it_had_reserved() -> Result<()> {
+    let cluster = Cluster::builder().compute_nodes(2).start().await?;
+    let other = cluster.connect(1).await?;
+    other.batch_execute("CREATE TABLE t (id serial PRIMARY KEY, n int)").await?;
+    other.batch_execute("INSERT INTO t (n) VALUES (1)").await?;
+    let (directory, url) = (written(&[("t.csv", b"id,n\n2,2\n3,3\n")])?, format!("postgres://quire@{}/quire", cluster.addresses()[0]));
+    program::finish(program::command(&["load", "--url", url.as_str(), "t.csv"])?.current_dir(directory.path()).spawn()?).await?.ok()?;
+    assert_eq!(lines(&other, "INSERT INTO t (n) VALUES (4) RETURNING id > 3").await?, ["t"]);
     Ok(())
 }

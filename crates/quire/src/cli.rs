@@ -38,7 +38,7 @@ pub(crate) enum Command {
     Proxy(Proxy),
     /// Make a storage node's data directory out of the object store alone
     Restore(Restore),
-    /// Make a table of CSV, TSV, JSON Lines or Parquet files, and load them in one transaction
+    /// Make a table of CSV, TSV, JSON, Excel, Parquet or Arrow files, and load them in one transaction
     Load(quire_import::LoadArgs),
     /// Move a running PostgreSQL database into Quire, and follow its changes
     Migrate(quire_import::MigrateArgs),

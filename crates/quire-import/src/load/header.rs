@@ -194,10 +194,15 @@ fn check_line_below(sample: &Sample, at: usize, typed: &[bool]) -> Result<()> {
     ];
     ensure!(
         !has_words && signs.into_iter().filter(|sign| *sign).count() < 2,
-        "line {} ({}) could be a row or belong to the header: give --header yes for a row, or --header-lines 2{}",
+        "line {} ({}) could be a row or belong to the header: give --header yes for a row, or --header-lines 2{}{}",
         next.line,
         next.excerpt(),
-        if header.line > 1 { format!(", each with --skip {}", header.line - 1) } else { String::new() }
+        if header.line > 1 { format!(", each with --skip {}", header.line - 1) } else { String::new() },
+        if is_title(sample, header) {
+            format!("; if the line above is a title, --skip {} --header yes", next.line - 1)
+        } else {
+            String::new()
+        }
     );
     Ok(())
 }

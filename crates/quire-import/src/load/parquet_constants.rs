@@ -1,4 +1,4 @@
-//! Adds columns with one value for all rows to a Parquet file. The file's own columns are copied as they are stored.
+//! Gives a Parquet file the table's names, and columns with one value for all rows. The file's own columns are copied as they are stored.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use parquet::arrow::{ARROW_SCHEMA_META_KEY, add_encoded_arrow_schema_to_metadata
 use parquet::basic::{ConvertedType, Repetition, Type as Physical};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::data_type::{ByteArray, ByteArrayType};
+use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::types::Type;
@@ -22,18 +23,28 @@ const BATCH_ROWS: usize = 8 << 10;
 /// A constant column: its name, and its value as text that the server converts (`None` for NULL).
 pub(super) type Constant<'a> = (&'a str, Option<String>);
 
-/// Writes a temporary Parquet file with the columns of `file` followed by the constant columns.
-pub(super) fn appended(file: &ParquetFile, constants: &[Constant]) -> Result<Extent> {
-    let mut writer = writer(file, constants)?;
+/// Writes a temporary Parquet file with the columns of `file` under `names`, followed by the constant columns.
+pub(super) fn appended(file: &ParquetFile, names: &[&str], constants: &[Constant]) -> Result<Extent> {
+    ensure!(names.len() == file.footer.schema().fields().len(), "the file changed during the load");
+    let mut writer = writer(file, names, constants)?;
+    let leaves = writer.schema_descr().columns().to_vec();
     for group in file.footer.metadata().row_groups().iter().filter(|group| group.num_rows() != 0) {
         let is_counted = group.columns().iter().all(|chunk| (0..=chunk.num_values()).contains(&group.num_rows()));
         ensure!(is_counted, "the file is damaged: a row group counts more rows than it has values");
         let mut group_writer = writer.next_row_group()?;
-        for chunk in group.columns() {
+        for (chunk, leaf) in group.columns().iter().zip(&leaves) {
+            let metadata = ColumnChunkMetaData::builder(leaf.clone())
+                .set_compression_codec(chunk.compression_codec())
+                .set_encodings_mask(*chunk.encodings_mask())
+                .set_total_compressed_size(chunk.compressed_size())
+                .set_total_uncompressed_size(chunk.uncompressed_size())
+                .set_num_values(chunk.num_values())
+                .set_data_page_offset(chunk.data_page_offset())
+                .set_dictionary_page_offset(chunk.dictionary_page_offset());
             let stored = ColumnCloseResult {
                 bytes_written: chunk.compressed_size() as u64,
                 rows_written: group.num_rows() as u64,
-                metadata: chunk.clone(),
+                metadata: metadata.build()?,
                 bloom_filter: None,
                 column_index: None,
                 offset_index: None,
@@ -49,9 +60,30 @@ pub(super) fn appended(file: &ParquetFile, constants: &[Constant]) -> Result<Ext
     Extent::whole(writer.into_inner()?)
 }
 
-fn writer(file: &ParquetFile, constants: &[Constant]) -> Result<SerializedFileWriter<File>> {
+/// Returns a column's Parquet type with another name.
+fn renamed(ty: &Type, name: &str) -> parquet::errors::Result<Type> {
+    let info = ty.get_basic_info();
+    let (repetition, converted, logical) = (info.repetition(), info.converted_type(), info.logical_type_ref().cloned());
+    match ty {
+        _ if info.name() == name => Ok(ty.clone()),
+        Type::PrimitiveType { physical_type, type_length, scale, precision, .. } => {
+            let sized = Type::primitive_type_builder(name, *physical_type).with_length(*type_length).with_scale(*scale);
+            sized.with_precision(*precision).with_repetition(repetition).with_converted_type(converted).with_logical_type(logical).build()
+        }
+        Type::GroupType { fields, .. } => {
+            let group = Type::group_type_builder(name).with_fields(fields.clone());
+            group.with_repetition(repetition).with_converted_type(converted).with_logical_type(logical).build()
+        }
+    }
+}
+
+fn writer(file: &ParquetFile, names: &[&str], constants: &[Constant]) -> Result<SerializedFileWriter<File>> {
     let root = file.footer.parquet_schema().root_schema();
-    let (mut stored, mut fields) = (root.get_fields().to_vec(), file.footer.schema().fields().to_vec());
+    let (mut stored, mut fields) = (vec![], vec![]);
+    for ((ty, field), name) in root.get_fields().iter().zip(file.footer.schema().fields()).zip(names) {
+        stored.push(Arc::new(renamed(ty, name)?));
+        fields.push(Arc::new(Field::clone(field).with_name(*name)));
+    }
     for (name, _) in constants {
         let text = Type::primitive_type_builder(name, Physical::BYTE_ARRAY).with_converted_type(ConvertedType::UTF8);
         stored.push(Arc::new(text.with_repetition(Repetition::OPTIONAL).build()?));

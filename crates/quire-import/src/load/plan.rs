@@ -122,14 +122,19 @@ impl<'a> Plan<'a> {
         format!("COPY {} ({}) FROM STDIN (FORMAT {format})", self.table, column_list(&self.targets, &input.all_indexes()))
     }
 
-    /// Returns the bytes of a Parquet file as they are sent to COPY, with the columns from `key=value` folders in its path appended.
+    /// Returns the bytes of a Parquet file as they are sent to COPY: with the table's names, and with the columns from `key=value` folders
+    /// in its path appended.
     pub(super) fn parquet(&self, input: &Input) -> Result<Extent> {
         let (stored, mut constants) = (input.source.stored()?, vec![]);
         for (index, folder) in &input.folders {
             let Target { name, conversion, .. } = &self.targets[*index];
             constants.push((name.as_str(), conversion.literal(&folder.cell()).with_context(|| format!("column {name:?}"))?));
         }
-        if constants.is_empty() { Ok(stored) } else { parquet_constants::appended(&ParquetFile::open(stored)?, &constants) }
+        let file = ParquetFile::open(stored)?;
+        let names: Vec<&str> = input.indexes.iter().map(|index| self.targets[*index].name.as_str()).collect();
+        // COPY finds a column whatever the case of its name.
+        let has_names = file.columns().zip(&names).all(|((own, _), name)| own.to_lowercase() == name.to_lowercase());
+        if has_names && constants.is_empty() { Ok(file.bytes) } else { parquet_constants::appended(&file, &names, &constants) }
     }
 
     /// Appends a row as one line of COPY's text format.

@@ -44,7 +44,8 @@ fn sequence_of_default(default: &str) -> Option<String> {
 
 /// Sets a sequence to the column's last id in the sequence's direction and range, unless it is past that id. Returns the id if it was set.
 fn advance_one(client: &Client, table: &str, column: &str, sequence: &str) -> Result<Option<i64>> {
-    let sql = "SELECT seqincrement > 0, seqmin, seqmax FROM pg_catalog.pg_sequence WHERE seqrelid = to_regclass($1::text)";
+    let sql = "SELECT seqincrement > 0, seqmin, seqmax, seqincrement, pg_has_role(relowner, 'USAGE')
+               FROM pg_catalog.pg_sequence JOIN pg_catalog.pg_class c ON c.oid = seqrelid WHERE seqrelid = to_regclass($1::text)";
     let row = wait(client.query_one(sql, &[&sequence])).map_err(explained)?;
     let (ascends, min, max): (bool, i64, i64) = (row.get(0), row.get(1), row.get(2));
     let (last, before) = if ascends { ("max", "<") } else { ("min", ">") };
@@ -55,5 +56,11 @@ fn advance_one(client: &Client, table: &str, column: &str, sequence: &str) -> Re
         "SELECT setval($1::text::regclass, $2::bigint) FROM {sequence}
          WHERE last_value {before} $2::bigint OR last_value = $2::bigint AND NOT is_called"
     );
-    Ok(wait(client.query_opt(&sql, &[&sequence, &id])).map_err(explained)?.map(|_| id))
+    let is_set = wait(client.query_opt(&sql, &[&sequence, &id])).map_err(explained)?.is_some();
+    let (increment, is_owner): (i64, bool) = (row.get(3), row.get(4));
+    // A node may have reserved loaded ids. Any ALTER ends its reservation, and unlike setval() it cannot undo a concurrent nextval().
+    if !is_set && is_owner {
+        wait(client.batch_execute(&format!("ALTER SEQUENCE {sequence} INCREMENT BY {increment}"))).map_err(explained)?;
+    }
+    Ok(is_set.then_some(id))
 }
