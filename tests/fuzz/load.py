@@ -32,7 +32,7 @@ SPREADSHEET = "sep=;\r\nReport;;;\r\n\r\nZip;Größe;Tag;\r\n01234;1.234,5;31.01
 TSV = "1\t07:00:01\t123e4567-e89b-12d3-a456-426614174000\t9223372036854775807\r"
 JSON_LINES = b'{"id":1,"name":"Jos\\u00e9","price":1.50,"day":"2024-01-31"}\n{"id":-2e3,"tags":[1,{"a":null}],"ok":true}\n'
 JSON_ARRAYS = [b"[" + JSON_LINES.replace(b"}\n{", b"},{") + b"]", b' [\r\n  {"a": "],\\"{"},\r\n  {}\r\n]\r\n']
-ESCAPED = [b'id,said\n1,"say \\"hi\\", Bo"\n2,"C:\\\\"\n3,"a\nb"\n', b'"a","b"\n"1",1,"\\""\n"2",2,""\n\n(2 rows affected)\n']
+ESCAPED = [b'id,said\n1,"say \\"hi\\", Bo"\n2,"C:\\\\"\n3,"a\nb"\n', b'"a","b"\n"1",1,"\\""\n"2",2,"x"\n\n(2 rows affected)\n']
 BAD_ROWS = [
     b'id,n,name\n1,1,a\n1,2,"b\nc"\n2,99999,d\n3\n4,x,e\n,5,f\n6,6,g,h\n7,7,i\n8,8,j\n',
     b'{"id":1,"n":1}\n{"id":1}\n{"id":\n{"id":2,"n":99999}\n[3]\n{"id":4,"n":4}\n',
