@@ -228,10 +228,10 @@ branches: setup-tests release ## check the time, size and contents of branches
 	@scripts/elastic.sh $(BIN) branches --packages $(CACHE)/clients
 
 files: setup release ## load other programs' files, and compare with pandas and DuckDB; ONLY= chooses parts
-	@scripts/files.sh $(BIN)
+	@scripts/suite.sh $(BIN) files
 
 lake: setup release ## read published tables with PyIceberg, Polars, DuckDB and Spark; check buckets and encryption
-	@scripts/lake.sh $(BIN)
+	@scripts/suite.sh $(BIN) lake
 
 migrate: setup-tests release ## migrate from PostgreSQL under pgbench and kills
 	@scripts/elastic.sh $(BIN) migrate
