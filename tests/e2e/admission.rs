@@ -7,7 +7,7 @@ use crate::peers::pid_of;
 
 const LARGE: &str = "SELECT count(DISTINCT b) FROM t";
 /// A query that computes until it is cancelled.
-const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.b + y.b + z.b < 0";
+const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.a + y.a + z.a < 0";
 const QUEUE: &str = "SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'IPC' AND wait_event = 'Admission' ORDER BY query_start";
 
 async fn with_one_place() -> Result<Quire> {

@@ -12,8 +12,9 @@ use crate::peers::{named, pid_of};
 
 const ALWAYS: &str = "SET quire.distribute = always; SET quire.pushdown = always";
 const OFF: &str = "SET quire.distribute = off; SET quire.pushdown = off";
-/// A query that computes on every node until it is cancelled.
-const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.k + y.k + z.k < 0";
+/// A query that computes on every node until it is cancelled. It adds unique values, because the planner would group equal ones before the
+/// join, and the query would end within a second.
+const ENDLESS: &str = "SELECT count(*) FROM t x, t y, t z WHERE x.id + y.id + z.id < 0";
 
 /// Starts three compute nodes, with two tables of three segments each.
 async fn three_nodes() -> Result<(Cluster, Client)> {

@@ -131,7 +131,7 @@ async fn an_endpoint_that_is_no_url_stops_the_start() -> Result<()> {
 async fn the_event_of_a_query_has_its_time_in_the_queue() -> Result<()> {
     let mut quire = Quire::builder().flag("--max-large-queries", "1").start().await?;
     let clients = [quire.connect().await?, quire.connect().await?];
-    clients[0].batch_execute("CREATE TABLE t AS SELECT i % 1000 AS b FROM generate_series(1, 200000) i").await?;
+    clients[0].batch_execute("CREATE TABLE t AS SELECT i AS b FROM generate_series(1, 200000) i").await?;
     let endless = "SELECT count(*) FROM t x, t y, t z WHERE x.b + y.b + z.b < 0";
     for client in &clients {
         client.batch_execute("SET statement_timeout = '1s'").await?;
