@@ -91,6 +91,21 @@ async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> R
 }
 
 #[tokio::test]
+async fn a_write_that_is_open_during_a_rewind_can_be_retried() -> Result<()> {
+    let quire = Quire::builder().compute_nodes(2).start().await?;
+    let (admin, before) = shop(&quire).await?;
+    let writer = connect_with(&quire.addresses()[1], "user=dev dbname=shop").await?;
+    let write = "BEGIN; INSERT INTO orders VALUES (0, 1)";
+    writer.batch_execute(write).await?;
+    admin.batch_execute(&recipe(&before)?).await?;
+    assert_eq!(sqlstate(&writer, "COMMIT").await?, "40001");
+    assert_eq!(lines(&writer, SUM).await?, WHOLE);
+    each(&writer, &[write, "COMMIT"]).await?;
+    assert_eq!(lines(&writer, "SELECT n FROM orders WHERE id = 0").await?, ["1"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
     let quire = Quire::dev().await?;
     let (admin, before) = shop(&quire).await?;

@@ -467,6 +467,23 @@ fn a_commit_has_the_rights_that_its_statements_had() {
 }
 
 #[test]
+fn a_commit_that_needs_a_privilege_on_a_dropped_table_is_a_conflict() {
+    let app = Arc::new(RoleDef::new(RoleId(16_500), "app"));
+    let made = CatalogChange::Access(AccessChange::Role { was: None, now: Some(app.clone()) });
+    let needs = vec![RequiredPrivilege { role: app.id, on: RightsTarget::Relation(T), any_of: Rights::INSERT }];
+    let LogEntry::Commit(write) = insert(3, 1, &[1]) else { unreachable!() };
+    for (level, expected) in [(Level::NINTH, "Denied"), (Level::TENTH, "CatalogConflict")] {
+        let mut state = State::new();
+        state.raise(level);
+        for entry in [create(1, 0, "t"), commit(2, 1, vec![made.clone(), CatalogChange::DropTable { id: T, version: 1 }], vec![])] {
+            assert!(state.apply(entry).outcome.committed().is_some());
+        }
+        let outcome = state.apply(LogEntry::Commit(Commit { needs: needs.clone(), ..write.clone() })).outcome;
+        assert!(format!("{outcome:?}").starts_with(expected), "{outcome:?} at level {level}");
+    }
+}
+
+#[test]
 fn a_policy_is_never_without_its_roles() {
     let app = Arc::new(RoleDef::new(RoleId(16_500), "app"));
     let role = |was: Option<&Arc<RoleDef>>, now: Option<&Arc<RoleDef>>| {
