@@ -13,10 +13,11 @@ from cluster import Dev, running
 from contention.load import Failed
 from postgres import Postgres
 
-from .changes import kinds, large, reused_names, schema_changes, stops
+from .changes import inheritance, kinds, large, reused_names, schema_changes, stops
 from .deployments import deployments, killed_deployments, missed_deployments, rewrites
 from .faults import connections, kills, shutdown, steps
 from .guards import causes, check, differences, logins, slots
+from .newest import generated_columns, not_nulls
 from .stage import Stage
 from .vectors import vectors
 
@@ -24,7 +25,8 @@ PARTS: dict[str, Callable[[Stage], None]] = {
     part.__name__: part
     for parts in (
         (check, causes, differences, slots, logins),
-        (kinds, vectors, schema_changes, reused_names, stops, large),
+        (kinds, vectors, schema_changes, reused_names, stops, inheritance, large),
+        (generated_columns, not_nulls),
         (rewrites, deployments, missed_deployments, killed_deployments),
         (steps, connections, shutdown, kills),
     )

@@ -177,3 +177,18 @@ def stops(stage: Stage) -> None:
     stage.migrate("--finish").ends(1, "- CREATE FUNCTION public.one", "--ignore-schema-changes")
     stage.finish("--ignore-schema-changes")
     stage.expect_equal()
+
+
+def inheritance(stage: Stage) -> None:
+    """INHERIT is not followed. The rows still arrive, and `--finish` goes on once the user has made the change in Quire."""
+    source, inherit = stage.source, "ALTER TABLE heir INHERIT t"
+    source.run(f"{TABLE}; CREATE TABLE heir (id int PRIMARY KEY, n int); INSERT INTO heir VALUES (1, 50)")
+    run = stage.follow()
+    source.run(f"{inherit}; {WRITE}")
+    stage.catch_up(run.says("INHERIT and NO INHERIT are not followed"))
+    stage.expect_equal()
+    stage.migrate("--finish").ends(1, "INHERITS", "--ignore-schema-changes")
+    stage.target.run(inherit)
+    stage.finish("--ignore-schema-changes")
+    stage.expect_same_schema()
+    stage.expect_equal()

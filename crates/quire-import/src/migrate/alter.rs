@@ -183,8 +183,7 @@ impl Alterations {
                     |leaf: &Table, other: &Column| other.name == column.name && other.has_type_of(column) && leaf.is_inherited(other);
                 value = added.iter().filter(|(leaf, other)| is_heir(leaf, other)).find_map(|&(leaf, other)| leaf.missing_value(other));
             }
-            let (column_name, collation) = (quoted(&column.name), table.collation(column));
-            let generated = table.expression(column).map(|it| format!(" GENERATED ALWAYS AS ({it}) STORED")).unwrap_or_default();
+            let (column_name, collation, generated) = (quoted(&column.name), table.collation(column), table.generation(column));
             let add = format!("ALTER TABLE {name} ADD COLUMN {column_name} {}{collation}{generated}", column.type_name);
             match value {
                 Some(value) => {

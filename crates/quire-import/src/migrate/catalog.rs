@@ -53,6 +53,8 @@ pub(super) struct Storage {
     pub(super) collations: BTreeMap<String, String>,
     /// The expressions of the generated columns.
     pub(super) expressions: BTreeMap<String, String>,
+    /// The generated columns that are VIRTUAL.
+    pub(super) virtuals: Vec<String>,
     /// The labels of the enums that the columns use, by oid, which a label keeps when it is renamed.
     pub(super) labels: BTreeMap<String, String>,
 }
@@ -111,6 +113,13 @@ impl Table {
 
     pub(super) fn expression(&self, column: &Column) -> Option<&String> {
         self.storage.as_ref()?.expressions.get(&column.name)
+    }
+
+    /// Returns the GENERATED clause of a column's definition, or an empty text.
+    pub(super) fn generation(&self, column: &Column) -> String {
+        let is_virtual = self.storage.as_ref().is_some_and(|storage| storage.virtuals.contains(&column.name));
+        let kind = if is_virtual { "VIRTUAL" } else { "STORED" };
+        self.expression(column).map(|expression| format!(" GENERATED ALWAYS AS ({expression}) {kind}")).unwrap_or_default()
     }
 
     /// Whether `new`, a later definition of this table, has the column with the same type and collation.
@@ -197,7 +206,8 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
                 'file', relfilenode::int8, 'columns_version', coalesce(s.version, ''), 'last_column', relnatts,
                 'is_postgres', {is_postgres}, 'missing_values', coalesce(s.missing, '{{}}'::json),
                 'inherited', coalesce(s.inherited, '[]'::json), 'collations', coalesce(s.collations, '{{}}'::json),
-                'expressions', coalesce(s.expressions, '{{}}'::json), 'labels', coalesce({labels}, '{{}}'::json)),
+                'expressions', coalesce(s.expressions, '{{}}'::json), 'virtuals', coalesce(s.virtuals, '[]'::json),
+                'labels', coalesce({labels}, '{{}}'::json)),
             'followed', CASE
                 WHEN relpersistence <> 'p' OR relkind = 'p' THEN 'Nothing'
                 WHEN relreplident <> 'f' AND key IS NOT NULL THEN 'All'
@@ -221,9 +231,10 @@ pub(super) async fn tables(source: &Session) -> Result<Tables> {
                 json_object_agg(attname, missing) FILTER (WHERE missing IS NOT NULL) AS missing,
                 json_agg(attname ORDER BY attnum) FILTER (WHERE attinhcount > 0) AS inherited,
                 json_object_agg(attname, clause) FILTER (WHERE clause IS NOT NULL) AS collations,
-                json_object_agg(attname, expression) FILTER (WHERE expression IS NOT NULL) AS expressions
+                json_object_agg(attname, expression) FILTER (WHERE expression IS NOT NULL) AS expressions,
+                json_agg(attname ORDER BY attnum) FILTER (WHERE attgenerated = 'v') AS virtuals
             FROM (
-                SELECT attrelid, attnum, attname::text, attinhcount, atttypid, typelem, typbasetype,
+                SELECT attrelid, attnum, attname::text, attinhcount, attgenerated, atttypid, typelem, typbasetype,
                     {version} AS version, {missing} AS missing,
                     CASE WHEN l.oid <> typcollation
                         THEN format(' COLLATE %s.%I', collnamespace::regnamespace, collname) END AS clause,

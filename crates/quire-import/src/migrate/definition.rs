@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use super::script::tokens;
 
+const NO_INHERIT: &str = " NO INHERIT";
+
 /// Splits a text at each separator that is outside quotes and brackets, and omits empty parts.
 fn split(text: &str, is_separator: impl Fn(&str) -> bool) -> Vec<&str> {
     let (mut parts, mut start, mut at, mut depth) = (vec![], 0, 0, 0_usize);
@@ -83,7 +85,8 @@ pub(super) fn undo(sql: &str) -> Option<String> {
         ["ALTER", "TABLE", table, "ALTER", "COLUMN", name, "SET", "DEFAULT", ..] => {
             format!("ALTER TABLE IF EXISTS ONLY {table} ALTER COLUMN {name} DROP DEFAULT")
         }
-        ["ALTER", "TABLE", table, "ALTER", "COLUMN", name, "SET", "NOT", "NULL"] => {
+        ["ALTER", "TABLE", table, "ALTER", "COLUMN", name, "SET", "NOT", "NULL"]
+        | ["ALTER", "TABLE", table, "ADD", "NOT", "NULL", name, ..] => {
             format!("ALTER TABLE IF EXISTS {table} ALTER COLUMN {name} DROP NOT NULL")
         }
         ["CREATE", "INDEX", name, "ON", table, ..] | ["CREATE", "UNIQUE", "INDEX", name, "ON", table, ..] => {
@@ -112,7 +115,9 @@ pub(super) fn stage(sql: &str) -> Stage {
     match words(sql)[..] {
         ["ALTER", "TABLE", _, "ADD", "CONSTRAINT", _, "FOREIGN", ..] | ["ALTER", "INDEX", _, "ATTACH", ..] => Stage::Reference,
         ["ALTER", "TABLE", _, "ATTACH", ..] => Stage::Partition,
-        ["ALTER", _, _, "ADD", "CONSTRAINT", ..] | ["ALTER", .., "SET", "NOT", "NULL"] | ["CREATE", "UNIQUE", ..] => Stage::Constraint,
+        ["ALTER", _, _, "ADD", "CONSTRAINT" | "NOT", ..] | ["ALTER", .., "SET", "NOT", "NULL"] | ["CREATE", "UNIQUE", ..] => {
+            Stage::Constraint
+        }
         _ => Stage::AtOnce,
     }
 }
@@ -139,28 +144,43 @@ fn table_parts(sql: &str) -> Option<Vec<String>> {
     for element in elements(list)? {
         let element_words = words(element);
         let name = *element_words.first()?;
+        if let ["CONSTRAINT", _, "NOT", "NULL", column, ..] | ["NOT", "NULL", column, ..] = element_words[..] {
+            let constraint = element_words.get(1).copied().filter(|_| name == "CONSTRAINT");
+            parts.push(not_null(table, column, constraint, element.ends_with(NO_INHERIT)));
+            continue;
+        }
         if name == "CONSTRAINT" {
             parts.push(format!("ALTER TABLE {table} ADD {element};"));
             continue;
         }
-        // pg_dump writes the collation last.
+        // pg_dump writes the default, then NOT NULL, and the collation last.
         let collation = if let [.., "COLLATE", name] = element_words[..] { format!(" COLLATE {name}") } else { String::new() };
         let mut column = element.strip_suffix(collation.as_str())?;
-        // A NOT NULL with a name or an option stays in its column.
-        if !element_words.contains(&"CONSTRAINT") && !element_words.contains(&"INHERIT") && name != "NOT" {
-            if let Some(rest) = column.strip_suffix(" NOT NULL") {
-                parts.push(format!("ALTER TABLE {table} ALTER COLUMN {name} SET NOT NULL;"));
-                column = rest;
-            }
-            if let [rest, default] = split(column, |token| token == "DEFAULT")[..] {
-                parts.push(format!("ALTER TABLE ONLY {table} ALTER COLUMN {name} SET DEFAULT {default};"));
-                column = rest;
-            }
+        if let Some(rest) = column.strip_suffix(NO_INHERIT).unwrap_or(column).strip_suffix(" NOT NULL") {
+            let pieces = split(rest, |token| token == "CONSTRAINT");
+            parts.push(not_null(table, name, pieces.get(1).copied(), column.ends_with(NO_INHERIT)));
+            column = pieces.first()?;
+        }
+        if let [rest, default] = split(column, |token| token == "DEFAULT")[..] {
+            parts.push(format!("ALTER TABLE ONLY {table} ALTER COLUMN {name} SET DEFAULT {default};"));
+            column = rest;
         }
         columns.push(format!("{column}{collation}"));
     }
     parts.insert(0, sql.replacen(list, &format!("({})", columns.join(", ")), 1));
     Some(parts)
+}
+
+/// Returns the statement that adds a NOT NULL constraint. A name of the form that PostgreSQL chooses is left out: pg_dump writes such a
+/// name only once the table or the column has been renamed, and the constraint is then still the same.
+fn not_null(table: &str, column: &str, name: Option<&str>, is_no_inherit: bool) -> String {
+    let name = name.filter(|name| !name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '"').ends_with("_not_null"));
+    let option = if is_no_inherit { NO_INHERIT } else { "" };
+    match name {
+        Some(name) => format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {column}{option};"),
+        None if is_no_inherit => format!("ALTER TABLE {table} ADD NOT NULL {column}{option};"),
+        None => format!("ALTER TABLE {table} ALTER COLUMN {column} SET NOT NULL;"),
+    }
 }
 
 /// Pairs of a former and a present name, each quoted only where SQL requires it.
@@ -191,6 +211,22 @@ mod tests {
             ]
         );
         assert_eq!(found.iter().map(String::as_str).flat_map(parts).collect::<Vec<_>>(), found);
+    }
+
+    #[test]
+    fn a_not_null_is_a_part_in_each_form() {
+        for (element, column, action) in [
+            ("a int CONSTRAINT old_a_not_null1 NOT NULL", "a int", "ALTER COLUMN a SET NOT NULL"),
+            ("a int DEFAULT 5 CONSTRAINT \"Old_a_not_null\" NOT NULL", "a int", "ALTER COLUMN a SET NOT NULL"),
+            ("a text CONSTRAINT c NOT NULL NO INHERIT COLLATE s.c", "a text COLLATE s.c", "ADD CONSTRAINT c NOT NULL a NO INHERIT"),
+            ("a int NOT NULL NO INHERIT", "a int", "ADD NOT NULL a NO INHERIT"),
+            ("NOT NULL a", "", "ALTER COLUMN a SET NOT NULL"),
+            ("CONSTRAINT c NOT NULL a", "", "ADD CONSTRAINT c NOT NULL a"),
+        ] {
+            let found = parts(&format!("CREATE TABLE s.t ({element});"));
+            assert_eq!(found[..2], [format!("CREATE TABLE s.t ({column});"), format!("ALTER TABLE s.t {action};")]);
+            assert!(undo(&found[1]).is_some() && stage(&found[1]) == Stage::Constraint, "{element}");
+        }
     }
 
     #[test]
