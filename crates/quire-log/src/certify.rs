@@ -33,6 +33,7 @@ impl State {
         let catalog = catalog.as_ref().unwrap_or(before);
         // A privilege counts if the commit itself grants it, or if the commit itself revokes it.
         if let Some(need) = commit.needs.iter().find(|need| !before.allows(need) && !catalog.allows(need)) {
+            // Replicas remember each outcome, so below level 10 a dropped object is denied, as replicas of earlier versions decide.
             let is_dropped = self.level >= Level::TENTH && !before.has_target(need.on) && !catalog.has_target(need.on);
             return Some(match is_dropped {
                 true => Outcome::CatalogConflict("an object that the transaction uses was dropped by another transaction".into()),
