@@ -1,12 +1,13 @@
 """Changes of the schema that a source of version 18 makes, or dumps in its own way. Its server is conda-forge's, so this needs micromamba."""
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 
 import pgvector_server
 
+from .changes import WRITE
 from .stage import Stage, expect
 
-WRITE = "UPDATE t SET n = n + 1 WHERE id = 1"
 COLUMNS = """
     SELECT concat_ws(' ', relname, attname, attgenerated, attnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, adrelid) END)
     FROM pg_attribute JOIN pg_class c ON c.oid = attrelid LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
@@ -18,31 +19,37 @@ NAMED_NOT_NULLS = """
 """
 
 
-def follow(outer: Stage, tables: str, changes: Iterable[str]) -> None:
-    """Checks after each change that both sides have the same columns and rows, and in the end that `--finish` finds no difference."""
+@contextlib.contextmanager
+def on_version_18(outer: Stage) -> Iterator[Stage]:
+    """Gives a stage whose source is a server of its own, with PostgreSQL 18 and pgvector."""
     args, name = outer.args, f"{outer.name}_18"
     (work := args.work / name).mkdir()
-    args.work.chmod(0o711)
-    postgres = outer.cleanup.enter_context(pgvector_server.started(work, args.logs, {"wal_level": "logical", "fsync": "off"}))
-    stage = Stage(args, postgres, outer.quire, name)
+    with pgvector_server.started(work, args.logs, {"wal_level": "logical", "fsync": "off"}) as postgres:
+        stage = Stage(args, postgres, outer.quire, name)
+        with stage.cleanup:
+            yield stage
 
-    def expect_same_columns() -> None:
-        for query in (COLUMNS, NAMED_NOT_NULLS):
-            wanted, found = set(stage.source.values(query)), set(stage.target.values(query))
-            expect(sorted(found - wanted), sorted(wanted - found), "the columns that differ in Quire")
 
-    with stage.cleanup:
+def expect_same_columns(stage: Stage) -> None:
+    for query in (COLUMNS, NAMED_NOT_NULLS):
+        wanted, found = set(stage.source.values(query)), set(stage.target.values(query))
+        expect(sorted(found - wanted), sorted(wanted - found), "the columns that differ in Quire")
+
+
+def follow(outer: Stage, tables: str, changes: Iterable[str]) -> None:
+    """Checks after each change that both sides have the same columns and rows, and in the end that `--finish` finds no difference."""
+    with on_version_18(outer) as stage:
         stage.source.run(tables)
-        stage.target.run(f"ALTER DATABASE {name} SET quire.postgres_version = 18")
+        stage.target.run(f"ALTER DATABASE {stage.name} SET quire.postgres_version = 18")
         run = stage.follow()
         for change in changes:
             stage.source.run(f"{WRITE}; {change}; {WRITE}")
             stage.becomes_equal(run)
-            stage.soon(run, expect_same_columns)
+            stage.soon(run, lambda: expect_same_columns(stage))
         expect("warning" in run.said(), False, f"{run.last_words()}\na refused definition")
         stage.finish()
         stage.expect_equal()
-        expect_same_columns()
+        expect_same_columns(stage)
 
 
 def generated_columns(stage: Stage) -> None:
@@ -53,6 +60,7 @@ def generated_columns(stage: Stage) -> None:
     changes = (
         "ALTER TABLE t ALTER twice SET EXPRESSION AS (n + n + 1)",
         "ALTER TABLE t ADD half int GENERATED ALWAYS AS (n / 2) VIRTUAL",
+        "ALTER TABLE t DROP next, ADD next int GENERATED ALWAYS AS (n + 2) VIRTUAL",
         "ALTER TABLE t ADD square int GENERATED ALWAYS AS (n * n) STORED",
         "ALTER TABLE t ADD step int DEFAULT 3, ALTER twice SET EXPRESSION AS (n * step)",
         "ALTER TABLE t ALTER square DROP EXPRESSION; UPDATE t SET square = -1 WHERE id = 2",

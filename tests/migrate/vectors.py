@@ -1,7 +1,6 @@
 """A database with pgvector's types and indexes arrives. Its server is conda-forge's PostgreSQL 18, so this needs micromamba."""
 
-import pgvector_server
-
+from .newest import on_version_18
 from .stage import Stage, expect
 
 # PostgreSQL stores 600 dimensions out of line, and does not send them with an update of another column.
@@ -42,10 +41,7 @@ NEAREST = "SELECT id FROM items ORDER BY large <=> (SELECT large FROM items WHER
 
 
 def vectors(outer: Stage) -> None:
-    args = outer.args
-    postgres = outer.cleanup.enter_context(pgvector_server.started(args.work, args.logs, {"wal_level": "logical", "fsync": "off"}))
-    stage = Stage(args, postgres, outer.quire, "pgvector")
-    with stage.cleanup:
+    with on_version_18(outer) as stage:
         stage.source.run(f"{TABLES}; {ROWS}")
         run = stage.follow()
         stage.expect_equal()
