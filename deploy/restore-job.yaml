@@ -45,7 +45,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: quire
-          image: "your-registry.invalid/quire:0.4.0"
+          image: "your-registry.invalid/quire:0.5.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

@@ -92,7 +92,7 @@ spec:
               app.kubernetes.io/component: compute
       containers:
         - name: quire
-          image: "your-registry.invalid/quire:0.4.0"
+          image: "your-registry.invalid/quire:0.5.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

@@ -124,7 +124,7 @@ spec:
               app.kubernetes.io/component: proxy
       containers:
         - name: quire
-          image: "your-registry.invalid/quire:0.4.0"
+          image: "your-registry.invalid/quire:0.5.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

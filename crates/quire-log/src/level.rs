@@ -51,8 +51,10 @@ impl Level {
     /// default, and a range may be over a domain. Adds logical replication, and materialized views that refresh themselves.
     /// Adds the types of the extension `vector`, and its index methods `hnsw` and `ivfflat`.
     pub const TENTH: Level = Level(10);
+    /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
+    pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
-    pub const NEWEST: Level = Level::TENTH;
+    pub const NEWEST: Level = Level::ELEVENTH;
 
     /// Returns the feature level that must be in force before the entry may go into the log.
     pub fn needed_by(entry: &LogEntry) -> Level {
