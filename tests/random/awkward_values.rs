@@ -49,6 +49,7 @@ const TYPES: &[(&str, &str)] = &[
     ("bool", "t|f"),
     ("text", "|a|a |A|é|a very long text indeed 1|a very long text indeed 2|z"),
     ("char(3)", "|a|a |a\t|b| a"),
+    ("bpchar", "| |a|a |a\t|b| a"),
     ("bytea", "\\x|\\x00|\\x0000|\\xff|\\x7f80"),
     ("date", "infinity|-infinity|2020-01-01|0001-01-01 BC|5874897-12-31"),
     ("time", "00:00|24:00|12:00:00.000001"),

@@ -1,6 +1,7 @@
 //! `StorageClient`: a compute node's handle to the storage service, and its timeouts.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use quire_link::Trust;
@@ -70,6 +71,8 @@ pub(crate) struct Inner {
     pub(crate) reader_name: String,
     /// The cache of recently read views of past points in time.
     pub(crate) past: PastViewCache,
+    /// The highest feature level of the log that a leader has reported; 0 before the first report.
+    pub(crate) known_level: AtomicU32,
 }
 
 /// Returns this machine's host name, or an empty string if the system does not provide it.
@@ -108,6 +111,7 @@ impl StorageClient {
             reader: quire_kit::random::u128(),
             reader_name: format!("{}:{}", host_name(), std::process::id()),
             past: PastViewCache::default(),
+            known_level: AtomicU32::new(0),
             nodes,
         };
         StorageClient { inner: Arc::new(inner) }

@@ -1,6 +1,7 @@
 //! The status of the storage nodes, as shown to operators.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -140,7 +141,15 @@ impl StorageClient {
 
     /// Fetches the log's feature level from the leader, and waits through an election.
     pub async fn level(&self) -> Result<u32, ClientError> {
-        Ok(self.leader_status_within(self.inner.deadlines.snapshot).await?.level)
+        let level = self.leader_status_within(self.inner.deadlines.snapshot).await?.level;
+        self.inner.known_level.fetch_max(level, Ordering::Relaxed);
+        Ok(level)
+    }
+
+    /// Returns the highest feature level that [`StorageClient::level`] has fetched. The log has at least that level, since its level only
+    /// rises.
+    pub fn known_level(&self) -> u32 {
+        self.inner.known_level.load(Ordering::Relaxed)
     }
 
     async fn leader_status_within(&self, deadline: Duration) -> Result<NodeStatus, ClientError> {

@@ -125,7 +125,7 @@ fn in_file(values: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError> {
         (DataType::FixedSizeBinary(bytes), _) => {
             Arc::new(FixedSizeBinaryArray::try_from_sparse_iter_with_size(written(write_binary), bytes).map_err(arrow_error)?)
         }
-        (DataType::Utf8View, _) if !matches!(ty, SqlType::Text | SqlType::Varchar(_)) => Arc::new(
+        (DataType::Utf8View, _) if !matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar) => Arc::new(
             written(write_text).map(|text| text.map(|text| String::from_utf8_lossy(&text).into_owned())).collect::<StringViewArray>(),
         ),
         (file_type, _) => cast(values, &file_type).map_err(arrow_error)?,

@@ -59,7 +59,7 @@ fn primitive(ty: SqlType) -> Option<Value> {
         SqlType::Timestamp => "timestamp",
         SqlType::Timestamptz => "timestamptz",
         SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar | SqlType::Citext => "string",
-        SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => "string",
+        SqlType::Bpchar | SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery | SqlType::Xml => "string",
         SqlType::Uuid | SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Hstore | SqlType::Enum(_) => "string",
         SqlType::Tsvector | SqlType::Tsquery | SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Figure(_) | SqlType::Exact(_) => "string",
         SqlType::Vector(VectorKind::Sparse, _) => "string",

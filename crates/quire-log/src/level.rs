@@ -52,6 +52,7 @@ impl Level {
     /// Adds the types of the extension `vector`, and its index methods `hnsw` and `ivfflat`.
     pub const TENTH: Level = Level(10);
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
+    /// Adds the type `bpchar`.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -100,6 +101,7 @@ impl Level {
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
+            _ if has_bpchar(change) => Level::ELEVENTH,
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::Publication(_) => Level::TENTH,
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table)
@@ -209,6 +211,7 @@ impl Level {
 
     fn needed_by_type(ty: SqlType) -> Level {
         match ty {
+            SqlType::Bpchar => Level::ELEVENTH,
             SqlType::Xml | SqlType::Vector(..) => Level::TENTH,
             SqlType::Ltree | SqlType::Lquery | SqlType::Ltxtquery => Level::NINTH,
             SqlType::Citext | SqlType::Hstore | SqlType::Bit(_) | SqlType::Varbit(_) => Level::FOURTH,
@@ -236,6 +239,22 @@ fn has_collation(change: &CatalogChange) -> bool {
         }
         CatalogChange::Type(change) => change.now.iter().filter_map(|ty| ty.domain()).any(|domain| domain.collation.is_some()),
         CatalogChange::Database(change) => change.now.iter().any(|database| database.collation().is_some()),
+        _ => false,
+    }
+}
+
+/// Whether a changed definition stores the type `bpchar`, or an array of it.
+fn has_bpchar(change: &CatalogChange) -> bool {
+    let is_of_key = |key: &IndexKey| matches!(key.part, KeyPart::Expression { ty, .. } if ty.has_blanks());
+    match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.columns.iter().any(|column| column.ty.has_blanks())
+                || table.inheritance.key.iter().flat_map(|key| &key.parts).any(is_of_key)
+        }
+        CatalogChange::Type(change) => change.now.iter().any(|ty| match &ty.kind {
+            TypeKind::Range(range) => range.element.has_blanks(),
+            _ => ty.attributes().iter().any(|attribute| attribute.ty.has_blanks()),
+        }),
         _ => false,
     }
 }

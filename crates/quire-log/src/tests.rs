@@ -959,7 +959,8 @@ fn tables_with_new_types_wait_for_their_level() {
     let sixth = [class, class.array()].map(|ty| (ty, Level::SIXTH));
     let vector = SqlType::Vector(quire_types::VectorKind::Single, Some(3));
     let tenth = [SqlType::Xml, vector, vector.array()].map(|ty| (ty, Level::TENTH));
-    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth).chain(tenth) {
+    let eleventh = [SqlType::Bpchar, SqlType::Bpchar.array()].map(|ty| (ty, Level::ELEVENTH));
+    for (ty, level) in third.into_iter().chain(fourth).chain(fifth).chain(sixth).chain(tenth).chain(eleventh) {
         let mut new = table(T, "t");
         new.columns.push(ColumnDef::new(ColumnId(2), "b", ty));
         for change in [CatalogChange::CreateTable(new.clone()), CatalogChange::ReplaceTable(new)] {

@@ -158,7 +158,10 @@ impl<'a> DataRows<'a> {
 }
 
 pub(crate) fn is_text(ty: SqlType) -> bool {
-    matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Json | SqlType::Enum(_) | SqlType::Name)
+    matches!(
+        ty,
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Json | SqlType::Enum(_) | SqlType::Name
+    )
 }
 
 fn value(

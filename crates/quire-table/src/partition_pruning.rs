@@ -11,7 +11,8 @@ use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quire_binder::collations::KEY_FUNCTION;
 use quire_error::SqlError;
-use quire_types::TableId;
+use quire_functions::functions::REPRESENT;
+use quire_types::{SqlType, TableId};
 
 use crate::partitions::{Comparison, Partitions};
 
@@ -96,7 +97,8 @@ impl PrunablePartition {
     /// Returns the part of the partition key that an expression is, if any.
     fn part(&self, expr: &Expr) -> Option<Part> {
         match expr {
-            Expr::Column(column) => Some(Part { place: self.key.iter().position(|name| *name == column.name)?, is_sort_key: false }),
+            Expr::Column(_) => self.column_part(expr, false),
+            Expr::ScalarFunction(call) if call.name() == REPRESENT => self.column_part(call.args.first()?, true),
             Expr::Alias(alias) => self.part(&alias.expr),
             Expr::ScalarFunction(call) if call.name() == KEY_FUNCTION => {
                 let [text, Expr::Literal(locale, _), Expr::Literal(is_deterministic, _)] = &call.args[..] else { return None };
@@ -110,9 +112,21 @@ impl PrunablePartition {
         }
     }
 
+    /// Returns the part of the partition key that a column is, if the condition reads the column as the bounds compare it: a `bpchar`
+    /// trimmed of its trailing blanks, and any other type unchanged.
+    fn column_part(&self, column: &Expr, is_trimmed: bool) -> Option<Part> {
+        let Expr::Column(column) = column else { return None };
+        let place = self.key.iter().position(|name| *name == column.name)?;
+        (is_trimmed == (self.partitions.types()[place] == SqlType::Bpchar)).then_some(Part { place, is_sort_key: false })
+    }
+
     /// Converts a non-null literal to a value of a partition key's part, if the conversion is exact.
     fn constant(&self, part: Part, expr: &Expr) -> Option<ArrayRef> {
         let Expr::Literal(value, _) = expr else { return None };
+        // The bounds would compare such a text without its blanks.
+        if self.partitions.types()[part.place] == SqlType::Bpchar && value.try_as_str().flatten().is_some_and(|text| text.ends_with(' ')) {
+            return None;
+        }
         let wanted = if part.is_sort_key { DataType::BinaryView } else { self.partitions.types()[part.place].arrow() };
         let array = value.to_array().ok().filter(|_| !value.is_null())?;
         let made = if *array.data_type() == wanted { array } else { cast(&array, &wanted).ok()? };

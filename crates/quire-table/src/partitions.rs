@@ -15,7 +15,7 @@ use quire_types::{
 };
 use quire_values::collation::Collator;
 use quire_values::hash_bytes;
-use quire_values::keys::canonical_array;
+use quire_values::keys::{canonical_array, canonical_values};
 
 /// The seed of PostgreSQL's hash of a partition key.
 const HASH_SEED: u64 = 0x7A5B_2236_7996_DCFD;
@@ -134,10 +134,11 @@ impl Partitions {
     fn compared(&self, part: usize, values: &ArrayRef) -> Result<Rows, SqlError> {
         let values: ArrayRef = match self.rules(part).zip(values.as_string_view_opt()) {
             Some((rules, texts)) => {
-                let (collator, has_blanks) = (Collator::of(rules)?, matches!(self.types[part], SqlType::Char(_)));
+                let (collator, has_blanks) = (Collator::of(rules)?, matches!(self.types[part], SqlType::Char(_) | SqlType::Bpchar));
                 let key = |text: &str| collator.key(if has_blanks { text.trim_end_matches(' ') } else { text });
                 Arc::new(texts.iter().map(|text| text.map(key)).collect::<BinaryViewArray>())
             }
+            None if self.types[part] == SqlType::Bpchar && self.rules(part).is_none() => canonical_values(values, SqlType::Bpchar),
             None => canonical_array(values),
         };
         self.converters[part].convert_columns(&[values]).map_err(arrow_error)
@@ -324,6 +325,7 @@ pub fn part_type(table: &TableDef, part: &KeyPart) -> SqlType {
 /// Whether a type can be part of a partition key. Hash partitioning requires that Quire implements PostgreSQL's hash for the type.
 pub fn can_be_part(ty: SqlType, strategy: PartitionStrategy) -> bool {
     match strategy {
+        _ if ty == SqlType::Bpchar => true,
         PartitionStrategy::Hash => is_hashed(ty),
         // Enums and composites are kept in bytes that say nothing of their order.
         PartitionStrategy::Range if matches!(ty, SqlType::Enum(_) | SqlType::Composite(_)) => false,
@@ -409,7 +411,7 @@ fn hash_value(values: &ArrayRef, ty: SqlType, row: usize) -> Result<u64, SqlErro
         }
         DataType::Utf8View => {
             let text = values.as_string_view().value(row);
-            let text = if matches!(ty, SqlType::Char(_)) { text.trim_end_matches(' ') } else { text };
+            let text = if matches!(ty, SqlType::Char(_) | SqlType::Bpchar) { text.trim_end_matches(' ') } else { text };
             hash_bytes(text.as_bytes(), HASH_SEED)
         }
         DataType::BinaryView => hash_bytes(values.as_binary_view().value(row), HASH_SEED),

@@ -208,6 +208,8 @@ impl FunctionType {
     pub const VOID: FunctionType = FunctionType::System(2278);
     /// The pseudo-type `trigger`.
     pub const TRIGGER: FunctionType = FunctionType::System(2279);
+    /// The type `bpchar[]`.
+    pub const BPCHAR_ARRAY: FunctionType = FunctionType::System(1014);
     /// The pseudo-type `record`.
     pub const RECORD: FunctionType = FunctionType::Value(SqlType::Composite(TypeId::RECORD), None);
 
@@ -217,6 +219,11 @@ impl FunctionType {
             FunctionType::Value(ty, domain) => domain.or(ty.of_user()),
             FunctionType::System(_) => None,
         }
+    }
+
+    /// Returns the type with `text[]` in place of `bpchar[]`, as releases before 0.5 stored it.
+    pub fn bpchar_as_text(self) -> FunctionType {
+        if self == FunctionType::BPCHAR_ARRAY { FunctionType::Value(SqlType::Text.array(), None) } else { self }
     }
 
     /// The relation whose rows are of this type.
@@ -281,6 +288,14 @@ impl FunctionDef {
     /// Returns the input parameter types, which distinguish the function from its overloads.
     pub fn signature(&self) -> Vec<FunctionType> {
         self.given().map(|argument| argument.ty).collect()
+    }
+
+    /// Returns the function with `text[]` in place of each `bpchar[]`, as releases before 0.5 stored it.
+    pub fn bpchar_as_text(&self) -> FunctionDef {
+        let mut function = self.clone();
+        function.returns = function.returns.bpchar_as_text();
+        function.arguments.iter_mut().for_each(|argument| argument.ty = argument.ty.bpchar_as_text());
+        function
     }
 
     pub fn is_procedure(&self) -> bool {

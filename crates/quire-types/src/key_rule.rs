@@ -20,7 +20,7 @@ pub enum KeyKind {
 /// How a value is turned into its comparison key, whose bytes compare as the SQL type requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyRule {
-    /// A value is its own comparison key. A text that is held with the trailing blanks of a `bpchar` loses them first.
+    /// A value is its own comparison key.
     Value,
     /// Numbers are compared in canonical form: floats have one zero and one NaN, and numerics have no trailing zeros.
     Number,
@@ -55,7 +55,7 @@ impl SqlType {
             Interval => KeyRule::Interval,
             Enum(_) if kind == KeyKind::Equality => KeyRule::Value,
             Enum(id) => KeyRule::Label(id),
-            Jsonb | Citext | Hstore | Tsvector | Tsquery | Vector(..) => KeyRule::Derived,
+            Jsonb | Bpchar | Citext | Hstore | Tsvector | Tsquery | Vector(..) => KeyRule::Derived,
             Range(_) | Multirange(_) => KeyRule::Bounds,
             Array(element) => KeyRule::Elements(element.ty()),
             Composite(id) => KeyRule::Fields(id),

@@ -139,6 +139,8 @@ pub enum SqlType {
     Xml,
     /// A type of the extension `vector`, with its dimensions if they are declared.
     Vector(VectorKind, Option<u32>),
+    /// The SQL type `bpchar`: `char` without a length. Stored with its trailing blanks, which comparisons ignore.
+    Bpchar,
 }
 
 impl SqlType {
@@ -153,6 +155,20 @@ impl SqlType {
     /// The type of an array's elements.
     pub fn element(self) -> Option<SqlType> {
         if let SqlType::Array(element) = self { Some(element.ty()) } else { None }
+    }
+
+    /// Returns the type with `text` in place of `bpchar`, as definitions have it that were stored below level 11 of the log.
+    pub fn bpchar_as_text(self) -> SqlType {
+        match self {
+            SqlType::Bpchar => SqlType::Text,
+            SqlType::Array(element) => element.ty().bpchar_as_text().array(),
+            other => other,
+        }
+    }
+
+    /// Whether the type is `bpchar` or an array of it, whose values keep trailing blanks that comparisons ignore.
+    pub fn has_blanks(self) -> bool {
+        self.element().unwrap_or(self) == SqlType::Bpchar
     }
 
     /// Returns the id of the user-defined type, if this is such a type or an array of one.
@@ -175,7 +191,9 @@ impl SqlType {
             SqlType::Float4 => DataType::Float32,
             SqlType::Float8 => DataType::Float64,
             SqlType::Numeric { precision, scale } => DataType::Decimal128(precision, scale),
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Uuid | SqlType::Enum(_) => DataType::Utf8View,
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Uuid | SqlType::Enum(_) => {
+                DataType::Utf8View
+            }
             SqlType::Composite(_) | SqlType::Figure(_) | SqlType::Name | SqlType::QuotedChar | SqlType::Void => DataType::Utf8View,
             SqlType::Json | SqlType::Jsonb | SqlType::Jsonpath | SqlType::Citext | SqlType::Hstore => DataType::Utf8View,
             SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Tsvector | SqlType::Tsquery => DataType::Utf8View,
@@ -204,6 +222,7 @@ impl SqlType {
     pub fn unbounded_name(self) -> String {
         match self {
             SqlType::Array(element) => format!("{}[]", element.ty().unbounded_name()),
+            SqlType::Bpchar => "character".into(),
             ty => {
                 let name = ty.name();
                 name.split('(').next().unwrap_or(&name).to_string()
@@ -227,6 +246,7 @@ impl SqlType {
             SqlType::Varchar(None) => "character varying".into(),
             SqlType::Varchar(Some(n)) => format!("character varying({n})"),
             SqlType::Char(n) => format!("character({n})"),
+            SqlType::Bpchar => "bpchar".into(),
             SqlType::Bytea => "bytea".into(),
             SqlType::Date => "date".into(),
             SqlType::Time => "time without time zone".into(),
@@ -299,6 +319,7 @@ impl SqlType {
             ("character varying", None) => SqlType::Varchar(None),
             ("character varying", Some(n)) => SqlType::Varchar(Some(number(n)?)),
             ("character", Some(n)) => SqlType::Char(number(n)?),
+            ("bpchar", None) => SqlType::Bpchar,
             ("bytea", None) => SqlType::Bytea,
             ("date", None) => SqlType::Date,
             ("time without time zone", None) => SqlType::Time,
@@ -428,7 +449,13 @@ impl SqlType {
         self.is_document()
             || matches!(
                 self,
-                SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Uuid | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Citext
+                SqlType::Varchar(_)
+                    | SqlType::Char(_)
+                    | SqlType::Bpchar
+                    | SqlType::Uuid
+                    | SqlType::Enum(_)
+                    | SqlType::Composite(_)
+                    | SqlType::Citext
             )
             || matches!(self, SqlType::Name | SqlType::QuotedChar | SqlType::Void)
     }
@@ -456,12 +483,15 @@ impl SqlType {
 
     /// Whether the type is a character type that accepts any text as input, possibly after truncation or padding.
     pub fn is_read_as_text(self) -> bool {
-        matches!(self, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::QuotedChar)
+        matches!(self, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Name | SqlType::QuotedChar)
     }
 
     /// Whether values, or the elements of arrays, have a collation.
     pub fn is_collatable(self) -> bool {
-        matches!(self.element().unwrap_or(self), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name | SqlType::Citext)
+        matches!(
+            self.element().unwrap_or(self),
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Name | SqlType::Citext
+        )
     }
 
     /// Whether values are strings of bits.
@@ -500,6 +530,7 @@ mod tests {
             SqlType::Varchar(None),
             SqlType::Varchar(Some(44)),
             SqlType::Char(1),
+            SqlType::Bpchar,
             SqlType::Bytea,
             SqlType::Date,
             SqlType::Time,

@@ -38,7 +38,7 @@ pub fn write_binary(array: &ArrayRef, row: usize, ty: SqlType, out: &mut Vec<u8>
             let parsed = uuid::Uuid::try_parse(array.as_string_view().value(row)).unwrap_or_default();
             out.extend_from_slice(parsed.as_bytes());
         }
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Json | SqlType::Enum(_) => {
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Citext | SqlType::Json | SqlType::Enum(_) => {
             write_text(array, row, ty, out)
         }
         SqlType::Name | SqlType::QuotedChar | SqlType::Void | SqlType::Xml => write_text(array, row, ty, out),

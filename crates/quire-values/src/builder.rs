@@ -86,6 +86,7 @@ impl ColumnBuilder {
             SqlType::Text
             | SqlType::Varchar(_)
             | SqlType::Char(_)
+            | SqlType::Bpchar
             | SqlType::Uuid
             | SqlType::Json
             | SqlType::Jsonb

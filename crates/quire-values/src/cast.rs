@@ -65,7 +65,7 @@ fn family(ty: SqlType) -> Family {
         SqlType::Bool => Family::Bool,
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Float4 | SqlType::Float8 | SqlType::Numeric { .. } => Family::Number,
         SqlType::Exact(_) => Family::Number,
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => Family::Text,
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Citext => Family::Text,
         SqlType::Name | SqlType::QuotedChar | SqlType::Void => Family::Text,
         SqlType::Oid | SqlType::Reg(_) => Family::Number,
         SqlType::Figure(figure) => Family::Figure(figure),
@@ -156,7 +156,10 @@ pub fn cast_to(array: &ArrayRef, from: &Field, to: SqlType, time_context: &TimeC
     match (family(ty), family(to)) {
         (Family::Text, _) => {
             let text = cast(array, &DataType::Utf8View).map_err(|_| mismatch())?;
-            from_text(&text, to, time_context)
+            match (ty, to) {
+                (SqlType::Char(length), SqlType::Bpchar) => Ok(padded(&text, length)),
+                _ => from_text(&text, to, time_context),
+            }
         }
         // This cast keeps the XML declaration as it was written, which the output form does not.
         (Family::Xml, Family::Text) => limit_text(cast(array, &DataType::Utf8View).map_err(|_| mismatch())?, to),
@@ -332,7 +335,7 @@ fn cast_items(array: &ArrayRef, from: SqlType, to: SqlType, time_context: &TimeC
 
 fn from_text(text: &ArrayRef, to: SqlType, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     match to {
-        SqlType::Text | SqlType::Varchar(None) | SqlType::Citext => return Ok(text.clone()),
+        SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar | SqlType::Citext => return Ok(text.clone()),
         SqlType::Varchar(_) | SqlType::Char(_) => return limit_text(text.clone(), to),
         SqlType::Bit(_) | SqlType::Varbit(_) => return bits::from_texts(text, to),
         SqlType::Array(item) if matches!(item.ty(), SqlType::Varchar(Some(_)) | SqlType::Char(_)) || item.ty().is_bits() => {
@@ -395,6 +398,12 @@ pub fn text_of(array: &ArrayRef, ty: SqlType, time_context: &TimeContext<'_>) ->
         text.append_value(String::from_utf8_lossy(&value));
     }
     Ok(Arc::new(text.finish()))
+}
+
+/// Appends to each value of a `char(length)` the trailing blanks that it is stored without.
+fn padded(texts: &ArrayRef, length: u32) -> ArrayRef {
+    let pad = |text: &str| text.to_string() + &" ".repeat((length as usize).saturating_sub(text.chars().count()));
+    Arc::new(texts.as_string_view().iter().map(|text| text.map(pad)).collect::<StringViewArray>())
 }
 
 /// Truncates texts to the length of the type `to`, as an explicit cast does. An assignment would fail instead.

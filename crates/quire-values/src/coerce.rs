@@ -40,13 +40,14 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
     }
     if is_text {
         // An enum or composite value can be assigned only to its own type or to text.
-        let is_text = |ty: SqlType| {
-            matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Name | SqlType::QuotedChar)
-        };
+        let is_text = |ty: SqlType| ty.is_read_as_text() || ty == SqlType::Citext;
         if let Some(given @ (SqlType::Enum(_) | SqlType::Composite(_))) = SqlType::of_field(from)
             && given != to.ty
         {
             return if is_text(to.ty) { to_text(array, from, to, table, time_context) } else { Err(mismatch(from, to, table)) };
+        }
+        if to.ty == SqlType::Bpchar && matches!(SqlType::of_field(from), Some(SqlType::Char(_) | SqlType::Text | SqlType::Bpchar)) {
+            return cast_to(&array, from, to.ty, time_context);
         }
         // A field's type annotation does not prove that lengths, labels or syntax are valid: a UNION has the annotation of one of its
         // inputs.
@@ -99,7 +100,9 @@ fn in_type(array: ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_cont
             strict(&array, &wanted).map_err(|_| ValueError::numeric_overflow(precision, scale))
         }
         SqlType::Name | SqlType::QuotedChar => to_text(array, from, to, table, time_context),
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => to_text(array, from, to, table, time_context),
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Citext => {
+            to_text(array, from, to, table, time_context)
+        }
         SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz if array.data_type().is_temporal() => {
             match SqlType::of_field(from).filter(|given| given.arrow() == *array.data_type() && can_cast(*given, to.ty)) {
                 // The cast applies the session's time zone.
@@ -139,7 +142,7 @@ fn of_rows(array: &ArrayRef, from: &Field, to: &ColumnDef, table: &str, time_con
         (SqlType::Array(_), DataType::List(item)) if can_cast(SqlType::of_rows(item).unwrap_or(SqlType::Text), item_of(to.ty)) => {
             cast_to(array, from, to.ty, time_context)
         }
-        (SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_), _) => {
+        (SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar, _) => {
             from_text(&nested_text(array, from, time_context)?, to, from, table, time_context)
         }
         _ => Err(mismatch(from, to, table)),

@@ -61,7 +61,7 @@ impl ValueError {
             SqlType::Array(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "array"),
             SqlType::Range(_) | SqlType::Multirange(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "range"),
             SqlType::Composite(_) => (sqlstate::INVALID_TEXT_REPRESENTATION, "record"),
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Enum(_) => {
+            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Citext | SqlType::Enum(_) => {
                 (sqlstate::INVALID_TEXT_REPRESENTATION, "text")
             }
             SqlType::Name | SqlType::QuotedChar | SqlType::Void => (sqlstate::INVALID_TEXT_REPRESENTATION, "text"),

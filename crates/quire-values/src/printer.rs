@@ -130,7 +130,14 @@ impl<'a> Values<'a> {
                 };
                 Values::Timestamptz(natives::<TimestampMicrosecondType>(array)?, zone)
             }
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext | SqlType::Json | SqlType::Enum(_) | SqlType::Name => {
+            SqlType::Text
+            | SqlType::Varchar(_)
+            | SqlType::Char(_)
+            | SqlType::Bpchar
+            | SqlType::Citext
+            | SqlType::Json
+            | SqlType::Enum(_)
+            | SqlType::Name => {
                 let texts = array.as_string_view_opt()?;
                 let width = if let SqlType::Char(width) = ty { width as usize } else { 0 };
                 Values::Text(Texts { views: texts.views(), buffers: texts.data_buffers(), width })

@@ -52,6 +52,7 @@ impl Style {
             SqlType::Xml => crate::xml::write(array.as_string_view().value(row), out),
             SqlType::Text
             | SqlType::Varchar(_)
+            | SqlType::Bpchar
             | SqlType::Citext
             | SqlType::Hstore
             | SqlType::Ltree

@@ -104,7 +104,7 @@ impl Binder<'_> {
     fn fit_to_view(&mut self, mut query: Query, view: &ViewDef) -> Result<Query> {
         for (place, (name, stored)) in view.columns.iter().enumerate() {
             query.columns[place].name.clone_from(name);
-            if query.columns[place].ty.sql_type(self.catalog) == Some(*stored) || query.columns[place].ty == Type::of(*stored) {
+            if query.columns[place].ty.is_held_as(*stored, self.catalog) || query.columns[place].ty == Type::of(*stored) {
                 continue;
             }
             let is_sorted = query.order.iter().any(|key| key.key == place);

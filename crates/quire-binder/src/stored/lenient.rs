@@ -55,7 +55,7 @@ impl Binder<'_> {
     pub fn stored_key(&mut self, sql: &str, held: SqlType) -> Result<Expr> {
         let value = self.stored_expression(sql, Clause::IndexExpression)?;
         let mut value = self.resolve_unknown(value)?;
-        if value.ty.sql_type(self.catalog) == Some(held) {
+        if value.ty.is_held_as(held, self.catalog) {
             return Ok(value);
         }
         // Releases without a binder gave a quotient the scale of its key's type, which can be more than PostgreSQL's.

@@ -127,8 +127,7 @@ impl Type {
             return Ok(if name.is_array { held.array() } else { held });
         }
         let ty = name.complete(name.builtin(), &EMPTY)?;
-        let is_kept = |held: &SqlType| Type::of(*held).is(ty) || matches!(ty, Type::BPCHAR | Type::BPCHAR_ARRAY);
-        ty.sql_type(&EMPTY).filter(is_kept).ok_or_else(|| name.missing())
+        ty.sql_type(&EMPTY).filter(|held| Type::of(*held).is(ty)).ok_or_else(|| name.missing())
     }
 
     /// Looks up a type by its `pg_type` name, in the given schema or else under the search path.

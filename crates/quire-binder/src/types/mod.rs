@@ -60,6 +60,7 @@ static STORAGE_TYPES: LazyLock<Vec<(Type, SqlType)>> = LazyLock::new(|| {
         (Type::BOOL, Bool),
         (Type::NUMERIC, Exact(None)),
         (Type::VARCHAR, Varchar(None)),
+        (Type::BPCHAR, Bpchar),
         (Type::INT2, Int2),
         (Type::FLOAT4, Float4),
         (Type::FLOAT8, Float8),
@@ -163,12 +164,16 @@ impl Type {
     /// Converts the type to the form in which the catalog stores it for a function, without modifiers.
     pub fn in_declaration(self, catalog: &Catalog) -> FunctionType {
         // Declarations store these by oid, although columns can have them too.
-        const BY_OID: [Type; 3] = [Type::VOID, Type::NAME, Type::OID];
+        const BY_OID: [Type; 5] = [Type::VOID, Type::NAME, Type::OID, Type::BPCHAR, Type::BPCHAR_ARRAY];
         let Some(held) = self.base(catalog).plain().sql_type(catalog) else { return FunctionType::System(self.oid) };
-        let is_held_as_itself = Type::of(held).is(self) || !self.is_builtin() || self.is(Type::BPCHAR_ARRAY);
+        let is_held_as_itself = Type::of(held).is(self) || !self.is_builtin();
         match self.is_domain(catalog) {
+            // The values of a `char(n)` are held without trailing blanks, and so are texts.
+            true if self.base(catalog).modifier >= 0 => FunctionType::Value(held.bpchar_as_text(), Some(TypeId(self.oid))),
             true => FunctionType::Value(held, Some(TypeId(self.oid))),
-            false if is_held_as_itself && !BY_OID.contains(&self) && !matches!(held, SqlType::Reg(_)) => FunctionType::Value(held, None),
+            false if is_held_as_itself && !BY_OID.contains(&self.plain()) && !matches!(held, SqlType::Reg(_)) => {
+                FunctionType::Value(held, None)
+            }
             false => FunctionType::System(self.oid),
         }
     }
@@ -178,7 +183,7 @@ impl Type {
         Some(match self.plain() {
             Type::NUMERIC => self.digits().map_or(SqlType::NUMERIC, |(precision, scale)| SqlType::numeric(precision, scale)),
             Type::VARCHAR => SqlType::Varchar(self.length()),
-            Type::BPCHAR => self.length().map_or(SqlType::Text, SqlType::Char),
+            Type::BPCHAR => self.length().map_or(SqlType::Bpchar, SqlType::Char),
             Type::BIT => SqlType::Bit(self.length()),
             Type::VARBIT => SqlType::Varbit(self.length()),
             _ if let Some(kind) = self.vector_kind() => SqlType::Vector(kind, self.dimensions()),
@@ -193,6 +198,12 @@ impl Type {
             _ if self.is_row(catalog) => SqlType::Composite(TypeId(self.oid)),
             _ => return type_info(self.oid).filter(|info| info.kind != b'p').map(|_| SqlType::Text),
         })
+    }
+
+    /// Whether a definition that has the storage type `held` holds values of this type unchanged. A definition from below level 11 of the
+    /// log has `text` for `bpchar`.
+    pub fn is_held_as(self, held: SqlType, catalog: &Catalog) -> bool {
+        self.sql_type(catalog).is_some_and(|own| own == held || own.bpchar_as_text() == held)
     }
 
     /// Returns the catalog definition of a type that CREATE TYPE or CREATE DOMAIN made.

@@ -125,7 +125,7 @@ impl JsonTemplate {
             (RowValue::Float(number), _) if (1e-3..1e5).contains(&number.abs()) && self.time_context.style().extra_float_digits > 0 => {
                 return print(out);
             }
-            (RowValue::Text(text), Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Enum(_) | SqlType::Name) => {
+            (RowValue::Text(text), Text | SqlType::Varchar(_) | SqlType::Bpchar | SqlType::Uuid | SqlType::Enum(_) | SqlType::Name) => {
                 out.extend_from_slice(quoted(text.as_str()).as_bytes());
             }
             (_, SqlType::Char(_) | SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz) => {

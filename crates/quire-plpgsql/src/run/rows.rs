@@ -219,7 +219,7 @@ fn rows_wanted(into: Option<&Into>, changes_rows: bool) -> usize {
 /// Normalizes a type for the check of RETURN QUERY: drops modifiers, and treats the character types as `text`.
 fn kind(ty: SqlType) -> SqlType {
     match ty {
-        SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name => SqlType::Text,
+        SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Name => SqlType::Text,
         SqlType::Numeric { .. } | SqlType::Exact(_) => SqlType::NUMERIC,
         SqlType::Bit(_) => SqlType::Bit(None),
         SqlType::Varbit(_) => SqlType::Varbit(None),

@@ -20,7 +20,7 @@ impl WireType {
             SqlType::Int8 => RowValue::Int(i64::from_be_bytes(bytes.try_into().ok()?)),
             SqlType::Uuid => RowValue::uuid(bytes.try_into().ok()?),
             SqlType::Bool if let [truth] = bytes => RowValue::Bool(*truth != 0),
-            SqlType::Text | SqlType::Varchar(None) => self.read_plain_text(std::str::from_utf8(bytes).ok()?)?,
+            SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar => self.read_plain_text(std::str::from_utf8(bytes).ok()?)?,
             _ => return None,
         })
     }

@@ -95,9 +95,22 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
     if function.rows.is_some() && !function.returns_set {
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));
     }
+    if create.or_replace {
+        keep_earlier_types(&mut function, transaction);
+    }
     bind_routine(cx, &mut function).map_err(SqlError::without_place)?;
     put_routine(cx, what, function, create.or_replace, transaction)?;
     Ok(Response::Complete(what.into()))
+}
+
+/// Gives a function `text[]` for `bpchar[]` if it replaces one that an earlier release has stored with those types.
+fn keep_earlier_types(function: &mut FunctionDef, transaction: &Transaction) {
+    let types = |own: &FunctionDef| own.arguments.iter().map(|argument| argument.ty).chain([own.returns]).collect::<Vec<_>>();
+    let exists = |own: &FunctionDef| transaction.catalog().functions.named(own.schema, &own.name).any(|known| types(known) == types(own));
+    let earlier = function.bpchar_as_text();
+    if !exists(function) && exists(&earlier) {
+        *function = earlier;
+    }
 }
 
 /// Binds a function's argument defaults, and its body unless that is a string, and replaces them by their stored texts.

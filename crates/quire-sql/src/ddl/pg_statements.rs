@@ -21,6 +21,7 @@ use crate::ddl::relations::rename_schema;
 use crate::ddl::sequences::{alter_sequence, create_sequence};
 use crate::ddl::tables::alter_table_extras::{alter_table_further, create_table_excluding};
 use crate::ddl::tables::cluster::run_cluster;
+use crate::ddl::tables::column_types::learn_level;
 use crate::ddl::tables::partitions::attach_index;
 use crate::ddl::text_objects::change_text_object;
 use crate::ddl::triggers::change_trigger;
@@ -42,6 +43,16 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
     let wants = required_rights::of_pg(statement, &cx.resolver(transaction, &path))?;
     cx.allow(&wants, transaction).await?;
     Box::pin(lock_for_pg(cx, statement, transaction)).await?;
+    if matches!(
+        statement,
+        PgStatement::CreateTable(_)
+            | PgStatement::AlterTable(_)
+            | PgStatement::AttachIndex { .. }
+            | PgStatement::CreateDomain(_)
+            | PgStatement::AlterType { .. }
+    ) {
+        learn_level(&cx.cell).await?;
+    }
     match statement {
         PgStatement::Trigger(trigger) => change_trigger(cx, trigger, transaction),
         PgStatement::Routine(routine) => Box::pin(change_routine(cx, routine, transaction)).await,

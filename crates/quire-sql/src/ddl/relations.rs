@@ -155,7 +155,7 @@ pub(crate) async fn table_of_query(
     let mut columns = Vec::with_capacity(query.columns.len());
     for (i, column) in query.columns.iter().enumerate() {
         let name = names.get(i).unwrap_or(&column.name).clone();
-        let declared = ColumnType::of(column.ty, transaction.catalog())?;
+        let declared = ColumnType::of(column.ty, transaction.catalog(), &cx.cell)?;
         let default = declared.domain.and_then(|id| domain_default(&transaction.catalog().types, id));
         let mut def = ColumnDef { default, ..ColumnDef::new(ColumnId(i as u32 + 1), name, declared.ty) };
         declared.give_to(&mut def);
@@ -244,7 +244,7 @@ pub(crate) async fn create_view(
     }
     let mut columns = vec![];
     for (name, ty) in results {
-        let ty = ColumnType::of(ty, catalog)?.ty;
+        let ty = ColumnType::of(ty, catalog, &cx.cell)?.ty;
         if columns.iter().any(|(n, _)| *n == name) {
             return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
@@ -334,14 +334,16 @@ fn check_schema_name(name: &str, catalog: &Catalog) -> Result<(), SqlError> {
 
 /// Checks that CREATE OR REPLACE VIEW only appends columns and changes none of the existing ones.
 ///
-/// An earlier release may have stored another type than the old query has now. Such a column keeps the stored type.
+/// An earlier release may have stored another type than the old query has now. Such a column keeps the stored type. So does one that
+/// changes between `text` and `bpchar`, which earlier releases stored alike.
 fn check_replacement(cell: &ScopeCell, old: &ViewDef, new: &mut [(String, SqlType)]) -> Result<(), SqlError> {
     if new.len() < old.columns.len() {
         return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "cannot drop columns from view"));
     }
     let bound = if_still_valid(stored::view(&SessionEnvironment::new(cell), old))?.map(|(query, _)| query.columns).unwrap_or_default();
     for (at, ((old_name, old_type), (new_name, new_type))) in old.columns.iter().zip(new).enumerate() {
-        if bound.get(at).and_then(|column| column.ty.sql_type(&cell.catalog())) == Some(*new_type) {
+        let is_as_bound = bound.get(at).is_some_and(|column| column.ty.is_held_as(*new_type, &cell.catalog()));
+        if is_as_bound || old_type.bpchar_as_text() == new_type.bpchar_as_text() {
             *new_type = *old_type;
         }
         if old_name != new_name {

@@ -8,7 +8,7 @@ use datafusion::logical_expr::Expr;
 use quire_binder::{Result, Type};
 use quire_functions::functions::{CANONICAL, FIELD_UNIFORM_SCALE, KEY, LSN_KEY, operator_call};
 use quire_types::{KeyKind, KeyRule, SqlType};
-use quire_values::keys::{has_blanks, has_equal_variants, has_equal_variants_in_items, has_unique_text, key_type};
+use quire_values::keys::{has_equal_variants, has_equal_variants_in_items, has_unique_text, key_type};
 
 use crate::lower::Lowering;
 use crate::lower::numeric::{has_own_scale, without_scale};
@@ -33,11 +33,12 @@ impl Lowering<'_> {
         Ok(match ty.key_rule(kind) {
             // A `pg_lsn` is held as text, and so has no rule of its own.
             _ if value.ty.is(Type::PG_LSN) && ty == SqlType::Text => by(LSN_KEY, DataType::Int64),
+            KeyRule::Elements(SqlType::Bpchar) if kind == KeyKind::Equality => Some(self.trimmed(value.clone())?),
             KeyRule::Elements(_) if kind == KeyKind::Equality && has_unique_text(ty) && !has_equal_variants_in_items(value.data_type()) => {
-                has_blanks(&value.field).then(|| self.trimmed(value.clone())).transpose()?
+                None
             }
             KeyRule::Elements(_) | KeyRule::Fields(_) => by(KEY, DataType::BinaryView),
-            _ if has_blanks(&value.field) => Some(self.trimmed(value.clone())?),
+            KeyRule::Derived if ty == SqlType::Bpchar => Some(self.trimmed(value.clone())?),
             _ if has_own_scale(value) => Some(without_scale(value.clone())),
             // A stored float has only the NaN that Arrow sorts last.
             KeyRule::Number if kind == KeyKind::LastOrder && value.is_stored() => None,

@@ -63,7 +63,8 @@ impl Lowering<'_> {
         let mut exprs = vec![];
         for arg in args {
             // Within a function a `char(n)` has no length, and so needs its blanks.
-            exprs.push(if arg.ty.is(Type::BPCHAR) { self.convert(arg, Type::BPCHAR)?.expr } else { arg.expr });
+            let plain = arg.ty.plain();
+            exprs.push(if matches!(plain, Type::BPCHAR | Type::BPCHAR_ARRAY) { self.convert(arg, plain)?.expr } else { arg.expr });
         }
 
         Ok(self.served_call(function, None, exprs, (ty, field)))

@@ -14,7 +14,6 @@ use quire_functions::functions::{TypedCall, registered};
 use quire_optimizer::USER_FUNCTION;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
-use quire_values::keys::BPCHAR;
 use quire_walk::Walk;
 
 use crate::lower::Lowering;
@@ -157,7 +156,7 @@ impl Lowering<'_> {
         let catalog_type = match ty {
             Type::INT2VECTOR => Some("int2vector"),
             Type::OIDVECTOR => Some("oidvector"),
-            _ => (element == Type::BPCHAR).then_some(BPCHAR),
+            _ => None,
         };
         field.metadata_mut().extend(catalog_type.map(|name| (FIELD_CATALOG_TYPE.to_string(), name.to_string())));
         Ok(Arc::new(field))

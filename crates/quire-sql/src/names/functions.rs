@@ -178,6 +178,10 @@ impl Resolver<'_> {
         };
         let signature = types(false)?;
         let mut found = self.functions(&routine.name, |function| function.signature() == signature)?;
+        if found.is_empty() && signature.contains(&FunctionType::BPCHAR_ARRAY) {
+            let earlier: Vec<FunctionType> = signature.iter().map(|ty| ty.bpchar_as_text()).collect();
+            found = self.functions(&routine.name, |function| function.signature() == earlier)?;
+        }
         if found.is_empty() {
             // A procedure's OUT arguments may be listed too.
             let all = types(true)?;

@@ -159,7 +159,7 @@ fn column(catalog: &Catalog, mut row: Row, number: usize, name: &str, ty: SqlTyp
         SqlType::Bit(Some(n)) | SqlType::Varbit(Some(n)) => {
             row.insert("character_maximum_length", int(n));
         }
-        SqlType::Text | SqlType::Varchar(None) => {
+        SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar => {
             row.insert("character_octet_length", int(OCTETS_MAX));
         }
         SqlType::Numeric { precision, scale } => {

@@ -465,7 +465,7 @@ fn volatility(expr: &Expr, place: &LogicalPlan) -> Volatility {
 fn are_texts(exprs: &[Expr], place: &LogicalPlan) -> bool {
     let schema = merge_schema(&place.inputs());
     let type_of = |expr: &Expr| SqlType::of_field(&expr.to_field(&schema).ok()?.1);
-    exprs.iter().all(|expr| matches!(type_of(expr), Some(SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_))))
+    exprs.iter().all(|expr| matches!(type_of(expr), Some(SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar)))
 }
 
 /// Builds a generic plan, which is valid for any values of the statement's literals, if that is possible.

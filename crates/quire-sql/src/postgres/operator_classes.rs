@@ -246,5 +246,6 @@ pub(crate) fn default_class(method: i64, ty: SqlType) -> Option<&'static Operato
 /// Returns the operator class with this name for an access method, and whether it accepts the type.
 pub(crate) fn class_named(method: i64, name: &str, ty: SqlType) -> Option<(&'static OperatorClass, bool)> {
     let class = ALL.iter().find(|class| class.method == method && class.name == name)?;
-    Some((class, class.takes(ty)))
+    // Releases that stored `bpchar` as `text` accepted the classes of `text` for it.
+    Some((class, class.takes(ty) || class.takes(ty.bpchar_as_text())))
 }

@@ -25,6 +25,7 @@ use crate::ddl::materialized_views::create_materialized_view;
 use crate::ddl::pg_statements::run_pg;
 use crate::ddl::relations::{create_schema, create_table, create_view};
 use crate::ddl::tables::alter_table::alter_table;
+use crate::ddl::tables::column_types::learn_level;
 use crate::ddl::tables::truncate::truncate_tables;
 use crate::ddl::types::user_types::{alter_type, create_type};
 use crate::dml::call_statement::{bind_call, call_in, call_procedure};
@@ -260,6 +261,9 @@ impl Session {
         Box::pin(lock_for_definition(&self.statement, &statement, transaction)).await?;
         self.statement.lock_used_tables(&privileges).await?;
         cancel::check()?;
+        if !matches!(statement, Statement::Lock(_) | Statement::LISTEN { .. } | Statement::UNLISTEN { .. } | Statement::NOTIFY { .. }) {
+            learn_level(&self.statement.cell).await?;
+        }
         match statement {
             Statement::Lock(lock) => Box::pin(lock_tables(&mut self.statement, &lock, transaction)).await,
             Statement::CreateTable(create) => Box::pin(create_table(&mut self.statement, create, transaction)).await,

@@ -117,6 +117,7 @@ impl UniqueKey {
     /// Converts keys to a form that compares as bytes. The floats 0 and -0 become one key, as do the numerics 1.5 and 1.50.
     pub fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
         let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
+            (Some(by), Some(ty)) if ty.has_blanks() => collation_keys(&compared_keys(column, ty), by),
             (Some(by), _) => collation_keys(column, by),
             (None, Some(ty)) => Ok(compared_keys(column, ty)),
             (None, None) => Ok(canonical_array(column)),

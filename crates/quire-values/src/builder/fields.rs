@@ -85,7 +85,7 @@ fn append_numbers<T: ArrowPrimitiveType>(
 /// Appends text fields until one needs a length check or trimming. Returns the number of fields appended.
 fn append_texts(builder: &mut StringViewBuilder, ty: SqlType, text: &str, fields: &[FieldRange], bytes: &mut usize) -> usize {
     let (bytes_max, is_padded) = match ty {
-        SqlType::Text | SqlType::Varchar(None) => (usize::MAX, false),
+        SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar => (usize::MAX, false),
         SqlType::Varchar(Some(length)) => (length as usize, false),
         SqlType::Char(length) => (length as usize, true),
         _ => return 0,

@@ -25,6 +25,7 @@ pub fn compared_keys(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     }
     let column = column.as_string_view();
     match ty {
+        SqlType::Bpchar => without_blanks(column),
         SqlType::Citext => citext_keys(column),
         SqlType::Hstore => binary_keys(column, hstore::sort_key),
         SqlType::Tsvector => binary_keys(column, |vector, key| Vector::read(vector).unwrap_or_default().sort_key(key)),
@@ -41,13 +42,13 @@ pub fn has_equal_keys(ty: SqlType) -> bool {
 
 /// Returns an array type's element type, if equal elements may have different stored forms.
 fn respelled_item(ty: SqlType) -> Option<SqlType> {
-    ty.element().filter(|item| matches!(item, SqlType::Citext | SqlType::Interval | SqlType::Jsonb | SqlType::Vector(..)))
+    ty.element().filter(|item| matches!(item, SqlType::Bpchar | SqlType::Citext | SqlType::Interval | SqlType::Jsonb | SqlType::Vector(..)))
 }
 
 /// Returns the Arrow type of the comparison keys of an SQL type.
 pub fn key_type(ty: SqlType) -> DataType {
     match ty {
-        SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
+        SqlType::Bpchar | SqlType::Citext | SqlType::Composite(_) => DataType::Utf8View,
         SqlType::Interval | SqlType::Array(_) => ty.arrow(),
         _ => DataType::BinaryView,
     }
@@ -57,7 +58,7 @@ pub fn key_type(ty: SqlType) -> DataType {
 /// can be displayed.
 pub fn canonical_values(column: &ArrayRef, ty: SqlType) -> ArrayRef {
     match ty {
-        SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
+        SqlType::Bpchar | SqlType::Citext | SqlType::Composite(_) | SqlType::Interval => compared_keys(column, ty),
         SqlType::Jsonb => respelled(column.as_string_view(), with_fewest_digits),
         SqlType::Vector(kind, _) => rewritten(column, |stored, out| vectors::with_one_zero(kind, stored, out)),
         _ if let Some(item) = respelled_item(ty) => {
@@ -84,6 +85,11 @@ fn respelled(column: &StringViewArray, spelling: fn(&str) -> String) -> ArrayRef
 /// equal new row.
 fn without_last_nulls(row: &str) -> String {
     format!("{})", row.strip_suffix(')').unwrap_or(row).trim_end_matches(','))
+}
+
+/// Computes the comparison keys of a `bpchar` column: its texts without trailing blanks.
+pub fn without_blanks(column: &StringViewArray) -> ArrayRef {
+    Arc::new(column.iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect::<StringViewArray>())
 }
 
 /// Computes the comparison keys of a `citext` column: its texts in lower case.

@@ -17,7 +17,8 @@ use crate::{ColumnBuilder, TimeContext, exact, without_case, write_binary};
 /// Whether a type may be the subtype of a user-defined range.
 pub fn may_bound_ranges(ty: SqlType) -> bool {
     let ty = ty.element().unwrap_or(ty);
-    let is_long = matches!(ty, SqlType::Text | SqlType::Varchar(None) | SqlType::Citext | SqlType::Name | SqlType::QuotedChar);
+    let is_long =
+        matches!(ty, SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar | SqlType::Citext | SqlType::Name | SqlType::QuotedChar);
     let is_fixed = matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Macaddr | SqlType::Macaddr8 | SqlType::Timetz | SqlType::Money);
     let is_other = matches!(ty, SqlType::Bytea | SqlType::Uuid | SqlType::Bit(None) | SqlType::Varbit(None) | SqlType::NUMERIC);
     is_long || is_fixed || is_other || is_whole(ty)
@@ -83,6 +84,7 @@ fn key(column: &ArrayRef, row: usize, ty: SqlType, form: &[u8]) -> Vec<u8> {
     const NULL: u8 = 3;
     match (column.data_type(), ty) {
         (DataType::FixedSizeBinary(_), _) => column.as_fixed_size_binary().value(row).to_vec(),
+        (DataType::Utf8View, SqlType::Bpchar) => column.as_string_view().value(row).trim_end_matches(' ').as_bytes().to_vec(),
         (DataType::Utf8View, SqlType::Citext) => without_case(column.as_string_view().value(row)).into_bytes(),
         (DataType::Utf8View, SqlType::Bit(_) | SqlType::Varbit(_)) => column.as_string_view().value(row).as_bytes().to_vec(),
         (DataType::List(_), SqlType::Array(element)) => {

@@ -14,7 +14,7 @@ use super::rows::type_of;
 use crate::exact::{self, ShortNumeric};
 use crate::interval::comparison_key;
 use crate::invalid_enum_label;
-use crate::keys::{canonical_array, compared_keys, has_blanks};
+use crate::keys::{canonical_array, compared_keys};
 
 impl RowValue {
     /// Whether values of a type can be compared directly, without [`RowValue::key`]. The order of `RowValue` compares numbers and intervals
@@ -24,14 +24,13 @@ impl RowValue {
         matches!(ty.key_rule(kind), KeyRule::Value | KeyRule::Number | KeyRule::Interval)
     }
 
-    /// Returns the value's sort key, which compares with other keys as PostgreSQL compares values of the type. `trims` ignores trailing
-    /// blanks, for `bpchar` and its arrays.
-    pub fn key(&self, ty: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
+    /// Returns the value's sort key, which compares with other keys as PostgreSQL compares values of the type.
+    pub fn key(&self, ty: SqlType, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         Ok(match ty.key_rule(KeyKind::Order) {
             _ if self.is_null() => RowValue::Null,
-            KeyRule::Elements(element) => self.array_key(element, trims, catalog)?,
+            KeyRule::Elements(element) => self.array_key(element, catalog)?,
             KeyRule::Fields(_) => self.row_key(ty, catalog)?,
-            _ if trims => self.without_blanks(),
+            KeyRule::Derived if ty == SqlType::Bpchar => self.without_blanks(),
             KeyRule::Value | KeyRule::Number | KeyRule::Interval => self.clone(),
             // The binder decides whether `json` may be compared.
             KeyRule::Incomparable if ty == SqlType::Json => self.clone(),
@@ -63,10 +62,10 @@ impl RowValue {
     }
 
     /// Returns the sort key of an array: its elements, then the number of dimensions, their lengths, and their lower bounds.
-    fn array_key(&self, element: SqlType, trims: bool, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
+    fn array_key(&self, element: SqlType, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
         let (shape, mut elements) = (self.shape(), self.elements(element));
-        if trims || !RowValue::is_own_key(element, KeyKind::Order) {
-            elements = Arc::new(elements.iter().map(|value| value.key(element, trims, catalog)).collect::<Result<_, _>>()?);
+        if !RowValue::is_own_key(element, KeyKind::Order) {
+            elements = Arc::new(elements.iter().map(|value| value.key(element, catalog)).collect::<Result<_, _>>()?);
         }
         let dimensions = shape.dimensions();
         let mut key = vec![RowValue::List(elements), RowValue::Int(dimensions.len() as i64)];
@@ -76,14 +75,14 @@ impl RowValue {
     }
 
     fn row_key(&self, ty: SqlType, catalog: &Arc<Catalog>) -> Result<RowValue, SqlError> {
-        let types: Vec<(SqlType, bool)> = match (self, ty) {
-            (RowValue::Other(rows, _), _) => rows.as_struct().fields().iter().map(|field| (type_of(field), has_blanks(field))).collect(),
+        let types: Vec<SqlType> = match (self, ty) {
+            (RowValue::Other(rows, _), _) => rows.as_struct().fields().iter().map(|field| type_of(field)).collect(),
             (_, SqlType::Composite(id)) if let Some(attributes) = catalog.attributes(id) => {
-                attributes.iter().filter(|attribute| !attribute.is_dropped).map(|attribute| (attribute.ty, false)).collect()
+                attributes.iter().filter(|attribute| !attribute.is_dropped).map(|attribute| attribute.ty).collect()
             }
             _ => vec![],
         };
-        let keys = self.fields(ty, catalog)?.into_iter().zip(types).map(|(field, (ty, trims))| field.key(ty, trims, catalog));
+        let keys = self.fields(ty, catalog)?.into_iter().zip(types).map(|(field, ty)| field.key(ty, catalog));
         keys.collect::<Result<_, _>>().map(RowValue::list)
     }
 

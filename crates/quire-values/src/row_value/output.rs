@@ -30,7 +30,7 @@ impl RowValue {
     pub fn parse_plain(text: &str, ty: SqlType) -> Option<RowValue> {
         match ty {
             SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => RowValue::checked_int(parse_int(text.as_bytes()).ok()??, ty),
-            SqlType::Text | SqlType::Varchar(None) => (!text.contains('\0')).then(|| RowValue::text(text)),
+            SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar => (!text.contains('\0')).then(|| RowValue::text(text)),
             SqlType::Bool => matches!(text, "t" | "true" | "f" | "false").then(|| RowValue::Bool(text.starts_with('t'))),
             SqlType::Numeric { precision, scale } => Some(RowValue::Decimal(parse_decimal(text.as_bytes(), precision, scale).ok()?, scale)),
             SqlType::Uuid if matches!(text.len(), Simple::LENGTH | Hyphenated::LENGTH) => {

@@ -43,7 +43,7 @@ fn cell_of(value: &RowValue, ty: SqlType) -> Option<u128> {
         (RowValue::Int(number), SqlType::Int4 | SqlType::Date) => i32::try_from(*number).ok()?.into(),
         (RowValue::Int(number), SqlType::Int8 | SqlType::Timestamp | SqlType::Timestamptz) => (*number).into(),
         (_, SqlType::Numeric { scale, .. }) => value.unscaled(scale)?,
-        (RowValue::Text(text), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) => {
+        (RowValue::Text(text), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar) => {
             return Some(text.as_bytes()).filter(|text| text.len() <= INLINE_BYTES_MAX).map(|text| make_view(text, 0, 0));
         }
         _ => return None,

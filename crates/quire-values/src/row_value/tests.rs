@@ -18,7 +18,7 @@ fn check(ty: SqlType, groups: &[&[&str]]) {
     for (rank, group) in groups.iter().enumerate() {
         for text in *group {
             check_forms(text, ty);
-            keys.push((rank, value(text, ty).key(ty, false, &Arc::default()).unwrap()));
+            keys.push((rank, value(text, ty).key(ty, &Arc::default()).unwrap()));
         }
     }
     for (rank, key) in &keys {
@@ -48,6 +48,7 @@ fn values_keep_their_forms_and_their_order() {
     check(SqlType::NUMERIC, &[&["-Infinity"], &["-0.5"], &["0", "-0.00"], &["1e-100"], &["1", "1.0", &wide, &long], &["1e60"], &["NaN"]]);
     check(SqlType::Float4, &[&["-1.1"], &["0", "-0"], &["Infinity"], &["NaN"]]);
     check(SqlType::Char(3), &[&["", " "], &["a"], &["ä", "ä "]]);
+    check(SqlType::Bpchar, &[&["", " "], &["a", "a  "], &["a\t"], &["ä", "ä "]]);
     check(SqlType::Text, &[&[""], &[&long], &["a"]]);
     let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
     check(SqlType::Uuid, &[&[uuid, &uuid.to_uppercase(), &uuid.replace('-', ""), &format!("{{{uuid}}}")], &[&"f".repeat(32)]]);

@@ -62,6 +62,7 @@ impl RowValue {
         use SqlType::{Enum, Exact, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Numeric, Text, Uuid, Varchar};
         match (from, to) {
             (Int2, Int4) | (Int2 | Int4, Int8) | (Float4, Float8) | (Numeric { .. } | Exact(_), Exact(None)) | (Jsonb, Json) => true,
+            (SqlType::Bpchar, _) => from == to,
             (_, Text | Varchar(None)) => from.is_read_as_text() || matches!(from, Uuid | Json | Jsonb | Enum(_) | SqlType::Citext),
             (SqlType::Array(from), SqlType::Array(to)) if matches!((from.ty(), to.ty()), (Text | Varchar(_), Text | Varchar(None))) => true,
             _ => from == to,

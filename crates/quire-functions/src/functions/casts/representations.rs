@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Int32Array, StringViewArray, StructArray, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, StructArray, new_null_array};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::sqlstate;
-use quire_types::{FIELD_CATALOG_TYPE, SqlType, is_range};
-use quire_values::keys::{BPCHAR, has_blanks};
+use quire_types::{SqlType, is_range};
+use quire_values::keys::{has_blanks, without_blanks};
 use quire_values::{ValueError, map_elements};
 
 use crate::functions::base::native::{Call, sql_error};
@@ -44,15 +44,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 pub fn element_field(array: &Field) -> Option<Field> {
     let DataType::List(item) = array.data_type() else { return None };
     let ty = SqlType::of_field(array).and_then(SqlType::element).filter(|ty| ty.arrow() == *item.data_type());
-    let mut field = ty.map_or_else(|| item.as_ref().clone(), |ty| ty.computed_field("item"));
-    if has_blanks(array) {
-        field.metadata_mut().insert(FIELD_CATALOG_TYPE.into(), BPCHAR.into());
-    }
-    Some(field)
-}
-
-pub(crate) fn without_blanks(texts: &ArrayRef) -> ArrayRef {
-    Arc::new(texts.as_string_view().iter().map(|text| text.map(|text| text.trim_end_matches(' '))).collect::<StringViewArray>())
+    Some(ty.map_or_else(|| item.as_ref().clone(), |ty| ty.computed_field("item")))
 }
 
 fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<ArrayRef> {
@@ -79,11 +71,7 @@ fn represent(array: &ArrayRef, from: &Field, to: &Field, call: &Call) -> Result<
             let columns = columns.map(|((column, from), to)| represent(column, from, to, call)).collect::<Result<_>>()?;
             Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, rows.nulls().cloned(), rows.len())?))
         }
-        (Some(SqlType::Char(length)), _) if has_blanks(to) => {
-            let padded = |text: &str| text.to_string() + &" ".repeat((length as usize).saturating_sub(text.chars().count()));
-            call.texts(array.as_string_view().iter().map(|text| Ok(text.map(padded))))
-        }
-        _ if has_blanks(from) && !has_blanks(to) => Ok(without_blanks(array)),
+        _ if has_blanks(from) && !has_blanks(to) => Ok(without_blanks(array.as_string_view())),
         (held, _) if held == SqlType::of_field(to) => Ok(array.clone()),
         _ => quire_values::cast_to(array, from, SqlType::of_field(to).unwrap_or(SqlType::Text), call.time_context).map_err(sql_error),
     }

@@ -11,14 +11,14 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{Collation, KeyKind, KeyRule, SqlType, is_range};
 use quire_values::collation::Collator;
-use quire_values::keys::{compared_keys, has_blanks};
+use quire_values::keys::compared_keys;
 use quire_values::{Arrays, TimeContext, map_elements};
 
 use super::canonical::as_compared;
 use super::enums::places_of;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, form};
-use crate::functions::casts::representations::{PINNED, element_field, without_blanks};
+use crate::functions::casts::representations::{PINNED, element_field};
 
 /// Name of the kernel that computes a value's comparison key.
 pub const KEY: &str = "quire_key";
@@ -58,9 +58,6 @@ pub(crate) fn keys(array: &ArrayRef, field: &Field, time_context: Option<&TimeCo
     if let Some(rows) = array.as_struct_opt().filter(|_| !is_range(array.data_type())) {
         let columns = rows.columns().iter().zip(rows.fields()).map(|(column, field)| keys(column, field, time_context));
         return as_bytes(&columns.collect::<Result<Vec<_>>>()?, array);
-    }
-    if has_blanks(field) {
-        return Ok(without_blanks(array));
     }
     let Some(ty) = SqlType::of_field(field) else { return as_compared(array) };
     match (ty.key_rule(KeyKind::Order), time_context) {

@@ -62,7 +62,7 @@ pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> 
         || match method {
             IndexMethod::Gin => is_there(BTREE_GIN) && has_default(IndexMethod::Btree),
             IndexMethod::Gist => is_there(BTREE_GIST) && has_default(IndexMethod::Btree),
-            IndexMethod::Bloom => matches!(ty, SqlType::Int4 | SqlType::Text | SqlType::Varchar(_)),
+            IndexMethod::Bloom => matches!(ty, SqlType::Int4 | SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar),
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin | IndexMethod::Spgist => false,
             IndexMethod::Hnsw | IndexMethod::Ivfflat => false,
         }

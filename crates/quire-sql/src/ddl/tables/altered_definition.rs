@@ -314,7 +314,7 @@ impl<'a> Alteration<'a> {
     }
 
     pub(crate) fn set_type(&mut self, column: &Ident, data_type: &DataType, using: Option<Expr>) -> Result<(), SqlError> {
-        let declared = ColumnType::named(data_type, self.builder.resolver)?;
+        let declared = ColumnType::named(data_type, self.builder.resolver, &self.builder.cell)?;
         let ColumnType { ty, digits, .. } = declared;
         let column = self.column(column)?.clone();
         check_column_type(&column.name, ty)?;

@@ -84,7 +84,7 @@ pub(crate) fn key_part(cell: &ScopeCell, table: &TableDef, clause: Clause, writt
         }
         _ => {}
     }
-    let ty = ColumnType::of(bound.expr.ty, env.catalog())?.ty;
+    let ty = ColumnType::of(bound.expr.ty, env.catalog(), cell)?.ty;
     check_part_type("row", ty)?;
     Ok(KeyPart::Expression { sql: bound.stored(&env)?, ty })
 }

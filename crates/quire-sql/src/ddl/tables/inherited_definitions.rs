@@ -49,7 +49,11 @@ impl TableBuilder<'_> {
         let (id, inherited) = (own.id, own.clone());
         if !marks::is_untyped(column) {
             let mut said = inherited.clone();
-            ColumnType::named(&column.data_type, self.resolver)?.give_to(&mut said);
+            ColumnType::named(&column.data_type, self.resolver, &self.cell)?.give_to(&mut said);
+            // A parent from below level 11 of the log has `text` where it was declared with `bpchar`.
+            if said.ty.bpchar_as_text() == inherited.ty {
+                said.ty = inherited.ty;
+            }
             check_same_type(&said, &inherited)?;
             self.notices.push(format!("merging column \"{name}\" with inherited definition"));
         }

@@ -158,8 +158,8 @@ impl<'a> TableBuilder<'a> {
         }
         let serial = serial_type(&column.data_type);
         let declared = match serial {
-            Some(ty) => ColumnType::of(Type::of(ty), self.resolver.catalog)?,
-            None => ColumnType::named(&column.data_type, self.resolver)?,
+            Some(ty) => ColumnType::of(Type::of(ty), self.resolver.catalog, &self.cell)?,
+            None => ColumnType::named(&column.data_type, self.resolver, &self.cell)?,
         };
         let ty = declared.ty;
         let id = self.new_column(name.clone(), ty)?;
@@ -666,7 +666,7 @@ fn comparable(ty: SqlType) -> u64 {
         SqlType::Bool => 0,
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Float4 | SqlType::Float8 | SqlType::Numeric { .. } => 1,
         SqlType::Exact(_) => 1,
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) => 2,
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar => 2,
         SqlType::Bytea => 3,
         SqlType::Date | SqlType::Timestamp | SqlType::Timestamptz => 4,
         SqlType::Time => 5,

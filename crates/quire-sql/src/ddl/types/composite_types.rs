@@ -20,13 +20,18 @@ use crate::names::dependencies::described;
 use crate::names::resolver::Resolver;
 use crate::names::user_types::shown;
 use crate::planner::statement_context::StatementContext;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 /// The most attributes that a composite type may have, equal to PostgreSQL's limit for columns.
 const ATTRIBUTES_MAX: usize = 1600;
 
 /// Resolves the attributes that CREATE TYPE … AS (…) declares.
-pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver: &Resolver<'_>) -> Result<Vec<AttributeDef>, SqlError> {
+pub(crate) fn declared(
+    given: &[UserDefinedTypeCompositeAttributeDef],
+    resolver: &Resolver<'_>,
+    cell: &ScopeCell,
+) -> Result<Vec<AttributeDef>, SqlError> {
     let mut attributes: Vec<AttributeDef> = vec![];
     for one in given {
         let name = fold(&one.name);
@@ -34,13 +39,13 @@ pub(crate) fn declared(given: &[UserDefinedTypeCompositeAttributeDef], resolver:
             return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" specified more than once")));
         }
         one.collation.iter().try_for_each(check_collation)?;
-        attributes.push(attribute(name, &one.data_type, resolver)?);
+        attributes.push(attribute(name, &one.data_type, resolver, cell)?);
     }
     Ok(attributes)
 }
 
-fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>) -> Result<AttributeDef, SqlError> {
-    let ColumnType { ty, domain, .. } = ColumnType::named(data_type, resolver)?;
+fn attribute(name: String, data_type: &DataType, resolver: &Resolver<'_>, cell: &ScopeCell) -> Result<AttributeDef, SqlError> {
+    let ColumnType { ty, domain, .. } = ColumnType::named(data_type, resolver, cell)?;
     check_part_type(&name, ty)?;
     Ok(AttributeDef { ty, domain, name, is_dropped: false })
 }
@@ -182,7 +187,7 @@ fn new_attribute(
     data_type: &DataType,
     transaction: &mut Transaction,
 ) -> Result<AttributeDef, SqlError> {
-    let attribute = attribute(fold(name), data_type, &cx.resolver(transaction, &cx.search_path()))?;
+    let attribute = attribute(fold(name), data_type, &cx.resolver(transaction, &cx.search_path()), &cx.cell)?;
     if let Some(id) = attribute.domain.or(attribute.ty.of_user()) {
         cx.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
     }

@@ -64,7 +64,7 @@ pub(crate) async fn create_domain(
 ) -> Result<Response, SqlError> {
     let name = split(&create.name)?.1;
     let ColumnType { ty, domain: over, collation, .. } =
-        ColumnType::named(&create.column.data_type, &cx.resolver(transaction, &cx.search_path()))?;
+        ColumnType::named(&create.column.data_type, &cx.resolver(transaction, &cx.search_path()), &cx.cell)?;
     if let Some(id) = ty.of_user() {
         cx.require(RightsTarget::Type(id), Rights::USAGE, transaction)?;
     }

@@ -15,12 +15,13 @@ use sqlparser::ast::{DataType, ObjectName, UserDefinedTypeRangeOption as RangeOp
 
 use crate::SqlError;
 use crate::base::oids::new_oid;
-use crate::ddl::tables::column_types::ColumnType;
+use crate::ddl::tables::column_types::{ColumnType, at_level};
 use crate::ddl::types::user_types::{check_type_name, new_type};
 use crate::names::functions::{makes_ranges, shown_type, without_length};
 use crate::names::resolver::Resolver;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 const WHAT: &str = "CREATE TYPE";
@@ -73,10 +74,10 @@ fn multirange_name(range: &str) -> String {
 }
 
 /// Resolves and validates the subtype of a range, as its base type and its domain. Its values must be comparable without the catalog.
-fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>) -> Result<(SqlType, Option<TypeId>), SqlError> {
+fn element(said: &RangeOptions<'_>, resolver: &Resolver<'_>, cell: &ScopeCell) -> Result<(SqlType, Option<TypeId>), SqlError> {
     let subtype = said.subtype.ok_or_else(|| SqlError::syntax("type attribute \"subtype\" is required"))?;
-    let declared = ColumnType::named(subtype, resolver)?;
-    let ty = without_length(declared.ty);
+    let declared = ColumnType::named(subtype, resolver, cell)?;
+    let ty = at_level(without_length(declared.ty), cell);
     if matches!(ty, SqlType::Void | SqlType::Composite(TypeId::RECORD)) {
         return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, format!("range subtype cannot be {}", ty.name())));
     }
@@ -125,7 +126,7 @@ pub(super) fn create_range(
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let said = RangeOptions::of(options)?;
-    let (element, domain) = element(&said, &cx.resolver(transaction, &cx.search_path()))?;
+    let (element, domain) = element(&said, &cx.resolver(transaction, &cx.search_path()), &cx.cell)?;
     let difference = said.difference.map(|name| difference(cx, name, element, domain, transaction)).transpose()?;
     let range = new_type(cx, WHAT, name, TypeKind::Range(RangeDef { element, domain, difference }), transaction)?;
     let (schema, multirange) = match said.multirange {
@@ -161,7 +162,8 @@ fn difference(
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
     let ty = FunctionType::Value(element, domain);
-    let own = resolver.functions(name, |function| function.signature() == [ty, ty])?;
+    let declared = if domain.is_none() && element.has_blanks() { Type::of(element).in_declaration(resolver.catalog) } else { ty };
+    let own = resolver.functions(name, |function| function.signature() == [declared, declared])?;
     let returns_float = |is: bool| match is {
         true => Ok(()),
         false => Err(SqlError::new(

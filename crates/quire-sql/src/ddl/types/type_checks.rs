@@ -39,7 +39,9 @@ fn check_key_type(catalog: &Catalog, ty: SqlType) -> Result<(), SqlError> {
 }
 
 pub(super) fn check_key_attributes(attributes: &[AttributeDef]) -> Result<(), SqlError> {
-    let Some(attribute) = attributes.iter().find(|attribute| attribute.is_dropped || !has_unique_text(attribute.ty)) else { return Ok(()) };
+    // Releases that stored `bpchar` as `text` accepted it here. Its trailing blanks count in such a key.
+    let is_refused = |attribute: &&AttributeDef| attribute.is_dropped || !has_unique_text(attribute.ty.bpchar_as_text());
+    let Some(attribute) = attributes.iter().find(is_refused) else { return Ok(()) };
     let what = if attribute.is_dropped { "a dropped attribute".into() } else { format!("an attribute of type {}", attribute.ty.name()) };
     Err(SqlError::unsupported(format!("a unique key over a composite type with {what}")))
 }

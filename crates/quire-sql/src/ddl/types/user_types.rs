@@ -37,7 +37,7 @@ pub(crate) fn create_type(
     let labels = match representation {
         Some(UserDefinedTypeRepresentation::Enum { labels }) => labels,
         Some(UserDefinedTypeRepresentation::Composite { attributes }) => {
-            let attributes = composite_types::declared(&attributes, &cx.resolver(transaction, &cx.search_path()))?;
+            let attributes = composite_types::declared(&attributes, &cx.resolver(transaction, &cx.search_path()), &cx.cell)?;
             new_type(cx, "CREATE TYPE", name, TypeKind::Composite(attributes), transaction)?;
             return Ok(Response::Complete("CREATE TYPE".into()));
         }

@@ -6,7 +6,7 @@ use arrow::datatypes::Field;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnDef, SqlType};
 use quire_values::TimeContext;
-use quire_values::keys::canonical_array;
+use quire_values::keys::{canonical_array, canonical_values};
 
 use crate::SqlError;
 
@@ -19,6 +19,7 @@ pub(super) fn as_values_of(
 ) -> Result<ArrayRef, SqlError> {
     let (from, to) = (given.data_type(), key.ty.arrow());
     let own = match SqlType::of_field(field) {
+        Some(own) if own.has_blanks() && !key.ty.has_blanks() => return Ok(canonical_values(given, own)),
         Some(own) if *from != to && !(from.is_integer() && to.is_integer()) && !given.is_empty() => ColumnDef::new(key.id, &key.name, own),
         _ => return cast(given, &to).map_err(arrow_error),
     };

@@ -67,8 +67,10 @@ pub(super) fn stage_keys(
     let (mut types, mut staged) = (vec![], vec![]);
     for ((field, array), position) in std::iter::once(keys).chain(after).flat_map(|rows| columns_of(rows).zip(&positions)) {
         // Values with the storage type of the child's column are compared in that column's type, so that the column needs no cast.
+        // Where one side is a `bpchar`, the keys' type decides whether trailing blanks count.
         let own = child.columns[*position].ty;
-        let ty = if *array.data_type() == own.arrow() { own } else { SqlType::of_field(&field).unwrap_or(own) };
+        let given = SqlType::of_field(&field).unwrap_or(own);
+        let ty = if *array.data_type() == own.arrow() && own.has_blanks() == given.has_blanks() { own } else { given };
         types.push(Type::of(ty));
         staged.push((Arc::new(ty.field("key", true)), array));
     }
@@ -114,12 +116,16 @@ impl StagedKeys {
         let columns = new_columns(binder, self.types.iter().copied());
         let ((keys, number), mut conditions) = (numbered_rows(binder, &self.rows, columns), vec![]);
         for (place, position) in self.positions.iter().enumerate() {
-            let column = child.columns[*position].expr();
+            let mut column = child.columns[*position].expr();
+            let ignores_blanks = matches!(self.types[place], Type::BPCHAR | Type::BPCHAR_ARRAY);
+            if ignores_blanks || self.child.columns[*position].ty.has_blanks() {
+                column = binder.cast(column, self.types[place].plain())?;
+            }
             let (def, collation) = (&self.child.columns[*position], self.collations.get(place).and_then(Option::as_ref));
             let [own, key] = [column.clone(), keys.columns[place].expr()].map(|value| equality_key(binder, value, collation));
             conditions.push(binary(binder, own, "=", key)?);
 
-            if let Some(listed) = self.listed.as_ref().filter(|_| collation.is_none()) {
+            if let Some(listed) = self.listed.as_ref().filter(|_| collation.is_none() && !ignores_blanks) {
                 conditions.extend(is_among(binder, column, def.ty, listed.column(place))?);
             }
         }

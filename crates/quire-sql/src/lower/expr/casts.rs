@@ -107,7 +107,7 @@ fn has_same_values(from: SqlType, to: SqlType) -> bool {
     match (from, to) {
         (SqlType::Array(from), SqlType::Array(to)) => has_same_values(from.ty(), to.ty()),
         (SqlType::Oid | SqlType::Reg(_), SqlType::Oid | SqlType::Reg(_) | SqlType::Int8) => true,
-        (_, SqlType::Text | SqlType::Varchar(None) | SqlType::Citext) if from.is_read_as_text() => true,
+        (_, SqlType::Text | SqlType::Varchar(None) | SqlType::Bpchar | SqlType::Citext) if from.is_read_as_text() => true,
         (_, SqlType::Bit(None) | SqlType::Varbit(None)) => from.is_bits(),
         (SqlType::Vector(from, _), SqlType::Vector(to, None)) => from == to,
         _ => from == to,

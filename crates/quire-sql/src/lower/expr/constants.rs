@@ -18,7 +18,7 @@ impl Lowering<'_> {
     pub(crate) fn constant(&self, constant: &Constant, ty: Type) -> Result<Value> {
         let field = self.field_of(ty)?;
         let read = |text: &str| match sql_type_of(&field) {
-            SqlType::Text => Ok(ScalarValue::Utf8View(Some(text.into()))),
+            SqlType::Text | SqlType::Bpchar => Ok(ScalarValue::Utf8View(Some(text.into()))),
             sql => ScalarValue::try_from_array(&parse_text(sql, text, &self.time_context)?, 0).map_err(datafusion_error),
         };
         let literal = match (constant, field.data_type()) {

@@ -92,7 +92,7 @@ impl Lowering<'_> {
 
     /// Returns a field that can hold the values of both fields. The binder does not look into records, so their fields may differ in type.
     pub(super) fn merged(&self, left: &Field, right: &Field) -> Result<FieldRef> {
-        let type_of = |field: &Field| if has_blanks(field) { Type::BPCHAR } else { Type::of(sql_type_of(field)) };
+        let type_of = |field: &Field| Type::of(sql_type_of(field));
         if let Some([_, typed]) = [[right, left], [left, right]].into_iter().find(|[field, _]| field.metadata().contains_key(UNTYPED_NULL))
         {
             return Ok(Arc::new(typed.clone()));

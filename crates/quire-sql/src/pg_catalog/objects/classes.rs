@@ -225,7 +225,7 @@ fn typed_attribute(relation: i64, number: usize, name: &str, ty: SqlType, not_nu
         row.extend(Row::from([("attstorage", text("x")), ("attalign", text("d")), ("attbyval", truth(false))]));
     }
     row.insert("attndims", int(i32::from(ty.element().is_some())));
-    if matches!(ty.element().unwrap_or(ty), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext) {
+    if matches!(ty.element().unwrap_or(ty), SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Citext) {
         row.insert("attcollation", oid(DEFAULT_COLLATION));
     }
     row

@@ -23,7 +23,7 @@ fn category(ty: SqlType) -> &'static str {
         SqlType::Enum(_) => "E",
         SqlType::Composite(_) => "C",
         SqlType::Bool => "B",
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Name => "S",
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar | SqlType::Name => "S",
         SqlType::Figure(_) => "G",
         SqlType::Date | SqlType::Time | SqlType::Timestamp | SqlType::Timestamptz => "D",
         SqlType::Interval => "T",

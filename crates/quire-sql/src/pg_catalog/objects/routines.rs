@@ -306,6 +306,7 @@ pub(crate) fn listed(seen: &VisibleCatalog<'_>) -> Vec<Row> {
 fn type_columns(seen: &VisibleCatalog<'_>, ty: FunctionType, database: &str) -> Row {
     let name = match ty {
         FunctionType::Value(ty, None) if ty.element().is_some() => "ARRAY".to_string(),
+        FunctionType::BPCHAR_ARRAY => "ARRAY".to_string(),
         ty if ty.of_user().is_some() => "USER-DEFINED".to_string(),
         ty => shown_type(seen.catalog, seen.path, ty),
     };

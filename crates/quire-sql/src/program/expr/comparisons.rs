@@ -27,16 +27,15 @@ const SEARCHED_MAX: usize = 8;
 #[derive(Clone, Copy)]
 pub(crate) struct ValueKey {
     ty: SqlType,
-    trims: bool,
     /// Whether the value is a `pg_lsn`, which is held as text and compared as a number.
     is_lsn: bool,
 }
 
 impl ValueKey {
     pub(crate) fn of(ty: Type, kind: KeyKind, catalog: &Catalog) -> Option<ValueKey> {
-        let (held, trims) = (ty.sql_type(catalog)?, matches!(ty.base(catalog), Type::BPCHAR | Type::BPCHAR_ARRAY));
+        let held = ty.sql_type(catalog)?;
         let is_lsn = ty.is(Type::PG_LSN);
-        (trims || is_lsn || !RowValue::is_own_key(held, kind)).then_some(ValueKey { ty: held, trims, is_lsn })
+        (is_lsn || !RowValue::is_own_key(held, kind)).then_some(ValueKey { ty: held, is_lsn })
     }
 
     pub(crate) fn of_value(&self, value: &RowValue, cell: &ScopeCell) -> Result<RowValue> {
@@ -49,7 +48,7 @@ impl ValueKey {
         {
             return lsn_key(text).map(RowValue::Int);
         }
-        value.key(self.ty, self.trims, catalog)
+        value.key(self.ty, catalog)
     }
 }
 

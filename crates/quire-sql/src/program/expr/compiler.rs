@@ -42,9 +42,10 @@ impl<'a> Compiler<'a> {
         ty.sql_type(&self.catalog).ok_or_else(|| SqlError::unsupported(format!("the type {}", ty.name(&self.catalog))))
     }
 
-    /// Returns a type's storage type, or `None` if the type only borrows the representation of another, as `bpchar` and `xid` do.
+    /// Returns a type's storage type, or `None` if the type only borrows the representation of another, as `xid` does. Also `None` for
+    /// `bpchar`, whose trailing blanks the scalar forms of texts would count.
     pub(super) fn plain(&self, ty: Type) -> Option<SqlType> {
-        ty.sql_type(&self.catalog).filter(|held| ty == Type::UNKNOWN || Type::of(*held).is(ty.base(&self.catalog)))
+        ty.sql_type(&self.catalog).filter(|held| ty == Type::UNKNOWN || !held.has_blanks() && Type::of(*held).is(ty.base(&self.catalog)))
     }
 
     /// Returns a time context with the session's time zone, style and types, but no current time.

@@ -6,7 +6,7 @@ use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Purpose, Quantifier, Relation, RowLock, Source};
 use quire_binder::{Binder, Options, Type};
 use quire_table::access::{AccessPath, TableAccess};
-use quire_types::TableDef;
+use quire_types::{IndexKey, KeyPart, TableDef};
 use quire_values::terms::Scheme;
 
 use super::{COST_MAX, Planner, ids_of, table_rows};
@@ -114,6 +114,11 @@ impl Planner<'_> {
         let mut binder = Binder::new(&environment, Options { is_stored: true, expands: true, ..Options::default() }, vec![]);
         binder.continue_after(ids_of(relation).max()?);
         let bound = binder.index_over(def, &path.form.index, &rows).ok()?;
+        // An index from below level 11 of the log has a computed `bpchar` as a text, in which trailing blanks count.
+        let counts_blanks = |(key, expr): (&IndexKey, &Expr)| matches!(key.part, KeyPart::Expression { ty, .. } if !ty.has_blanks() && matches!(expr.ty, Type::BPCHAR | Type::BPCHAR_ARRAY));
+        if path.form.index.keys.iter().zip(&bound.keys).any(counts_blanks) {
+            return None;
+        }
         let keys = path.keys.iter().map(|key| bare(&bound.keys[key.number], self.catalog).clone()).collect();
         Some(Index { path, keys, predicate: bound.predicate.map(with_lists_as_or), scheme })
     }

@@ -96,7 +96,9 @@ impl Session {
         let assigned = |values: &ArrayRef, from: &Field, to: &Field| {
             // A record without a column definition list is held as its text.
             let ty = SqlType::of_field(to).filter(|ty| *ty != SqlType::Composite(TypeId::RECORD)).unwrap_or(SqlType::Text);
-            quire_values::coerce(values.clone(), from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &time_context)
+            let loses_blanks = SqlType::of_field(from) == Some(SqlType::Bpchar) && ty != SqlType::Bpchar;
+            let values = if loses_blanks { quire_values::keys::without_blanks(values.as_string_view()) } else { values.clone() };
+            quire_values::coerce(values, from, &ColumnDef::new(ColumnId(0), from.name(), ty), "", &time_context)
         };
         let fields =
             columns.iter().zip(batch.columns()).map(|(column, values)| field_of(values, column.ty.stored()).with_name(&column.name));

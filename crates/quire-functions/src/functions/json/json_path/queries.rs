@@ -328,7 +328,11 @@ fn scalar(entry: &Entry, mut found: Vec<Item<'_>>, is_constrained: bool, time_co
         json::Kind::String if let Some(ty) = moment_type => {
             // Only a string shows the session's DateStyle. Other types read ISO 8601, whose offset is never ambiguous.
             let iso = TimeContext::new(time_context.zone(), 0);
-            let shown_in = if matches!(entry.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_)) { time_context } else { &iso };
+            let shown_in = if matches!(entry.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Bpchar) {
+                time_context
+            } else {
+                &iso
+            };
             text_of(&parse_text(ty, &plain(&value), &iso)?, ty, shown_in)?.as_string_view().value(0).to_string()
         }
         json::Kind::String => plain(&value).into_owned(),

@@ -117,7 +117,7 @@ fn is_safe_cast(from: SqlType, to: SqlType) -> bool {
         Bool, Char, Citext, Date, Exact, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Time, Timestamp, Timestamptz, Varchar,
     };
     match (from, to) {
-        (_, Text | Varchar(_) | Char(_) | Citext)
+        (_, Text | Varchar(_) | Char(_) | SqlType::Bpchar | Citext)
         | (Bool | Int2, Int4)
         | (Int2 | Int4, Int8)
         | (Int2 | Int4 | Int8 | Float4 | Numeric { .. }, Float4 | Float8)
