@@ -102,6 +102,71 @@ async fn a_stream_resumes_on_another_node_after_what_was_confirmed() -> Result<(
     cluster.stop().await
 }
 
+/// Reads up to the end of the next commit. Returns the commit's end, and the highest sum of a message's position and its length.
+async fn commit_and_reach(raw: &mut Raw) -> Result<(u64, u64)> {
+    let mut reach = 0;
+    loop {
+        let (kind, body) = tokio::time::timeout(PATIENCE, raw.message()).await??;
+        ensure!(kind == b'd', "message {kind}: {}", field(&body, b'M'));
+        if body[0] == b'k' {
+            continue;
+        }
+        let position = u64::from_be_bytes(body[1..9].try_into()?);
+        let data = &body[25..];
+        reach = reach.max(position + data.len() as u64);
+        if data[0] == b'C' || data.starts_with(b"M\0") {
+            return Ok((position, reach));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_message_s_position_plus_its_length_confirms_no_later_commit() -> Result<()> {
+    const COMMITS: [&str; 10] = [
+        "INSERT INTO t VALUES (1, repeat('x', 1000))",
+        "INSERT INTO t VALUES (2, repeat('x', 500000)), (3, 'short')",
+        "UPDATE t SET b = 'short' WHERE a = 1",
+        "SELECT pg_logical_emit_message(true, 'p', repeat('x', 5000))",
+        "SELECT pg_logical_emit_message(false, 'p', repeat('x', 5000))",
+        "INSERT INTO t SELECT g, repeat('x', g / 17000 * 20000) FROM generate_series(4, 17000) g",
+        // The log cannot estimate the lengths of these two messages.
+        "DELETE FROM t WHERE a = 2",
+        "INSERT INTO moods SELECT array_agg(enum_first(NULL::mood)) FROM generate_series(1, 5000)",
+        "TRUNCATE t",
+        "INSERT INTO t VALUES (1, 'last')",
+    ];
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let moods = format!("CREATE TYPE mood AS ENUM ('{}'); CREATE TABLE moods (a mood[])", "m".repeat(63));
+    client.batch_execute(&format!("{PUBLISHED}; ALTER TABLE t REPLICA IDENTITY FULL; {moods}")).await?;
+    let mut raw = open(quire.address(), "quire").await?;
+    row(&mut raw, CREATE).await?;
+    for sql in COMMITS {
+        client.batch_execute(sql).await?;
+    }
+    let start_at = async |raw: &mut Raw, position: u64| {
+        let command = START.replace("0/0 (", &format!("{:X}/{:X} (messages 'true', ", position >> 32, position as u32));
+        raw.write(&query(&command)).await?;
+        raw.until(b'W').await
+    };
+    start_at(&mut raw, 0).await?;
+    let mut commits = vec![];
+    for _ in COMMITS {
+        commits.push(commit_and_reach(&mut raw).await?);
+    }
+    raw.ask(&message(b'c', &[])).await?;
+    for (pair, sql) in commits.windows(2).zip(COMMITS) {
+        let [(_, reach), next] = *pair else { bail!("a pair has two commits") };
+        // The consumer resumes first at a position that it has stored, and then at the one that it has confirmed.
+        for position in [reach, 0] {
+            start_at(&mut raw, position).await?;
+            ensure!(commit_and_reach(&mut raw).await? == next, "after {sql}");
+            raw.ask(&[status(reach), message(b'c', &[])].concat()).await?;
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_role_streams_only_while_it_has_replication() -> Result<()> {
     let quire = Quire::dev().await?;

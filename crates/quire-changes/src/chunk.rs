@@ -2,6 +2,8 @@
 
 use quire_types::{LogTime, Lsn, StreamPosition};
 
+use crate::overruns::Overrun;
+
 /// The bytes before a `pgoutput` message: CopyData's type and length, and XLogData's type, two positions and time.
 pub(crate) const FRAME_BYTES: usize = 5 + 25;
 
@@ -12,6 +14,7 @@ pub struct Chunk {
     pub bytes: Vec<u8>,
     /// The last log entry that this chunk and the earlier ones contain completely. `None` if the chunk ends inside a transaction.
     pub progress: Option<Progress>,
+    pub overruns: Vec<Overrun>,
 }
 
 /// A point between two entries of the log. Once a consumer has confirmed `position`, its slot can restart after `lsn`.

@@ -19,6 +19,8 @@ pub(crate) struct Commit {
     /// The position at which the commit begins.
     pub(crate) begin: StreamPosition,
     pub(crate) end: Progress,
+    /// Whether the positions before `end` have room for the lengths of the messages.
+    pub(crate) has_room: bool,
     /// The writes in the order in which they are sent.
     pub(crate) writes: Vec<Write>,
     pub(crate) messages: Vec<LogicalMessage>,

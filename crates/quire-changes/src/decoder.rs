@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use quire_client::{FollowError, FollowedEntry, View};
 use quire_kit::clock;
-use quire_types::{CatalogChange, Change, DatabaseId, LogTime, Lsn, RowId, SlotLoss};
+use quire_types::{CatalogChange, Change, DatabaseId, LogTime, Lsn, RowId, SlotLoss, StreamPosition};
 use tokio::sync::mpsc;
 
 use crate::chunk::{Chunk, Progress};
 use crate::commits::{Commit, Write, may_be_large, writes_of};
 use crate::large_writes::{LargeWrite, Truncation, emptied_roots, truncation};
-use crate::messages::{Messages, commit_position};
+use crate::messages::{Messages, commit_position, lone_message_position};
+use crate::overruns::is_plain;
 use crate::routes::Routes;
 use crate::setup::{DecodeError, Setup, unreadable};
 use crate::stored_rows::StoredRows;
@@ -32,6 +33,7 @@ pub async fn decode(setup: Setup, out: mpsc::Sender<Chunk>) -> Result<(), Decode
         stored: StoredRows::new(setup.source.clone()),
         messages: Messages::new(out, setup.encoding.clone(), reached),
         is_over: setup.end.is_some_and(|end| end <= reached.position),
+        start: setup.start.max(setup.confirmed),
         setup: &setup,
         view,
         reached,
@@ -96,6 +98,8 @@ fn check_identities(writes: &[Write], before: &View, lsn: Lsn) -> Result<(), Dec
 
 struct Decoder<'a> {
     setup: &'a Setup,
+    /// Commits before this position are not sent.
+    start: StreamPosition,
     /// The view after the last entry that was taken.
     view: View,
     routes: Routes,
@@ -119,7 +123,9 @@ impl<'a> Decoder<'a> {
         let (setup, begin) = (self.setup, self.view.stream.position);
         let streamed = changes.iter().rev().find_map(|change| if let Change::Streamed(commit) = change { Some(commit) } else { None });
         let end = Progress { position: streamed.map_or(begin, |commit| commit.position), lsn, at };
-        if setup.end.is_some_and(|limit| streamed.is_some() && limit <= commit_position(end.position)) {
+        let is_lone_message = streamed.is_some_and(|commit| commit.messages.iter().any(|message| !message.is_transactional));
+        let committed_at = commit_position(if is_lone_message { lone_message_position(begin) } else { end.position });
+        if setup.end.is_some_and(|limit| streamed.is_some() && limit <= committed_at) {
             self.is_over = true;
             return Ok(());
         }
@@ -139,7 +145,14 @@ impl<'a> Decoder<'a> {
                 other => other.dropped_table().into_iter().for_each(|table| self.stored.deltas.forget(table, RowId(u64::MAX))),
             }
         }
-        let Some(streamed) = streamed.filter(|_| setup.start <= commit_position(end.position)) else { return Ok(()) };
+        let Some(streamed) = streamed else { return Ok(()) };
+        // The start may be a message's position plus its length, which passes commits that have no room for it.
+        if !streamed.has_room && setup.confirmed <= committed_at && !is_plain(self.start) {
+            self.start = setup.confirmed;
+        }
+        if committed_at < self.start {
+            return Ok(());
+        }
         let writes = writes_of(&changes, &streamed.hints, |table| self.routes.of(setup, table))?;
         before.iter().try_for_each(|before| check_identities(&writes, before, lsn))?;
         let batches =
@@ -154,7 +167,7 @@ impl<'a> Decoder<'a> {
         if !writes.is_empty() || !messages.is_empty() {
             self.waiting_rows += 1 + writes.iter().map(|write| write.deleted_weight() + write.logged.end - write.logged.start).sum::<u64>();
             let views = before.filter(|_| !writes.iter().all(Write::is_small)).map(|before| Box::new([before, self.view.clone()]));
-            self.waiting.push(Commit { begin, end, writes, messages, views });
+            self.waiting.push(Commit { begin, end, has_room: streamed.has_room, writes, messages, views });
         }
         Ok(())
     }
@@ -180,7 +193,7 @@ impl<'a> Decoder<'a> {
     }
 
     async fn send(&mut self, commit: &Commit, writer: &mut WindowWriter<'_>) -> Result<(), DecodeError> {
-        self.messages.begin(commit.begin, commit.end);
+        self.messages.begin(commit);
         let large = match commit.views.as_deref() {
             Some(views) => Box::pin(self.begin_large(commit, views)).await?,
             None => vec![],

@@ -13,6 +13,9 @@ pub use setup::{DecodeError, Filter, Setup, SqlHost};
 mod chunk;
 pub use chunk::{Chunk, Message, Progress};
 
+mod overruns;
+pub use overruns::{Overrun, Overruns};
+
 mod decoder;
 pub use decoder::decode;
 

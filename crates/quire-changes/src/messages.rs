@@ -13,7 +13,9 @@ use quire_values::Output;
 use quire_values::encodings::Encoding;
 use tokio::sync::mpsc;
 
-use crate::chunk::{Chunk, Progress};
+use crate::chunk::{Chunk, FRAME_BYTES, Progress};
+use crate::commits::Commit;
+use crate::overruns::Overrun;
 use crate::routes::Route;
 use crate::setup::Setup;
 
@@ -27,6 +29,12 @@ const XID_MIN: u32 = 3;
 /// Returns the position of a commit's record, which lies between that of its last change and its end.
 pub(crate) fn commit_position(end: StreamPosition) -> StreamPosition {
     StreamPosition(end.0 - StreamPosition::STEP / 2)
+}
+
+/// Returns the position of a message that is not transactional, whose commit begins at `begin`. A consumer confirms the message with this
+/// position, so the room for the message's length comes after it.
+pub(crate) fn lone_message_position(begin: StreamPosition) -> StreamPosition {
+    StreamPosition(begin.0 + 3 * StreamPosition::STEP)
 }
 
 /// The output of a decoder.
@@ -43,6 +51,9 @@ pub(crate) struct Messages {
     /// The position of the current transaction's last change, or of its beginning.
     last: StreamPosition,
     has_begun: bool,
+    has_room: bool,
+    /// The overruns of the current chunk.
+    overruns: Vec<Overrun>,
     /// The last description that was sent for each table.
     described: HashMap<TableId, Arc<Vec<Vec<u8>>>>,
 }
@@ -50,7 +61,7 @@ pub(crate) struct Messages {
 impl Messages {
     pub(crate) fn new(receiver: mpsc::Sender<Chunk>, encoding: Option<Encoding>, start: Progress) -> Messages {
         let (out, described) = Default::default();
-        Messages { out, encoding, receiver, count: 0, now: now(), end: start, last: start.position, has_begun: false, described }
+        Messages { out, encoding, receiver, count: 0, now: now(), end: start, last: start.position, has_begun: false, has_room: false, overruns: vec![], described }
     }
 
     /// Whether nobody reads the chunks any more.
@@ -61,14 +72,18 @@ impl Messages {
     /// Sends what has been written, and waits while the receiver is behind.
     pub(crate) async fn send(&mut self, progress: Option<Progress>) {
         let next = if self.out.is_full() { Output::for_values(self.out.end()) } else { Output::default() };
+        let bytes = std::mem::replace(&mut self.out, next).into_bytes();
         // The caller asks `is_closed`.
-        let _closed = self.receiver.send(Chunk { bytes: std::mem::replace(&mut self.out, next).into_bytes(), progress }).await;
+        let _closed = self.receiver.send(Chunk { bytes, progress, overruns: std::mem::take(&mut self.overruns) }).await;
         self.now = now();
     }
 
-    /// Begins the transaction that spans these positions.
-    pub(crate) fn begin(&mut self, begin: StreamPosition, end: Progress) {
-        (self.last, self.end, self.has_begun) = (begin, end, false);
+    /// Begins a commit's transaction.
+    pub(crate) fn begin(&mut self, commit: &Commit) {
+        self.last = commit.begin;
+        self.end = commit.end;
+        self.has_room = commit.has_room;
+        self.has_begun = false;
     }
 
     /// Ends the current transaction.
@@ -82,7 +97,7 @@ impl Messages {
         self.close(frame)
     }
 
-    /// Begins a message about a row of a table. The caller writes the tuples, and passes the result to [`Messages::close`].
+    /// Begins a message about a row of a table. The caller writes the tuples, and passes the result to [`Messages::close_change`].
     pub(crate) fn open_change(&mut self, route: &Route, kind: u8) -> Result<usize, SqlError> {
         self.describe(route)?;
         let frame = self.open_next(kind)?;
@@ -90,8 +105,37 @@ impl Messages {
         Ok(frame)
     }
 
+    /// Ends the current transaction's last change. A consumer may confirm the change's position plus its length, which must not pass the
+    /// commit.
     #[inline]
-    pub(crate) fn close(&mut self, frame: usize) -> Result<(), SqlError> {
+    pub(crate) fn close_change(&mut self, frame: usize) -> Result<(), SqlError> {
+        let length = self.length_of(frame);
+        if self.last.0 + length > commit_position(self.end.position).0 {
+            self.handle_overrun(frame, length);
+        }
+        self.close(frame)
+    }
+
+    /// Moves a change back that is longer than the log has estimated. In PostgreSQL too, a change may lie before an earlier commit's end.
+    /// The new position is odd, so that no message that has stayed in its place has the same one.
+    #[cold]
+    fn handle_overrun(&mut self, frame: usize, length: u64) {
+        if !self.has_room {
+            self.overruns.push(Overrun { position: self.last, sum: StreamPosition(self.last.0 + length) });
+            return;
+        }
+        let position = (self.last.0.saturating_sub(length) | 1).to_be_bytes();
+        self.out.append(|bytes| bytes[frame + 1..][..2 * position.len()].copy_from_slice([position; 2].as_flattened()));
+    }
+
+    /// Returns the length of the message that is being written, without its frame.
+    #[inline]
+    fn length_of(&self, frame: usize) -> u64 {
+        (self.out.end() - frame + Output::HEADER_BYTES - FRAME_BYTES) as u64
+    }
+
+    #[inline]
+    fn close(&mut self, frame: usize) -> Result<(), SqlError> {
         Ok(self.out.end_message(frame)?)
     }
 
@@ -102,18 +146,23 @@ impl Messages {
         self.out.put((routes.len() as u32).to_be_bytes());
         self.out.put([0]);
         routes.iter().for_each(|route| self.out.put(route.sent_as.id.0.to_be_bytes()));
-        self.close(frame)
+        self.close_change(frame)
     }
 
     pub(crate) fn logical_message(&mut self, message: &LogicalMessage) -> Result<(), SqlError> {
-        let frame = if message.is_transactional { self.open_next(b'M')? } else { self.open(self.end.position, b'M') };
-        let position = if message.is_transactional { self.last } else { self.end.position };
+        let frame = if message.is_transactional {
+            self.open_next(b'M')?
+        } else {
+            self.last = lone_message_position(self.last);
+            self.open(self.last, b'M')
+        };
         self.out.put([u8::from(message.is_transactional)]);
-        self.out.put(position.0.to_be_bytes());
+        self.out.put(self.last.0.to_be_bytes());
         self.out.append(|out| put_name(&message.prefix, self.encoding.as_ref(), out))?;
         self.out.put((message.content.len() as u32).to_be_bytes());
         self.out.put_slice(&message.content);
-        self.close(frame)
+        // The log knows this message's length, so a commit that has room has enough.
+        if self.has_room { self.close(frame) } else { self.close_change(frame) }
     }
 
     /// Writes the description of a route's table, unless the consumer has it.

@@ -140,7 +140,7 @@ impl RowMessages<'_> {
         if let Some(new) = new {
             self.tuple(messages, b'N', new)?;
         }
-        Ok(messages.close(frame)?)
+        Ok(messages.close_change(frame)?)
     }
 
     /// Writes a tuple of this kind. An old tuple has values only in the columns of the replica identity.

@@ -26,6 +26,8 @@ pub struct Setup {
     pub publications: Vec<String>,
     /// Commits that end at or before this position are skipped.
     pub start: StreamPosition,
+    /// The slot's confirmed position, which takes the place of an earlier `start`.
+    pub confirmed: StreamPosition,
     /// Decoding ends once the stream has reached this position. `None` follows the log for ever.
     pub end: Option<StreamPosition>,
     /// Decoding also ends after the commit with which this many messages have been written.

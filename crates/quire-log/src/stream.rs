@@ -3,18 +3,31 @@
 //! Only a commit that changes rows or has messages moves the position, and only while a slot exists. A confirmation does not, or each
 //! would cause another. The position depends on the commit alone, so every sender gives a message the same one. The end of the last slot
 //! moves it by one step.
+//!
+//! A commit takes one step for each message, and then leaves room for the messages' bytes, because some consumers confirm a message's
+//! position plus its length.
 
 use std::sync::Arc;
 
 use quire_types::{
-    Catalog, CatalogChange, Change, Commit, DatabaseChange, Lsn, Outcome, SLOTS_MAX, SharedSegment, Slot, SlotChange, Stream,
+    Catalog, CatalogChange, Change, Commit, DatabaseChange, Lsn, Outcome, ReplicaIdentity, SLOTS_MAX, SharedSegment, Slot, SlotChange, Stream,
     StreamPosition, StreamedCommit, TableWrite, WriteHints,
 };
 
-use crate::State;
+use crate::{Level, State};
 
 /// The longest name of a slot, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
+/// The room for each byte of stored rows. Hexadecimal text doubles a value, and an UPDATE may also have the old value.
+const ROOM_PER_BYTE: u64 = 4;
+/// The room for a loaded segment beyond its bytes, which are compressed. Writers begin to make segments at this size.
+const SEGMENT_ROOM_BYTES: u64 = 4 << 20;
+/// The room for the key of a deleted row, whose values the log does not see. Every UPDATE adds it to the lag that monitors show.
+const OLD_KEY_ROOM_BYTES: u64 = 1 << 10;
+/// The room for a deleted row that is sent whole.
+const OLD_ROW_ROOM_BYTES: u64 = 64 << 10;
+/// The bytes of a column in the message Relation, without those of its name.
+const COLUMN_ROOM_BYTES: u64 = 10;
 
 impl State {
     /// Returns the failure outcome if a commit cannot create its slots. The other changes of slots never fail.
@@ -49,11 +62,13 @@ impl State {
         let steps =
             commit.writes.iter().map(|write| self.messages_max(write)).fold(commit.stream.messages.len() as u64, u64::saturating_add);
         if steps > 0 && !before.slots.is_empty() {
+            let has_room = self.level >= Level::ELEVENTH;
+            let room = if has_room { self.room_bytes(commit).div_ceil(StreamPosition::STEP) } else { 0 };
             // Two more steps are for the messages Begin and Commit.
-            after.position.0 = before.position.0.saturating_add(steps.saturating_add(2).saturating_mul(StreamPosition::STEP));
+            after.position.0 = before.position.0.saturating_add(steps.saturating_add(2 + room).saturating_mul(StreamPosition::STEP));
             let hints = commit.writes.iter().map(|write| (write.table, write.hints)).filter(|(_, hints)| *hints != WriteHints::default());
             let messages = std::mem::take(&mut commit.stream.messages);
-            changes.push(Change::Streamed(Box::new(StreamedCommit { position: after.position, hints: hints.collect(), messages })));
+            changes.push(Change::Streamed(Box::new(StreamedCommit { position: after.position, hints: hints.collect(), messages, has_room })));
             // A slot that had confirmed everything has kept nothing readable, and begins to do so now.
             for slot in before.slots.values().filter(|slot| slot.loss.is_none() && !before.is_behind(slot)) {
                 set(&mut after, Slot { restart: self.view.lsn, restart_at: self.at, ..Slot::clone(slot) }, &mut changes);
@@ -90,6 +105,28 @@ impl State {
         let loaded = write.segments.iter().map(|segment| segment.rows);
         let truncated = write.truncate.then(|| 1 + self.view.tables.get(&write.table).map_or(0, |rows| rows.row_count()));
         shared.chain(loaded).chain(listed).chain(others).chain(truncated).fold(0, u64::saturating_add)
+    }
+
+    /// Estimates the bytes of a commit's messages. The decoder gives an earlier position to a message that is longer than the room.
+    fn room_bytes(&self, commit: &Commit) -> u64 {
+        let of_messages = commit.stream.messages.iter().map(|message| ROOM_PER_BYTE * message.prefix.len() as u64 + message.content.len() as u64);
+        commit.writes.iter().map(|write| self.write_room_bytes(write)).chain(of_messages).fold(0, u64::saturating_add)
+    }
+
+    fn write_room_bytes(&self, write: &TableWrite) -> u64 {
+        let table = self.view.catalog.tables.get(&write.table);
+        let described = table.iter().flat_map(|table| &table.columns).map(|column| column.name.len() as u64 + COLUMN_ROOM_BYTES);
+        let logged = ROOM_PER_BYTE * write.rows.len() as u64;
+        let loaded = write.segments.iter().map(|segment| segment.bytes.saturating_mul(ROOM_PER_BYTE).saturating_add(SEGMENT_ROOM_BYTES));
+        let shared = write.share.iter().map(|_| SEGMENT_ROOM_BYTES);
+        let old = if !write.truncate && write.deletes.is_empty() && write.deleted_set.is_empty() {
+            0
+        } else if table.is_some_and(|table| table.replica_identity == ReplicaIdentity::Full) {
+            OLD_ROW_ROOM_BYTES
+        } else {
+            OLD_KEY_ROOM_BYTES
+        };
+        described.chain(loaded).chain(shared).fold(logged + old, u64::saturating_add)
     }
 
     fn change_slot(&self, lsn: Lsn, change: &SlotChange, stream: &mut Stream, changes: &mut Vec<Change>) {

@@ -65,6 +65,18 @@ fn only_rows_and_messages_move_the_position_and_only_while_a_slot_exists() {
 }
 
 #[test]
+fn from_the_eleventh_level_on_a_commit_leaves_room_for_its_messages() {
+    for (level, steps) in [(Level::TENTH, 3), (Level::ELEVENTH, 103)] {
+        let mut state = with_slot();
+        state.raise(level);
+        let content = Bytes::from(vec![0; 6400]);
+        let message = LogicalMessage { database: FIRST_DATABASE.0, is_transactional: true, prefix: String::new(), content };
+        request(&mut state, StreamRequest { slots: vec![], messages: vec![message] });
+        assert_eq!(state.view.stream.position.0 - StreamPosition::FIRST.0, steps * StreamPosition::STEP, "at level {level}");
+    }
+}
+
+#[test]
 fn a_slot_holds_the_log_only_while_it_is_behind() {
     let mut state = with_slot();
     change(&mut state, creation("other", None));

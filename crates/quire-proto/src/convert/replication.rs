@@ -210,7 +210,8 @@ impl From<p::LogicalMessage> for t::LogicalMessage {
 impl From<&t::StreamedCommit> for p::StreamedCommit {
     fn from(commit: &t::StreamedCommit) -> Self {
         let (tables, hints) = commit.hints.iter().map(|(table, hints)| (table.0, hints_to_wire(*hints))).unzip();
-        p::StreamedCommit { position: commit.position.0, tables, hints, messages: commit.messages.iter().map(Into::into).collect() }
+        let messages = commit.messages.iter().map(Into::into).collect();
+        p::StreamedCommit { position: commit.position.0, tables, hints, messages, has_room: commit.has_room }
     }
 }
 
@@ -226,6 +227,7 @@ impl TryFrom<p::StreamedCommit> for t::StreamedCommit {
             position: t::StreamPosition(commit.position),
             hints: hints.collect::<Result<_>>()?,
             messages: commit.messages.into_iter().map(Into::into).collect(),
+            has_room: commit.has_room,
         })
     }
 }

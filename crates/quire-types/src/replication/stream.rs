@@ -97,4 +97,6 @@ pub struct StreamedCommit {
     /// The hints of the writes that have any.
     pub hints: Vec<(TableId, WriteHints)>,
     pub messages: Vec<LogicalMessage>,
+    /// Whether the commit has also moved the position by the estimated bytes of its messages, as it does from feature level 11 on.
+    pub has_room: bool,
 }

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Fuse, FusedFuture};
 use parking_lot::Mutex;
-use quire_changes::{Chunk, Progress};
+use quire_changes::{Chunk, Overruns, Progress};
 use quire_client::StorageClient;
 use quire_error::sqlstate;
 use quire_kit::Shutdown;
@@ -167,14 +167,16 @@ struct Positions {
     confirmed: StreamPosition,
     /// The points at which the slot may come to restart, in the order of the log.
     points: VecDeque<Progress>,
+    overruns: Overruns,
 }
 
 impl Positions {
     fn at(confirmed: StreamPosition) -> Positions {
-        Positions { sent: confirmed, flushed: confirmed, confirmed, points: VecDeque::new() }
+        Positions { sent: confirmed, flushed: confirmed, confirmed, points: VecDeque::new(), overruns: Overruns::default() }
     }
 
     fn note_sent(&mut self, chunk: &Chunk) {
+        self.overruns.note_sent(chunk);
         let Some(progress) = chunk.progress else {
             self.sent = chunk.messages().map(|message| message.position).fold(self.sent, Ord::max);
             return;
@@ -191,7 +193,9 @@ impl Positions {
 
     /// Records the client's flush position. A position beyond what was sent must not confirm the commits that are sent later.
     fn note_flushed(&mut self, position: StreamPosition) {
-        self.flushed = self.flushed.max(position.min(self.sent));
+        if let Some(reached) = self.overruns.reached(position) {
+            self.flushed = self.flushed.max(reached.min(self.sent));
+        }
     }
 
     /// Returns the position to confirm, with the last point at or before it, if the client has flushed more since the last call.
@@ -200,6 +204,7 @@ impl Positions {
             return None;
         }
         self.confirmed = self.flushed;
+        self.overruns.forget_before(self.confirmed);
         let passed = self.points.partition_point(|point| point.position <= self.confirmed);
         self.points.drain(..passed.saturating_sub(1));
         Some((self.confirmed, self.points.front().copied().filter(|_| passed > 0)))
@@ -246,7 +251,7 @@ mod tests {
 
     fn send(positions: &mut Positions, position: u64, lsn: u64) {
         let progress = Progress { position: StreamPosition(position), lsn: Lsn(lsn), at: LogTime(lsn) };
-        positions.note_sent(&Chunk { bytes: vec![], progress: Some(progress) });
+        positions.note_sent(&Chunk { progress: Some(progress), ..Chunk::default() });
     }
 
     /// Flushes up to a position, and returns the position that is confirmed and the LSN after which the slot restarts.
