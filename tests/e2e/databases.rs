@@ -102,6 +102,25 @@ async fn a_database_goes_with_all_that_is_in_it() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_size_of_a_database_is_the_same_from_every_other() -> Result<()> {
+    const SIZES: &str = "SELECT concat(pg_database_size(datname), ' ', pg_database_size(oid)) FROM pg_database WHERE datname = 'shop'";
+    let quire = Quire::dev().await?;
+    let first = quire.connect().await?;
+    first.batch_execute("CREATE DATABASE shop").await?;
+    let shop = quire.connect_in(0, "shop").await?;
+    shop.batch_execute("CREATE TABLE t AS SELECT generate_series(1, 20000) AS a").await?;
+    let inside = one(&shop, SIZES).await?;
+    assert_ne!(inside, "0 0");
+    first.batch_execute("CREATE ROLE app; SET ROLE app").await?;
+    assert_eq!(one(&first, SIZES).await?, inside);
+    shop.batch_execute("REVOKE CONNECT ON DATABASE shop FROM PUBLIC").await?;
+    assert_eq!(one(&first, SIZES).await?, " ");
+    shop.batch_execute("GRANT pg_read_all_stats TO app").await?;
+    assert_eq!(one(&first, SIZES).await?, inside);
+    Ok(())
+}
+
+#[tokio::test]
 async fn default_privileges_are_those_of_one_database() -> Result<()> {
     const MAY_READ: &str = "SELECT has_table_privilege('app', 't', 'SELECT') || ' ' || count(*) FROM pg_default_acl";
     let mut quire = Quire::dev().await?;

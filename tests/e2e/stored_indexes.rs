@@ -38,9 +38,9 @@ async fn a_load_writes_all_runs_and_compaction_carries_them_over() -> Result<()>
     let sizes = "SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass AND pg_relation_size(indexrelid) > 0
         HAVING sum(pg_relation_size(indexrelid)) = pg_indexes_size('t') AND pg_table_size('t') + pg_indexes_size('t') = pg_total_relation_size('t')";
     ensure!(lines(&client, sizes).await? == ["4"]);
-    let bytes = lines(&client, "SELECT pg_table_size('t')").await?.concat();
+    let bytes = lines(&client, "SELECT pg_database_size('quire')").await?.concat();
     client.batch_execute("DELETE FROM t WHERE id % 2 = 0").await?;
-    until_lines(&client, &format!("SELECT (pg_table_size('t') < {bytes})::int"), &["1"]).await?;
+    until_lines(&client, &format!("SELECT (pg_database_size('quire') < {bytes})::int"), &["1"]).await?;
     ensure!(lines(&client, UNINDEXED).await? == ["0"]);
     ensure!(metric(&quire.process().metrics().await?, "quire_storage_compactions_total", &["kind=\"index\""]) == 0);
     each_index_finds_its_rows(&client).await
@@ -129,9 +129,9 @@ async fn a_row_whose_key_fails_is_found_in_stored_runs_also_after_compaction() -
         )
         .await?;
     until_lines(&client, UNINDEXED, &["0"]).await?;
-    let bytes = lines(&client, "SELECT pg_table_size('t')").await?.concat();
+    let bytes = lines(&client, "SELECT pg_database_size('quire')").await?.concat();
     client.batch_execute("DELETE FROM t WHERE id % 2 = 0").await?;
-    until_lines(&client, &format!("SELECT (pg_table_size('t') < {bytes})::int"), &["1"]).await?;
+    until_lines(&client, &format!("SELECT (pg_database_size('quire') < {bytes})::int"), &["1"]).await?;
     for condition in ["v::int = 5", "v::int IS NULL", "ARRAY[v::int] @> ARRAY[5]"] {
         ensure!(sqlstate(&client, &format!("DELETE FROM t WHERE {condition}")).await? == "22P02", "{condition}");
     }

@@ -11,9 +11,11 @@ use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, RunId};
 use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_table::permits::Permit;
+use quire_table::row_places::BLOCK_ROWS;
 use quire_types::{Catalog, DatabaseId, Manifest, RequiredPrivilege, Rights, RightsTarget, SegmentMeta, TableDef};
 
 use crate::SqlError;
+use crate::base::errors::client_error;
 use crate::pg_catalog::functions::udf::{argument, text_of};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::server::may_read_all_stats;
@@ -22,14 +24,32 @@ use crate::planner::indexes::index_forms::{lacks_codes, run_forms};
 use crate::postgres::oids::database_of_oid;
 use crate::transaction::scope::ScopeCell;
 
-pub(crate) fn table_bytes(view: &View, table: &TableDef) -> u64 {
+/// PostgreSQL's `block_size`.
+const BLOCK_BYTES: u64 = 8192;
+
+fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
 }
 
-/// Implements `pg_total_relation_size`. Returns `None` if the oid is not a relation.
-pub(super) fn total_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+/// Returns a number of blocks that contains the `ctid` of each committed row. A client that copies a table in ranges of `ctid` ends its last
+/// range at the table's size, so no size may be smaller.
+fn ctid_blocks(view: &View, table: &TableDef) -> u64 {
+    view.tables.get(&table.id).filter(|rows| rows.row_count() > 0).map_or(0, |rows| rows.next_row_id.0.div_ceil(BLOCK_ROWS))
+}
+
+/// Returns a table's `relpages`.
+pub(crate) fn table_blocks(view: &View, table: &TableDef) -> u64 {
+    ctid_blocks(view, table).max(table_bytes(view, table) / BLOCK_BYTES)
+}
+
+/// Implements `pg_table_size` and `pg_relation_size`. Returns `None` if the oid is not a relation.
+pub(super) fn relation_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
     match seen.known.relation(seen.catalog, oid) {
-        Some(RelationRef::Table(id)) => Ok(seen.catalog.tables.get(&id).map(|table| table_bytes(seen.view, table).cast_signed())),
+        Some(RelationRef::Table(id)) => {
+            let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
+            let stored = table_bytes(seen.view, table).cast_signed() - run_bytes(seen, table, &|_| true)?;
+            Ok(Some(stored.max((ctid_blocks(seen.view, table) * BLOCK_BYTES).cast_signed())))
+        }
         Some(RelationRef::Index(id, ordinal)) => {
             let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
             let forms = forms_of(seen, table)?;
@@ -52,9 +72,9 @@ pub(super) fn indexes_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Optio
     }
 }
 
-/// Implements `pg_table_size` and `pg_relation_size`.
-pub(super) fn relation_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
-    Ok(total_bytes(seen, oid)?.zip(indexes_bytes(seen, oid)?).map(|(total, indexes)| total - indexes))
+/// Implements `pg_total_relation_size`.
+pub(super) fn total_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Option<i64>, SqlError> {
+    Ok(relation_bytes(seen, oid)?.zip(indexes_bytes(seen, oid)?).map(|(own, indexes)| own + indexes))
 }
 
 fn run_bytes(seen: &VisibleCatalog<'_>, table: &TableDef, counts: &dyn Fn(RunId) -> bool) -> Result<i64, SqlError> {
@@ -105,13 +125,15 @@ fn each_footer(seen: &VisibleCatalog<'_>, table: &TableDef, visit: &mut dyn FnMu
 pub(super) fn database_sizes(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef, SqlError> {
     let (scope, role, given) = (cell.get(), cell.identity()?.current, argument(args, 0)?);
     let catalog: &Catalog = &scope.catalog;
+    // The statement's own view has only the definitions of the session's database.
+    let all = quire_kit::threads::wait(cell.source().client.snapshot()).map_err(client_error)?;
     let size = |id: DatabaseId| {
         if id == catalog.database {
             return Some(database_bytes(catalog, &scope.view));
         }
         let need = RequiredPrivilege { role, on: RightsTarget::Database(id), any_of: Rights::CONNECT };
         let is_shown = catalog.databases.contains_key(&id) && (catalog.allows(&need) || may_read_all_stats(cell, catalog));
-        is_shown.then(|| database_bytes(&scope.view.catalog.of_database(id), &scope.view))
+        is_shown.then(|| database_bytes(&all.catalog.of_database(id), &all))
     };
     if let Some(oids) = given.as_primitive_opt::<Int64Type>() {
         return Ok(Arc::new(oids.iter().map(|oid| size(database_of_oid(oid?)?)).collect::<Int64Array>()));

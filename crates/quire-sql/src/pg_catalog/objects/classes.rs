@@ -10,7 +10,6 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use quire_binder::Type;
 use quire_settings::postgres_version::PostgresVersion;
-use quire_table::row_places::BLOCK_ROWS;
 use quire_types::{
     AttributeDef, Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, RightsTarget, SchemaId, SqlType, TableDef, TableId,
     TypeDef, TypeId, TypeKind, ViewCheck, ViewDef,
@@ -24,7 +23,7 @@ use crate::names::inherited::constraints_below;
 use crate::names::materialized_views::{owner, plain_views};
 use crate::pg_catalog::access;
 use crate::pg_catalog::definitions;
-use crate::pg_catalog::functions::sizes::table_bytes;
+use crate::pg_catalog::functions::sizes::table_blocks;
 use crate::pg_catalog::objects::{domains, indexes, partitions, types};
 use crate::pg_catalog::row_cache::has_foreign_key;
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
@@ -41,8 +40,6 @@ const HEAP: i64 = 2;
 pub(super) const DEFAULT_COLLATION: i64 = 100;
 /// The oid of the collation `C`.
 const C_COLLATION: i64 = 950;
-/// The size of the blocks that `pg_class.relpages` counts.
-const BLOCK_BYTES: u64 = 8192;
 
 fn class(id: i64, name: &str, schema: SchemaId, kind: &str, columns: usize) -> Row {
     Row::from([
@@ -151,12 +148,7 @@ pub(crate) fn with_sizes(rows: &RecordBatch, seen: &VisibleCatalog<'_>) -> Resul
         None => other,
     });
     columns[of_rows] = Arc::new(counts.collect::<Float32Array>());
-    // A client that reads a table in parts takes this for the number of blocks that `ctid` addresses.
-    let pages = tables.iter().map(|table| {
-        let Some(table) = table else { return 0 };
-        let blocks = seen.view.tables.get(&table.id).map_or(0, |rows| rows.next_row_id.0.div_ceil(BLOCK_ROWS));
-        i32::try_from(blocks.max(table_bytes(seen.view, table) / BLOCK_BYTES)).unwrap_or(i32::MAX)
-    });
+    let pages = tables.iter().map(|table| table.map_or(0, |table| i32::try_from(table_blocks(seen.view, table)).unwrap_or(i32::MAX)));
     columns[of_pages] = Arc::new(Int32Array::from_iter_values(pages));
     Ok(RecordBatch::try_new(schema, columns)?)
 }
