@@ -106,6 +106,52 @@ async fn a_write_that_is_open_during_a_rewind_can_be_retried() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
+    const SEQUENCES: [&str; 8] = ["up", "down", "unused", "restarted", "dropped", "renamed", "t_id_seq", "gone_id_seq"];
+    let quire = Quire::builder().compute_nodes(2).start().await?;
+    let admin = quire.connect_in(0, "postgres").await?;
+    admin.batch_execute("CREATE DATABASE shop").await?;
+    // Returns the greatest magnitude among the next values of each sequence.
+    let draw = async |node: usize, count: u32| {
+        let client = quire.connect_in(node, "shop").await?;
+        let mut furthest = vec![];
+        for name in SEQUENCES {
+            let sql = format!("SELECT max(abs(nextval('{name}'))) FROM generate_series(1, {count})");
+            furthest.push(lines(&client, &sql).await?.concat().parse::<i64>()?);
+        }
+        anyhow::Ok(furthest)
+    };
+    let objects = "CREATE SEQUENCE up; CREATE SEQUENCE down INCREMENT -1; CREATE SEQUENCE unused; CREATE SEQUENCE restarted;
+        CREATE SEQUENCE dropped; CREATE SEQUENCE renamed; CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY); CREATE TABLE gone (id serial)";
+    let first = "SELECT nextval('up'), nextval('down'); INSERT INTO t DEFAULT VALUES";
+    each(&quire.connect_in(0, "shop").await?, &[objects, first]).await?;
+    let rewind = recipe(&point(&admin).await?)?;
+    let mistakes = "ALTER SEQUENCE restarted RESTART; DROP SEQUENCE dropped; ALTER SEQUENCE renamed RENAME TO other;
+        TRUNCATE t RESTART IDENTITY; DROP TABLE gone";
+    for (node, mistake, drops) in [(0, mistakes, false), (1, "SELECT", false), (1, mistakes, true), (0, "SELECT", true)] {
+        let used = draw(node, 200).await?;
+        quire.connect_in(node, "shop").await?.batch_execute(mistake).await?;
+        left(&admin).await?;
+        if drops {
+            admin.batch_execute("DROP DATABASE shop").await?;
+        }
+        admin.batch_execute(&rewind).await?;
+        for ((next, used), name) in draw(0, 1).await?.into_iter().zip(used).zip(SEQUENCES) {
+            assert!(next > used, "{name} gives {next} after {used}, in the round with {mistake} on node {node}");
+        }
+    }
+    // Values that the rewinding node has only reserved are not lost.
+    quire.connect_in(0, "shop").await?.batch_execute("CREATE SEQUENCE small MAXVALUE 5").await?;
+    let rewind = recipe(&point(&admin).await?)?;
+    let next = async || lines(&quire.connect_in(0, "shop").await?, "SELECT nextval('small')").await;
+    assert_eq!(next().await?, ["1"]);
+    left(&admin).await?;
+    admin.batch_execute(&rewind).await?;
+    assert_eq!(next().await?, ["2"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
     let quire = Quire::dev().await?;
     let (admin, before) = shop(&quire).await?;

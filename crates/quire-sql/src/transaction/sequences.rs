@@ -132,6 +132,15 @@ impl Sequences {
             .with_hint("Give it a larger CACHE."))
     }
 
+    /// Discards the values that this node has reserved of a sequence. Returns a position after which no node gives out a value without
+    /// reserving it first.
+    pub(crate) fn give_up_block(&self, sequence: &SequenceDef) -> SequencePosition {
+        let mut blocks = self.blocks.lock();
+        let Some(position) = blocks.last_issued(sequence) else { return sequence.position };
+        blocks.forget(sequence);
+        position
+    }
+
     /// Implements `setval` with a separate log entry, which invalidates the blocks that nodes have reserved.
     async fn set(&self, seen: &SequenceDef, position: SequencePosition) -> Result<(), SqlError> {
         for _ in 0..ATTEMPTS_MAX {

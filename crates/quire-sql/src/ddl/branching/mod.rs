@@ -5,4 +5,5 @@ pub(super) mod cloned_rows;
 pub(super) mod clones;
 pub(super) mod renumbering;
 pub(super) mod rewind;
+mod rewound_sequences;
 pub(super) mod undrop;

@@ -18,6 +18,7 @@ use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::record_access_change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
+use crate::ddl::branching::rewound_sequences::advance_sequences;
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -52,9 +53,13 @@ pub(crate) async fn rewind_database(
     if !owns(role, RightsTarget::Database(earlier.id), &then.catalog, &now.catalog) {
         return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")));
     }
-    let source = earlier_source(cx, earlier.id, role, &then, &now).await?;
+    let mut source = earlier_source(cx, earlier.id, role, &then, &now).await?;
     let database = match present {
         Some(database) => {
+            // The commit fails, and the statement runs again, if a node reserves values that `now` does not show.
+            for sequence in now.catalog.of_database(database.id).sequences.values() {
+                transaction.change(WHAT, CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to: sequence.position })?;
+            }
             drop_contents(cx, WHAT, &database, false, transaction).await?;
             // The consumers have changes that the rewind takes back, and no stream can tell them so.
             let loss = SlotLoss { is_removed: false, detail: format!("Database \"{name}\" was rewound to an earlier point.") };
@@ -70,6 +75,7 @@ pub(crate) async fn rewind_database(
         }
         None => create_again(cx, earlier, &then.catalog, role, transaction)?,
     };
+    advance_sequences(cx, &mut source, &then, &now).await?;
     branch(cx, &source, database, transaction).await?;
     Ok(Response::Complete(WHAT.into()))
 }
