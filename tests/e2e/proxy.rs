@@ -9,7 +9,8 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::node_certificates::{certificates, cluster_with};
 use crate::peers::{named, pid_of, refusal, stopped_by};
-use crate::raw::{Raw, fatal, query, values};
+use crate::raw::{Raw, fatal, field, query, values};
+use crate::undo::{each, point};
 
 const OWN_NODE: &str = "SELECT node FROM quire_sessions WHERE pid = pg_backend_pid()";
 
@@ -183,6 +184,51 @@ async fn a_large_state_pins_its_session_and_stays_out_of_the_proxy() -> Result<(
     let node = node_of(&client).await?;
     cluster.compute(node).kill9()?;
     ensure!(client.batch_execute("SELECT 1").await.is_err());
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_database_is_in_use_on_whichever_node_or_proxy_its_session_is() -> Result<()> {
+    let mut cluster = named(2).proxies(1).proxy_flag("--wake-command", "true").proxy_flag("--groups", "asleep").start().await?;
+    let proxy = cluster.proxy_address(0);
+    let client = connect(&proxy).await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
+    each(&client, &["CREATE DATABASE shop", "CREATE DATABASE parked"]).await?;
+    let rewind = format!("REWIND DATABASE shop {}", point(&client).await?.replace("AS OF", "TO"));
+    let mut users = vec![];
+    for address in cluster.addresses() {
+        users.push(connect_with(&address, "dbname=shop").await?);
+    }
+    // No compute node belongs to this group, so the proxy holds the session itself.
+    users.push(connect_with(&proxy, "dbname=parked options='-c quire.group=asleep'").await?);
+    let refusal = async |sql: &str| {
+        let error = connect(&proxy).await?.batch_execute(sql).await.err().with_context(|| format!("{sql} runs"))?;
+        let error = error.as_db_error().context("no answer")?;
+        anyhow::Ok(format!("{} {}", error.code().code(), error.detail().unwrap_or_default()))
+    };
+    let statements = [rewind.as_str(), "DROP DATABASE shop", "ALTER DATABASE shop RENAME TO store", "DROP DATABASE parked"];
+    let refusals = futures::future::try_join_all(statements.map(refusal)).await?;
+    ensure!(refusals[..3] == ["55006 There are 2 other sessions using the database."; 3], "{refusals:?}");
+    ensure!(refusals[3] == "55006 There is 1 other session using the database.", "{refusals:?}");
+
+    each(&client, &["DROP DATABASE shop WITH (FORCE)", "DROP DATABASE parked WITH (FORCE)"]).await?;
+    ensure!(lines(&client, "SELECT count(*) FROM pg_stat_activity WHERE datname IN ('shop', 'parked')").await? == ["0"]);
+    for user in users {
+        ensure!(user.batch_execute("SELECT 1").await.is_err());
+    }
+
+    // A session that is just ending is waited for.
+    client.batch_execute("CREATE DATABASE shop").await?;
+    drop(connect_with(&proxy, "dbname=shop").await?);
+    each(&client, &["DROP DATABASE shop", "CREATE DATABASE shop"]).await?;
+
+    // On a node's own port, the sessions of other nodes give a warning.
+    let _user = connect_with(&cluster.addresses()[1], "dbname=shop").await?;
+    let mut direct = Raw::open_at(&cluster.addresses()[0]).await?;
+    direct.write(&query("DROP DATABASE shop")).await?;
+    let answers = direct.until(b'Z').await?;
+    ensure!(answers.iter().map(|answer| answer.0).eq(*b"NCZ"), "{answers:?}");
+    ensure!(field(&answers[0].1, b'M') == "database \"shop\" is being accessed on other nodes");
     cluster.stop().await
 }
 

@@ -61,7 +61,19 @@ pub(crate) struct Messages {
 impl Messages {
     pub(crate) fn new(receiver: mpsc::Sender<Chunk>, encoding: Option<Encoding>, start: Progress) -> Messages {
         let (out, described) = Default::default();
-        Messages { out, encoding, receiver, count: 0, now: now(), end: start, last: start.position, has_begun: false, has_room: false, overruns: vec![], described }
+        Messages {
+            out,
+            encoding,
+            receiver,
+            count: 0,
+            now: now(),
+            end: start,
+            last: start.position,
+            has_begun: false,
+            has_room: false,
+            overruns: vec![],
+            described,
+        }
     }
 
     /// Whether nobody reads the chunks any more.

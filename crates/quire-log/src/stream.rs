@@ -10,8 +10,8 @@
 use std::sync::Arc;
 
 use quire_types::{
-    Catalog, CatalogChange, Change, Commit, DatabaseChange, Lsn, Outcome, ReplicaIdentity, SLOTS_MAX, SharedSegment, Slot, SlotChange, Stream,
-    StreamPosition, StreamedCommit, TableWrite, WriteHints,
+    Catalog, CatalogChange, Change, Commit, DatabaseChange, Lsn, Outcome, ReplicaIdentity, SLOTS_MAX, SharedSegment, Slot, SlotChange,
+    Stream, StreamPosition, StreamedCommit, TableWrite, WriteHints,
 };
 
 use crate::{Level, State};
@@ -68,7 +68,12 @@ impl State {
             after.position.0 = before.position.0.saturating_add(steps.saturating_add(2 + room).saturating_mul(StreamPosition::STEP));
             let hints = commit.writes.iter().map(|write| (write.table, write.hints)).filter(|(_, hints)| *hints != WriteHints::default());
             let messages = std::mem::take(&mut commit.stream.messages);
-            changes.push(Change::Streamed(Box::new(StreamedCommit { position: after.position, hints: hints.collect(), messages, has_room })));
+            changes.push(Change::Streamed(Box::new(StreamedCommit {
+                position: after.position,
+                hints: hints.collect(),
+                messages,
+                has_room,
+            })));
             // A slot that had confirmed everything has kept nothing readable, and begins to do so now.
             for slot in before.slots.values().filter(|slot| slot.loss.is_none() && !before.is_behind(slot)) {
                 set(&mut after, Slot { restart: self.view.lsn, restart_at: self.at, ..Slot::clone(slot) }, &mut changes);
@@ -109,7 +114,8 @@ impl State {
 
     /// Estimates the bytes of a commit's messages. The decoder gives an earlier position to a message that is longer than the room.
     fn room_bytes(&self, commit: &Commit) -> u64 {
-        let of_messages = commit.stream.messages.iter().map(|message| ROOM_PER_BYTE * message.prefix.len() as u64 + message.content.len() as u64);
+        let of_messages =
+            commit.stream.messages.iter().map(|message| ROOM_PER_BYTE * message.prefix.len() as u64 + message.content.len() as u64);
         commit.writes.iter().map(|write| self.write_room_bytes(write)).chain(of_messages).fold(0, u64::saturating_add)
     }
 

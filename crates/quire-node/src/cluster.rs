@@ -2,13 +2,13 @@
 //!
 //! Questions and answers travel as JSON between versions of Quire: a new field needs a default, and a new question may get an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
-use quire_kit::Shutdown;
 use quire_settings::options::Encryption;
 use quire_types::{Access, DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,10 @@ pub enum ClusterRequest {
     Profiles,
     /// Lists the materialized views that the node keeps fresh.
     Freshness,
+    /// Lists the pids of the clients' sessions in a database. A proxy also lists those that it relays, which may be between two nodes.
+    Users(String),
+    /// Terminates all sessions in a database, for DROP DATABASE … WITH (FORCE).
+    TerminateUsers(String),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +48,7 @@ pub struct ClusterReply {
     pub totals: Vec<Total>,
     pub profiles: Vec<Profile>,
     pub freshness: Vec<Freshness>,
+    pub users: BTreeSet<i32>,
 }
 
 /// A snapshot of a session's activity. Times are microseconds since 1970.
@@ -119,7 +124,7 @@ impl OpenSessions {
             }
             ClusterRequest::Cancel(pid) => self.find(*pid).iter().for_each(|session| session.cancel()),
             ClusterRequest::Terminate(pid) => {
-                self.relayed.lock().get(pid).into_iter().for_each(Shutdown::trigger);
+                self.relayed.lock().get(pid).into_iter().for_each(|(_, terminate)| terminate.trigger());
                 self.find(*pid).iter().for_each(|session| session.end());
             }
             ClusterRequest::CancelRequest(pid, secret) => {
@@ -129,6 +134,15 @@ impl OpenSessions {
             ClusterRequest::ResetTotals(database, role, shape) => self.statements.reset(*database, *role, *shape),
             ClusterRequest::Profiles => answer.profiles = self.profiles.all(),
             ClusterRequest::Freshness => answer.freshness = self.freshness.lock().values().cloned().collect(),
+            ClusterRequest::Users(database) => {
+                let is_user = |session: &&Arc<OpenSession>| session.database == *database && !session.is_background && !session.is_monitor;
+                answer.users.extend(self.all().iter().filter(is_user).map(|session| session.pid));
+                answer.users.extend(self.relayed.lock().iter().filter(|(_, (of, _))| of == database).map(|(pid, _)| *pid));
+            }
+            ClusterRequest::TerminateUsers(database) => {
+                self.relayed.lock().values().filter(|(of, _)| of == database).for_each(|(_, terminate)| terminate.trigger());
+                self.all().iter().filter(|session| session.database == *database).for_each(|session| session.end());
+            }
         }
         answer
     }
@@ -152,6 +166,7 @@ impl OpenSessions {
                     all.totals.extend(answer.totals);
                     all.profiles.extend(answer.profiles);
                     all.freshness.extend(answer.freshness);
+                    all.users.extend(answer.users);
                 }
                 // It has stopped since its last report.
                 Err(_) if peer.is_draining => {}

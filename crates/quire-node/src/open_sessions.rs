@@ -44,8 +44,8 @@ pub struct OpenSessions {
     /// When the node started, in microseconds since 1970.
     pub since: i64,
     by_pid: Mutex<BTreeMap<i32, Arc<OpenSession>>>,
-    /// On a proxy: the signals that end the sessions which it relays.
-    pub relayed: Mutex<BTreeMap<i32, Shutdown>>,
+    /// On a proxy: the database of each session that it relays, and the signal that ends the session.
+    pub relayed: Mutex<BTreeMap<i32, (String, Shutdown)>>,
     /// The statistics of the statements of all sessions, including those that have ended.
     pub statements: StatementTotals,
     pub profiles: Profiles,

@@ -132,7 +132,7 @@ impl Drop for ConnectionGuard {
 pub(crate) async fn run(shared: &Arc<ServerState>, proxy: &Proxy, client: Pipe, hello: Hello) {
     metrics::gauge!("quire_proxy_sessions").increment(1);
     let _counted = ConnectionGuard;
-    let listed = shared.engine.relayed_session(hello.pid);
+    let listed = shared.engine.relayed_session(hello.pid, &hello.database);
     let (state, status, terminate) = (State::default(), None, listed.terminate.clone());
     let mut relay =
         Relay { shared, proxy, hello, client, state, status, is_skipping: false, should_look: false, has_repeated: false, terminate };

@@ -489,7 +489,12 @@ fn slots_and_the_stream_round_trip() {
     let messages = vec![LogicalMessage { database, is_transactional: true, prefix: "p".into(), content: Bytes::from_static(b"c") }];
     let slot = Slot { name: name(), id, database, is_temporary: true, has_failover: false, confirmed, restart, restart_at, loss: None };
     let changes = [
-        Change::Streamed(Box::new(StreamedCommit { position: confirmed, hints: vec![(TableId(1), hints)], messages: messages.clone(), has_room: true })),
+        Change::Streamed(Box::new(StreamedCommit {
+            position: confirmed,
+            hints: vec![(TableId(1), hints)],
+            messages: messages.clone(),
+            has_room: true,
+        })),
         Change::SlotSet(Arc::new(Slot { loss: Some(loss.clone()), ..slot.clone() })),
         Change::SlotSet(Arc::new(slot)),
         Change::SlotDropped(name()),

@@ -22,6 +22,7 @@ use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::{check_may_give_to, record_access_change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
+use crate::ddl::database_users::check_no_users;
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::ddl::{publications, text_objects};
 use crate::dml::response::Response;
@@ -240,7 +241,7 @@ async fn check_no_active_slots(cx: &mut StatementContext, database: &DatabaseDef
     Err(SqlError::new(sqlstate::OBJECT_IN_USE, message).with_detail(detail))
 }
 
-/// Drops all objects in a database, for the statement `what`. With `force`, ends the database's sessions on this node.
+/// Drops all objects in a database, for the statement `what`. With `force`, ends the database's sessions.
 pub(super) async fn drop_contents(
     cx: &mut StatementContext,
     what: &str,
@@ -255,30 +256,13 @@ pub(super) async fn drop_contents(
     if database.is_template || database.id == TEMPLATE_DATABASE.0 {
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot {verb} a template database")));
     }
-    check_no_sessions(cx, &database.name, force)?;
+    check_no_users(cx, &database.name, force).await?;
     // That database's definitions are not in this session's catalog.
     let view = cx.engine.client.snapshot().await.map_err(client_error)?;
     drop_all_changes(&view.catalog.of_database(database.id)).into_iter().try_for_each(|change| transaction.change(what, change))
 }
 
-/// Fails with 55006 if sessions on this node are connected to a database, or ends them with `force`. Sessions on other compute nodes notice
-/// at their next statement that the database is gone.
-fn check_no_sessions(cx: &StatementContext, name: &str, force: bool) -> Result<(), SqlError> {
-    let sessions = cx.engine.open_sessions.all();
-    let sessions: Vec<_> = sessions.iter().filter(|session| session.database == name && (force || !session.is_background)).collect();
-    if force {
-        sessions.iter().for_each(|session| session.end());
-        return Ok(());
-    }
-    let detail = match sessions.len() {
-        0 => return Ok(()),
-        1 => "There is 1 other session using the database.".to_string(),
-        count => format!("There are {count} other sessions using the database."),
-    };
-    Err(SqlError::new(sqlstate::OBJECT_IN_USE, format!("database \"{name}\" is being accessed by other users")).with_detail(detail))
-}
-
-pub(crate) fn alter_database(
+pub(crate) async fn alter_database(
     cx: &mut StatementContext,
     name: &Ident,
     action: &DatabaseAction,
@@ -297,7 +281,7 @@ pub(crate) fn alter_database(
             if was.id == transaction.catalog().database {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "current database cannot be renamed"));
             }
-            check_no_sessions(cx, &was.name, false)?;
+            check_no_users(cx, &was.name, false).await?;
             now.name = fold(to);
             if transaction.catalog().database_named(&now.name).is_some() {
                 return Err(SqlError::new(sqlstate::DUPLICATE_DATABASE, format!("database \"{}\" already exists", now.name)));

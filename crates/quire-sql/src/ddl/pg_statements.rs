@@ -64,7 +64,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::Clone(clone) => Box::pin(clone_table(cx, clone, transaction)).await,
         PgStatement::Undrop(name) => Box::pin(undrop_table(cx, name, transaction)).await,
         PgStatement::RenameSchema { name, to } => rename_schema(cx, name, to, transaction),
-        PgStatement::AlterDatabase { name, action } => alter_database(cx, name, action, transaction),
+        PgStatement::AlterDatabase { name, action } => Box::pin(alter_database(cx, name, action, transaction)).await,
         PgStatement::DropDatabase(drop) => Box::pin(drop_database(cx, drop, transaction)).await,
         PgStatement::CreateSequence(sequence) => create_sequence(cx, sequence, transaction),
         PgStatement::AlterSequence(sequence) => alter_sequence(cx, sequence, transaction),

@@ -58,7 +58,8 @@ pub(crate) async fn rewind_database(
         Some(database) => {
             // The commit fails, and the statement runs again, if a node reserves values that `now` does not show.
             for sequence in now.catalog.of_database(database.id).sequences.values() {
-                transaction.change(WHAT, CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to: sequence.position })?;
+                transaction
+                    .change(WHAT, CatalogChange::MoveSequence { id: sequence.id, from: sequence.position, to: sequence.position })?;
             }
             drop_contents(cx, WHAT, &database, false, transaction).await?;
             // The consumers have changes that the rewind takes back, and no stream can tell them so.

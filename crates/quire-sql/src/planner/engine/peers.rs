@@ -36,10 +36,10 @@ impl Drop for RelayedSession {
 }
 
 impl Engine {
-    /// Registers a session that this proxy relays, so that other nodes can terminate it.
-    pub fn relayed_session(&self, pid: i32) -> RelayedSession {
+    /// Registers a session that this proxy relays, so that other nodes can count and terminate it.
+    pub fn relayed_session(&self, pid: i32, database: &str) -> RelayedSession {
         let terminate = Shutdown::new();
-        self.open_sessions.relayed.lock().insert(pid, terminate.clone());
+        self.open_sessions.relayed.lock().insert(pid, (database.to_string(), terminate.clone()));
         RelayedSession { terminate, pid, all: self.open_sessions.clone() }
     }
 
