@@ -46,6 +46,17 @@ pub(crate) fn check(query: &Query, scale: f64, rows: &TextRows) -> Verdict {
     }
 }
 
+/// Whether this scale has reference answers.
+pub(crate) fn are_known(scale: f64) -> bool {
+    REFERENCES.iter().any(|(of, _)| *of == scale)
+}
+
+/// Returns the sentence that says why the answers at a scale are unchecked.
+pub(crate) fn why_unchecked(scale: f64) -> String {
+    let [first, second, last] = REFERENCES.each_ref().map(|(scale, _)| scale);
+    format!("Scale {scale} has no reference answers; the scales {first}, {second} and {last} have them.")
+}
+
 /// A parsed reference answer: its number of columns, and either all rows or, for a long answer, their count and hash.
 #[derive(Debug)]
 struct Reference {

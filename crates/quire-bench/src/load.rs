@@ -109,12 +109,12 @@ pub(crate) async fn load(args: LoadArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shortens the result of `SELECT version()` to a name: "PostgreSQL 15.3 on …" becomes "PostgreSQL 15.3".
+/// Shortens the result of `SELECT version()` to a name: "PostgreSQL 15.3 on …" becomes "PostgreSQL 15.3", and "PostgreSQL 15.0 (Quire 0.5.0)"
+/// becomes "Quire 0.5.0".
 pub(crate) fn short_name(version: &str) -> String {
-    match version.split_once(" on ") {
-        Some((name, _)) => name.split(" (").next().unwrap_or(name).to_owned(),
-        None => version.split(" (").next().unwrap_or(version).to_owned(),
-    }
+    let product = version.find("(Quire ").map_or(version, |at| &version[at + 1..]);
+    let before_platform = product.split_once(" on ").map_or(product, |(name, _)| name);
+    before_platform.split(['(', ')']).next().unwrap_or(before_platform).trim_end().to_owned()
 }
 
 fn source_shown(args: &LoadArgs) -> String {
@@ -378,6 +378,7 @@ mod tests {
     #[test]
     fn a_server_is_called_by_the_start_of_its_version() {
         assert_eq!(short_name("PostgreSQL 15.3 (Debian 15.3-1) on x86_64-pc-linux-gnu, compiled by gcc"), "PostgreSQL 15.3");
+        assert_eq!(short_name("PostgreSQL 18.0 (Quire 0.5.0)"), "Quire 0.5.0");
         assert_eq!(short_name("Quire 0.1.0"), "Quire 0.1.0");
     }
 

@@ -111,6 +111,11 @@ pub(crate) struct RunRecord {
 }
 
 impl RunRecord {
+    /// Counts the queries with this kind of answer.
+    pub(crate) fn count(&self, answer: AnswerRecord) -> usize {
+        self.queries.iter().filter(|query| query.answer == answer).count()
+    }
+
     /// Sums the pages and bytes transferred from storage in each query's first execution. Returns `None` if metrics were not read.
     pub(crate) fn first_moved(&self) -> Option<MovedRecord> {
         self.queries.iter().filter_map(|query| query.first_moved).reduce(MovedRecord::plus)

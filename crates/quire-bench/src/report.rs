@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 
+use crate::answers;
 use crate::progress::rate;
 use crate::record::{AnswerRecord, MovedRecord, QueryRecord, Record};
 
@@ -51,6 +52,9 @@ fn page(records: &[Record]) -> String {
     let _ = write!(html, "<h1>{}</h1>\n{}", escape(&title), summary(records));
     let runs: Vec<&Record> = records.iter().filter(|record| record.run.is_some()).collect();
     if !runs.is_empty() {
+        if !answers::are_known(records[0].scale) {
+            let _ = writeln!(html, "<p>{}</p>", answers::why_unchecked(records[0].scale));
+        }
         let _ = write!(html, "<h2>Queries: median, ms</h2>\n{}{}{}", legend(&runs), chart(&runs), query_table(&runs));
     }
     for record in records.iter().filter(|record| record.load.is_some()) {
@@ -71,7 +75,7 @@ fn distinct(values: impl Iterator<Item = String>) -> Vec<String> {
     kept
 }
 
-/// Renders the tiles at the top of the report: load time, query time and right answers of each server.
+/// Renders the tiles at the top of the report: load time, query time and answers of each server.
 fn summary(records: &[Record]) -> String {
     let mut html = String::from("<div class=tiles>\n");
     for record in records {
@@ -81,10 +85,13 @@ fn summary(records: &[Record]) -> String {
             let _ = writeln!(html, "<div><b>{:.1} s</b><span>{name}: load, {rate:.0} MB/s</span></div>", load.seconds);
         }
         if let Some(run) = &record.run {
-            let right = run.queries.iter().filter(|query| query.answer == AnswerRecord::Right).count();
             let (sum, mean, all) = (run.sum_ms / 1e3, run.geomean_ms, run.queries.len());
             let _ = writeln!(html, "<div><b>{sum:.2} s</b><span>{name}: sum of medians, geometric mean {mean:.1} ms</span></div>");
-            let _ = writeln!(html, "<div><b>{right} of {all}</b><span>{name}: answers right</span></div>");
+            let shown = if answers::are_known(record.scale) { AnswerRecord::Right } else { AnswerRecord::Unchecked };
+            let failed = run.count(AnswerRecord::Failed);
+            let failures = if failed > 0 { format!(", {failed} failed") } else { String::new() };
+            let count = run.count(shown);
+            let _ = writeln!(html, "<div><b>{count} of {all}</b><span>{name}: answers {}{failures}</span></div>", shown.word());
         }
     }
     html.push_str("</div>\n");
@@ -166,7 +173,11 @@ fn query_table(runs: &[&Record]) -> String {
                 }
                 continue;
             };
-            let class = if matches!(query.answer, AnswerRecord::Wrong | AnswerRecord::Failed) { "bad" } else { "good" };
+            let class = match query.answer {
+                AnswerRecord::Right => "good",
+                AnswerRecord::Unchecked => "unchecked",
+                AnswerRecord::Wrong | AnswerRecord::Failed => "bad",
+            };
             let _ = write!(
                 html,
                 "<td>{}</td><td>{}</td><td>{}</td><td class={class} title=\"{}\">{}</td>",

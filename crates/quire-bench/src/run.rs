@@ -104,10 +104,14 @@ pub(crate) async fn run(args: RunArgs) -> anyhow::Result<ExitCode> {
             quire_kit::say!("query {} {}: {problem}", query.query, query.answer.word());
         }
     }
-    let count = |answer| record.queries.iter().filter(|query| query.answer == answer).count();
-    let (right, wrong, failed) = (count(AnswerRecord::Right), count(AnswerRecord::Wrong), count(AnswerRecord::Failed));
+    let [right, wrong, failed, unchecked] =
+        [AnswerRecord::Right, AnswerRecord::Wrong, AnswerRecord::Failed, AnswerRecord::Unchecked].map(|answer| record.count(answer));
     let all = record.queries.len();
-    quire_kit::say!("{right} of {all} answers right, {wrong} wrong, {failed} failed, {} unchecked", count(AnswerRecord::Unchecked));
+    if answers::are_known(scale) {
+        quire_kit::say!("{right} of {all} answers right, {wrong} wrong, {failed} failed, {unchecked} unchecked");
+    } else {
+        quire_kit::say!("{unchecked} of {all} answers unchecked, {failed} failed. {}", answers::why_unchecked(scale));
+    }
 
     let name = args.name.clone().unwrap_or_else(|| short_name(&version));
     let record = Record { run: Some(record), ..Record::new(name, version, scale) };
