@@ -244,3 +244,37 @@ async fn no_node_hands_out_a_loaded_id_that_it_had_reserved() -> Result<()> {
     assert_eq!(lines(&other, "INSERT INTO t (n) VALUES (4) RETURNING id > 3").await?, ["t"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn no_control_character_of_a_file_reaches_the_terminal() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let file = "id,\"a\\\u{1b}[2J\u{9b}\u{7}b\"\n1,2\n".as_bytes();
+    let dry = load(&quire, &[("t.csv", file)], &["--dry-run"]).await?.ok()?;
+    // The printed statement still makes the file's columns.
+    client.batch_execute(&dry.out).await?;
+    let loaded = load(&quire, &[("t.csv", file)], &[]).await?.ok()?;
+    assert_eq!(lines(&client, "SELECT \"a\\\u{1b}[2J\u{9b}\u{7}b\" FROM t").await?, ["2"]);
+    let created = load(&quire, &[("\u{1b}[2Ju.csv", file)], &["--table", "u"]).await?.ok()?;
+
+    client.batch_execute("CREATE TABLE v (id int, address inet)").await?;
+    let bad_value = load(&quire, &[("v.csv", b"id,address\n1,\x1b[2J\n")], &["--header", "yes"]).await?;
+    refused(&bad_value, "\\u{1b}[2J")?;
+    let bad_name = load(&quire, &[("\u{1b}[2J.csv", b"id,n\n1,\"2\n")], &[]).await?;
+    refused(&bad_name, "\\u{1b}[2J.csv")?;
+    for ran in [dry, loaded, created, bad_value, bad_name] {
+        ensure!(!ran.out.chars().chain(ran.err.chars()).any(|c| c.is_control() && c != '\n'), "{ran:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_control_character_of_a_source_reaches_the_terminal() -> Result<()> {
+    let quire = Quire::dev().await?;
+    // The server's error repeats the name of the database.
+    let url = format!("postgres://quire@{}/%1B%5B2J", quire.address());
+    let ran = program::run(&["migrate", "--check", url.as_str(), url.as_str()]).await?;
+    refused(&ran, "\\u{1b}[2J")?;
+    ensure!(!ran.err.contains('\u{1b}'), "{ran:?}");
+    Ok(())
+}

@@ -50,8 +50,8 @@ mod text_file;
 mod value;
 mod vectors;
 mod workbook;
+mod workbook_parts;
 
-use std::io::{Write, stdout};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
@@ -64,10 +64,11 @@ use self::plan::Plan;
 use self::progress::Progress;
 use self::source::Source;
 use crate::connect::{Server, explained};
+use crate::output::{escaped_error, note, say};
 
 /// Runs `quire load`.
 pub async fn main_load(args: LoadArgs) -> Result<ExitCode> {
-    task::blocking(move || load(&args)).await?;
+    task::blocking(move || load(&args)).await.map_err(escaped_error)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -92,15 +93,15 @@ fn load(args: &LoadArgs) -> Result<()> {
     }
     progress.clear();
     for note in notes.iter().chain(&plan.notes) {
-        eprintln!("note: {note}");
+        note!("note: {note}");
     }
     if let Some(create) = &plan.create {
-        writeln!(stdout(), "{create};")?;
+        say!("{create};");
     }
     if let Some(client) = &client {
         let rows = copy::load(client, &plan, &progress)?;
         progress.clear();
-        writeln!(stdout(), "loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, plan.table)?;
+        say!("loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, plan.table);
     }
     Ok(())
 }

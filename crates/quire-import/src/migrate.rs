@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quire_kit::{Backoff, clock, note, say};
+use quire_kit::{Backoff, clock};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::catalog::Tables;
@@ -38,6 +38,7 @@ use self::session::{Redefined, Session, is_transient};
 use self::source::Source;
 use self::state::{Claim, Phase, State};
 use crate::connect::Server;
+use crate::output::{escaped_error, note, say};
 
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 /// The maximum delay between retries, so that a server that is down for hours gets a few attempts a minute.
@@ -98,6 +99,10 @@ impl std::fmt::Debug for SecretUrl {
 
 /// Runs `quire migrate`. Without `--check`, `--finish` or `--abort` it follows the source until it is stopped.
 pub async fn main_migrate(args: MigrateArgs) -> Result<ExitCode> {
+    migrate(args).await.map_err(escaped_error)
+}
+
+async fn migrate(args: MigrateArgs) -> Result<ExitCode> {
     let from = Server::parse(&args.from.0).context("FROM_URL")?;
     let to = Server::parse(&args.to.0).context("TO_URL")?;
     let stopped = if args.check || args.finish || args.abort { ExitCode::FAILURE } else { ExitCode::SUCCESS };

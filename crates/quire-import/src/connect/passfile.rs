@@ -4,9 +4,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use quire_kit::note;
 
 use super::Parameters;
+use crate::output::note;
 
 pub(super) fn password(parameters: &Parameters) -> Result<Option<String>> {
     let path = parameters.get("passfile").map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".pgpass")));

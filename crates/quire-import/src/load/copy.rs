@@ -21,6 +21,7 @@ use super::sequences;
 use super::text_file::TextFile;
 use super::value::Row;
 use crate::connect::explained;
+use crate::output::note;
 
 /// The size of one COPY message: large enough that the overhead per message is negligible, small enough that the server works while the
 /// file is read.
@@ -48,7 +49,7 @@ pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<
             }
             progress.clear();
             for note in notes {
-                eprintln!("note: {note}");
+                note!("note: {note}");
             }
             Ok(rows)
         }
@@ -263,7 +264,7 @@ impl Loader<'_> {
         self.progress.clear();
         match searched {
             Err(found) if found.is::<RejectedRow>() => return found,
-            Err(failure) => eprintln!("note: the search for the row failed: {failure:#}"),
+            Err(failure) => note!("note: the search for the row failed: {failure:#}"),
             Ok(()) => {}
         }
         let error = error.downcast().map_or_else(|other| other, explained);
@@ -287,7 +288,7 @@ impl Loader<'_> {
     /// rows chunk by chunk in a transaction that never commits, and fails with [`RejectedRow`] at the first rejected row.
     fn replay(&self, error: &DbError) -> Result<()> {
         self.progress.clear();
-        eprintln!("note: searching for the row behind this error: {}", described(error));
+        note!("note: searching for the row behind this error: {}", described(error));
         self.execute("ROLLBACK")?;
         self.begin("searching")?;
         self.execute("SET CONSTRAINTS ALL IMMEDIATE")?;

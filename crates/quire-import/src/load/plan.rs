@@ -16,7 +16,7 @@ use super::survey::survey;
 use super::text_file::TextFile;
 use super::value::{Cell, Row};
 use super::vectors::VectorFormat;
-use crate::connect::quoted;
+use crate::output::printable_identifier;
 
 pub(super) struct Plan<'a> {
     /// The target table's name, quoted for SQL.
@@ -170,7 +170,7 @@ fn check_escapes(inputs: &[Input]) -> Result<()> {
 }
 
 fn create_table(table: &str, targets: &[Target], key: &[usize]) -> String {
-    let mut lines: Vec<String> = targets.iter().map(|target| format!("{} {}", quoted(&target.name), target.sql_type)).collect();
+    let mut lines: Vec<String> = targets.iter().map(|target| format!("{} {}", printable_identifier(&target.name), target.sql_type)).collect();
     if !key.is_empty() {
         lines.push(format!("PRIMARY KEY ({})", column_list(targets, key)));
     }
@@ -178,5 +178,5 @@ fn create_table(table: &str, targets: &[Target], key: &[usize]) -> String {
 }
 
 fn column_list(targets: &[Target], indexes: &[usize]) -> String {
-    indexes.iter().map(|index| quoted(&targets[*index].name)).collect::<Vec<_>>().join(", ")
+    indexes.iter().map(|index| printable_identifier(&targets[*index].name)).collect::<Vec<_>>().join(", ")
 }

@@ -1,15 +1,16 @@
 //! Converts a sheet of an `.xlsx` workbook to CSV, cell by cell. Only the workbook's table of shared texts is held in memory.
 
 use std::fmt::Write as _;
-use std::io::{BufReader, Write};
+use std::io::Write;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use calamine::{DataRef, ExcelDateTime, Reader, SheetType, Xlsx, XlsxError};
 
 use super::archive::{RATIO_MAX, unpacked_bytes_max};
-use super::spool::{Extent, Seekable};
+use super::spool::Extent;
 use super::value::COLUMNS_MAX;
+use super::workbook_parts::{Guard, GuardedFile};
 
 /// The number of rows that a sheet can have.
 const ROWS_MAX: u32 = 1 << 20;
@@ -17,14 +18,21 @@ const ROWS_MAX: u32 = 1 << 20;
 const DAYS_END: f64 = 2_958_466.0;
 const DAY_MILLIS: f64 = 86_400_000.0;
 
-type Workbook = Xlsx<BufReader<Seekable>>;
+type Workbook = Xlsx<GuardedFile>;
 /// A cell's row and column, from zero.
 type Position = (u32, u32);
 
 /// Writes the named sheet, or the only one with data, as CSV. A row of the sheet is the line of the same number, unless a text above it
 /// has line breaks.
 pub(super) fn to_csv(bytes: &Extent, sheet: Option<&str>, out: &mut impl Write, notes: &mut Vec<String>) -> Result<()> {
-    let mut workbook = Workbook::new(bytes.seekable()).map_err(damaged)?;
+    let guard = Guard::new(bytes)?;
+    let converted = convert(bytes, &guard, sheet, out, notes);
+    guard.refusal().map_or(converted, Err)
+}
+
+fn convert(bytes: &Extent, guard: &Guard, sheet: Option<&str>, out: &mut impl Write, notes: &mut Vec<String>) -> Result<()> {
+    let mut workbook = Workbook::new(guard.file(bytes)).map_err(damaged)?;
+    guard.begin_sheets();
     let sheet = choose(&mut workbook, sheet)?;
     let columns = survey(&mut workbook, &sheet, notes).with_context(|| format!("sheet {sheet:?}"))?;
     write(&mut workbook, &sheet, columns, unpacked_bytes_max(bytes.end - bytes.start), out).with_context(|| format!("sheet {sheet:?}"))
@@ -194,6 +202,11 @@ mod tests {
     const TYPES: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 
     fn converted(cells: &str) -> Result<(String, Vec<String>)> {
+        converted_with(cells, ("xl/unread.xml", ""))
+    }
+
+    /// Converts a workbook that has one row of cells, and one more part.
+    fn converted_with(cells: &str, part: (&str, &str)) -> Result<(String, Vec<String>)> {
         let link =
             |kind: &str, to: &str| format!(r#"<Relationships><Relationship Id="a" Type="{TYPES}/{kind}" Target="{to}"/></Relationships>"#);
         let book = format!(r#"<workbook xmlns:r="{TYPES}"><sheets><sheet name="S" sheetId="1" r:id="a"/></sheets></workbook>"#);
@@ -203,6 +216,7 @@ mod tests {
             ("xl/_rels/workbook.xml.rels", link("worksheet", "worksheets/sheet1.xml").as_str()),
             ("xl/workbook.xml", book.as_str()),
             ("xl/worksheets/sheet1.xml", sheet.as_str()),
+            part,
         ]);
         let (mut csv, mut notes) = (Vec::<u8>::new(), vec![]);
         to_csv(&Spool::default().add_all(&bytes[..])?, None, &mut csv, &mut notes)?;
@@ -224,6 +238,20 @@ mod tests {
             |second: &str| format!("{:#}", converted(&format!(r#"<c r="A2"><v>1</v></c><c r="{second}"><v>1</v></c>"#)).unwrap_err());
         assert!(error("XFD2").contains("cell XFD2 makes it wider"));
         assert!(error("A1").contains("cell A1 is out of order"));
+    }
+
+    #[test]
+    fn a_part_that_would_take_too_much_memory_is_refused_unless_nothing_reads_it() {
+        const CELL: &str = r#"<c r="A1"><v>1</v></c>"#;
+        let long = format!(r#"<c r="A1" t="str"><v>{}</v></c>"#, "x".repeat(64 << 20));
+        let error = format!("{:#}", converted(&long).unwrap_err());
+        assert_eq!(error, r#"the workbook's part "xl/worksheets/sheet1.xml": a cell, a text or a tag is longer than 64 MiB"#);
+
+        let font = format!(r#"<fonts><font><name val="{}"/></font></fonts>"#, "x".repeat(100_000));
+        let styles = format!("<styleSheet>{font}<cellXfs>{}</cellXfs></styleSheet>", r#"<xf fontId="0"/>"#.repeat(10_000));
+        let error = format!("{:#}", converted_with(CELL, ("xl/styles.xml", &styles)).unwrap_err());
+        assert!(error.contains("styles or names would take more than 512 MiB"), "{error}");
+        assert_eq!(converted_with(CELL, ("xl/unread.xml", &styles)).unwrap().0, "1\n");
     }
 
     #[test]

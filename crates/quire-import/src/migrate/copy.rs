@@ -7,13 +7,14 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{SinkExt, TryStreamExt};
 use indicatif::HumanBytes;
-use quire_kit::{clock, note, say};
+use quire_kit::clock;
 
 use super::catalog::{self, RELATIONS, Table, sql_name};
 use super::session::{Redefined, Session, literal, refusal};
 use super::source::{Snapshot, Source};
 use super::state::{Progress, State};
 use crate::connect::explained;
+use crate::output::{note, say};
 
 /// The size at which a COPY into a table with triggers ends and another begins, because Quire holds the rows of such a COPY in memory.
 const TRIGGERED_COPY_BYTES_MAX: u64 = 32 << 20;

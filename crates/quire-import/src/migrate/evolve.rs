@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use quire_kit::{note, say};
 
 use super::alter::{Alterations, apply};
 use super::catalog::Tables;
@@ -14,6 +13,7 @@ use super::reconcile;
 use super::script::{self, summary};
 use super::session::{Session, literal};
 use super::state::{Phase, State};
+use crate::output::{note, say};
 
 const MATERIALIZED: &str = "CREATE MATERIALIZED VIEW ";
 

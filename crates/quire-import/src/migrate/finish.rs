@@ -1,7 +1,6 @@
 //! The end of a migration: the proof that both databases have the same rows, and the cleanup.
 
 use anyhow::{Result, ensure};
-use quire_kit::{note, say};
 
 use super::catalog::{ReplicatedChanges, Table};
 use super::compare::Checksum;
@@ -10,6 +9,7 @@ use super::session::{list, refusal};
 use super::source::{Snapshot, Source};
 use super::state::{Phase, Progress, State};
 use super::{MigrateArgs, copy, schema, script};
+use crate::output::{note, say};
 
 /// Catches the target up to a snapshot of the source and compares all tables. Then checks with a second snapshot that the source was not
 /// written meanwhile.

@@ -10,7 +10,6 @@ use anyhow::{Context, Result, bail, ensure};
 use indicatif::HumanBytes;
 use pg_walstream::LogicalReplicationMessage as Message;
 use quire_kit::clock::{self, Instant};
-use quire_kit::say;
 use tokio::sync::watch;
 
 use super::apply::{Change, Writer};
@@ -19,6 +18,7 @@ use super::session::{Redefined, Retry, is_transient};
 use super::source::{Source, publications};
 use super::state::{Progress, State};
 use super::{catalog, reconcile};
+use crate::output::say;
 
 /// The time window in which source transactions are grouped into one commit on the target, since a commit costs a few statements per table.
 const GATHER: Duration = Duration::from_millis(100);

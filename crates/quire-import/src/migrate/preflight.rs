@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use quire_kit::say;
 
 use super::catalog::{RELATIONS, ReplicatedChanges, Table};
 use super::definition::{created, mentions};
@@ -11,6 +10,7 @@ use super::replication::Replication;
 use super::script::summary;
 use super::session::{Session, list};
 use super::source::Source;
+use crate::output::say;
 
 /// A list of SQL conditions to evaluate on the source, each with the message to report if it is true.
 type Checks = [(&'static str, &'static str)];

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use quire_kit::{note, say};
 
 use super::catalog::{self, Column, ReplicatedChanges, Table, Tables};
 use super::evolve::Evolution;
@@ -16,6 +15,7 @@ use super::session::{Redefined, Session, is_transient};
 use super::source::{Source, publication_of, publications};
 use super::state::{Progress, State};
 use super::{MigrateArgs, history, schema};
+use crate::output::{note, say};
 
 /// Applies `--exclude` and `--recopy` to the migration's stored state.
 pub(super) async fn choose(state: &mut State, tables: &Tables, args: &MigrateArgs) -> Result<()> {

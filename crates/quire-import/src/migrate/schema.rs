@@ -5,7 +5,6 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use quire_kit::{note, say};
 use tokio::process::Command;
 
 use super::catalog::{self, Table};
@@ -17,6 +16,7 @@ use super::source::Source;
 use super::state::{self, Progress, State};
 use super::{MigrateArgs, definition};
 use crate::connect::quoted;
+use crate::output::{note, say};
 
 /// A query for the roles that the database references, and their members. `pg_shdepend` omits the bootstrap superuser, whose oid is 10.
 /// In Quire it is empty, so all roles of a Quire source are taken.

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use quire_kit::{clock, note};
+use quire_kit::clock;
 use tokio_postgres::error::SqlState;
 
 use super::catalog::{ReplicatedChanges, Table};
 use super::replication::{Position, Replication, malformed};
 use super::session::{Retry, Session, literal};
 use crate::connect::{Server, ServerError};
+use crate::output::note;
 
 /// The oldest supported PostgreSQL version: the first whose catalog has `attgenerated`.
 const VERSION_MIN: i32 = 12;

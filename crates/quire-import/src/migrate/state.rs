@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use quire_kit::{clock, note, random};
+use quire_kit::{clock, random};
 
 use super::catalog::Table;
 use super::replication::Position;
 use super::session::{Retry, Session};
+use crate::output::note;
 
 const SCHEMA: &str = "
     CREATE SCHEMA quire_migrate;
