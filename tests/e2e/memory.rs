@@ -312,6 +312,29 @@ async fn the_copies_of_a_long_constant_count() -> Result<()> {
     quire.stop().await
 }
 
+/// Each statement makes over 100 MB of a few kilobytes.
+#[tokio::test]
+async fn casts_that_enlarge_their_values_count() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let client = quire.connect().await?;
+    let tables = "CREATE EXTENSION vector; CREATE TABLE dense (v vector);
+        CREATE TABLE sparse AS SELECT g, format('{%s:1}/16000', g)::sparsevec AS s FROM generate_series(1, 9000) g";
+    client.batch_execute(tables).await?;
+    for statement in [
+        "SELECT sum(vector_dims(s::vector)) FROM sparse",
+        "SELECT sum(vector_dims(s::halfvec(16000))) FROM sparse",
+        "SELECT sum(vector_dims(sparsevec_to_vector(s, -1, true))) FROM sparse",
+        "SELECT cardinality(array_agg(s)::vector[]) FROM sparse",
+        "INSERT INTO dense SELECT s FROM sparse",
+        "SELECT sum(length(g::bit(50000))) FROM sparse",
+    ] {
+        runs_out_of_memory(&client, statement).await?;
+    }
+    assert_eq!(lines(&client, "SELECT sum(vector_dims(s::vector)) FROM sparse WHERE g <= 100").await?, ["1600000"]);
+    assert_eq!(lines(&client, "SELECT count(s::sparsevec(16000)) FROM sparse").await?, ["9000"]);
+    quire.stop().await
+}
+
 /// Two calls with DISTINCT over different arguments need a set of values for each group.
 #[tokio::test]
 async fn distinct_arrays_of_a_group_count_only_their_own_bytes() -> Result<()> {

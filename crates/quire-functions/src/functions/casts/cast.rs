@@ -9,8 +9,10 @@ use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunct
 use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::TimeContext;
 
+use super::growth::result_bytes;
 use crate::functions::base::call_name::call_name;
 use crate::functions::base::native::{sql_error, until_cancelled};
+use crate::functions::base::result_limits::CallMemory;
 use crate::functions::base::session::time_context_of;
 
 /// Name of the kernel for explicit casts, which truncates a string that is too long.
@@ -67,7 +69,11 @@ impl ScalarUDFImpl for Conversion {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let [value, ColumnarValue::Scalar(name)] = args.args.as_slice() else { return internal_err!("a cast's type is a constant") };
         let (from, to, time_context) = (&args.arg_fields[0], target_of(Some(name))?, time_context_of(&args.config_options));
+        let room = CallMemory::of(&args.config_options);
         let convert = |array: ArrayRef| {
+            if let Some(given) = SqlType::of_field(from) {
+                room.take(result_bytes(&array, given, to)).map_err(sql_error)?;
+            }
             until_cancelled(|| match self.name {
                 CAST => quire_values::cast_to(&array, from, to, &time_context).map_err(sql_error),
                 _ => quire_values::coerce(array, from, &ColumnDef::new(ColumnId(0), "", to), "", &time_context).map_err(sql_error),

@@ -3,6 +3,7 @@
 use datafusion::logical_expr::ScalarUDF;
 
 pub(crate) mod cast;
+mod growth;
 pub(crate) mod kindred;
 pub(crate) mod representations;
 pub(crate) mod term;
