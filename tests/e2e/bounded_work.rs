@@ -166,6 +166,29 @@ async fn a_cancel_ends_the_work_of_one_long_call() -> Result<()> {
     quire.stop().await
 }
 
+/// Trying all pairs of these elements would take many minutes.
+#[tokio::test]
+async fn xpath_tests_and_compares_node_sets_in_one_pass() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let document = "CREATE TABLE doc AS SELECT ('<r>' || string_agg(format('<i a=\"1\">%s</i><j>-%1$s</j>', g), '') || '</r>')::xml AS body
+        FROM generate_series(1, 30000) g; SET statement_timeout = '60s'";
+    client.batch_execute(document).await?;
+    for (path, expected) in [
+        ("count(/r/i[following-sibling::i])", "29999"),
+        ("count(/r/i[not(preceding::j[. < 0]/text())])", "1"),
+        ("count(/r/i[following::i/@a and (following::j | preceding-sibling::j)])", "29999"),
+        ("count(/r/i/following-sibling::i[@a = 1][1])", "29999"),
+        ("//i = //j or //i <= //j or //j > //i or //@a != //@a", "false"),
+    ] {
+        let found = bounded(&mut quire, path, lines(&client, &format!("SELECT (xpath('{path}', body))[1] FROM doc"))).await?;
+        ensure!(found == [expected], "{path}: {found:?}");
+    }
+    let exists = "SELECT xpath_exists('//i/following::j', body) FROM doc";
+    ensure!(bounded(&mut quire, exists, lines(&client, exists)).await? == ["t"]);
+    quire.stop().await
+}
+
 /// The time until the node uses less than a tenth of a processor.
 async fn busy_time(quire: &mut Quire) -> Result<Duration> {
     let began = Instant::now();

@@ -1,8 +1,11 @@
 //! Evaluates the paths and operators of an XPath expression over a document.
 
+use std::collections::HashSet;
+
 use quire_error::SqlError;
 use quire_kit::cancel::{checkpoint, with_checkpoints};
 
+use super::comparison::compare;
 use super::library;
 use super::syntax::{Axis, Expr, Operator, Step, Test, failed};
 use super::tree::{NodeKind, ROOT, Tree, XML_NAMESPACE};
@@ -24,6 +27,22 @@ pub(super) struct Evaluator<'a> {
     pub(super) room: &'a CallMemory<'a>,
 }
 
+/// The nodes that a step selects from one node, which are found one at a time.
+struct Selection<'s> {
+    candidates: Box<dyn Iterator<Item = usize> + 's>,
+    predicates: &'s [Expr<'s>],
+    /// How many candidates have reached each predicate.
+    positions: Vec<usize>,
+    /// Whether a predicate such as `[1]` rejects all further candidates.
+    is_done: bool,
+}
+
+impl<'s> Selection<'s> {
+    fn new(candidates: Box<dyn Iterator<Item = usize> + 's>, predicates: &'s [Expr<'s>]) -> Selection<'s> {
+        Selection { candidates, predicates, positions: vec![0; predicates.len()], is_done: false }
+    }
+}
+
 impl Evaluator<'_> {
     pub(super) fn value(&self, expr: &Expr<'_>, focus: Focus) -> Result<Value, SqlError> {
         checkpoint();
@@ -33,6 +52,9 @@ impl Evaluator<'_> {
             Expr::Variable(name) => return Err(failed(&format!("Undefined variable: {name}"))),
             Expr::Root => Value::Nodes(vec![ROOT]),
             Expr::Here => Value::Nodes(vec![focus.node]),
+            Expr::Call(name @ ("boolean" | "not"), arguments) if arguments.len() == 1 => {
+                Value::Bool(self.truth(&arguments[0], focus)? == (*name == "boolean"))
+            }
             Expr::Call(name, arguments) => {
                 let (mut values, mut bytes) = (vec![], 0);
                 for argument in arguments {
@@ -48,7 +70,8 @@ impl Evaluator<'_> {
                 library::Context { tree: self.tree, node: focus.node, place: focus.place, room: self.room }.call(name, &values)?
             }
             Expr::Chain(first, others) => {
-                let mut value = self.value(first, focus)?;
+                let is_logical = matches!(others[0].0, Operator::Or | Operator::And);
+                let mut value = if is_logical { Value::Bool(self.truth(first, focus)?) } else { self.value(first, focus)? };
                 for (operator, operand) in others {
                     value = self.apply(&value, *operator, operand, focus)?;
                 }
@@ -71,6 +94,43 @@ impl Evaluator<'_> {
         })
     }
 
+    /// Converts an expression's value to a boolean. A path is followed only to its first node.
+    pub(super) fn truth(&self, expr: &Expr<'_>, focus: Focus) -> Result<bool, SqlError> {
+        match expr {
+            Expr::Path(start, predicates, steps) => self.leads_anywhere(self.filtered(self.nodes(start, focus)?, predicates)?, steps),
+            Expr::Union(paths) if paths.iter().all(Expr::is_node_set) => {
+                let mut is_found = false;
+                // A later path may have an error.
+                for path in paths {
+                    is_found |= self.truth(path, focus)?;
+                }
+                Ok(is_found)
+            }
+            _ => Ok(self.value(expr, focus)?.truth()),
+        }
+    }
+
+    /// Whether the steps lead from one of these nodes to any node. The search is depth first, and takes each step once from each node.
+    fn leads_anywhere(&self, from: Vec<usize>, steps: &[Step<'_>]) -> Result<bool, SqlError> {
+        let namespaces = steps.iter().map(|step| self.namespace(step)).collect::<Result<Vec<_>, _>>()?;
+        let mut way = vec![Selection::new(Box::new(from.into_iter()), &[])];
+        let mut tried: HashSet<(usize, usize)> = HashSet::new();
+        while let Some(selection) = way.last_mut() {
+            let Some(node) = self.next(selection)? else {
+                way.pop();
+                continue;
+            };
+            let taken = way.len() - 1;
+            let Some(step) = steps.get(taken) else { return Ok(true) };
+            // Only from the second step on can two ways meet.
+            if taken == 0 || tried.insert((taken, node)) {
+                self.room.fits(tried.capacity() * size_of::<(usize, usize)>())?;
+                way.push(self.select(node, step, namespaces[taken])?);
+            }
+        }
+        Ok(false)
+    }
+
     fn nodes(&self, expr: &Expr<'_>, focus: Focus) -> Result<Vec<usize>, SqlError> {
         match self.value(expr, focus)? {
             Value::Nodes(nodes) => Ok(nodes),
@@ -87,37 +147,59 @@ impl Evaluator<'_> {
     }
 
     fn step(&self, from: &[usize], step: &Step<'_>) -> Result<Vec<usize>, SqlError> {
-        let namespace = match step.test {
-            Test::Name("xml", _) => XML_NAMESPACE,
-            Test::Name(prefix, _) if !prefix.is_empty() => match self.namespaces.iter().rfind(|(known, _)| known == prefix) {
-                Some((_, uri)) => uri.as_str(),
-                None => return Err(failed(&format!("Undefined namespace prefix: {prefix}"))),
-            },
-            _ => "",
-        };
-        let named = if step.axis == Axis::Attribute { NodeKind::Attribute } else { NodeKind::Element };
-        let passes = |at: &usize| {
-            let node = &self.tree.nodes[*at];
-            match step.test {
-                Test::Node => true,
-                Test::Text => node.is_text(),
-                Test::Comment => node.kind == NodeKind::Comment,
-                Test::Instruction(target) => node.kind == NodeKind::Instruction && target.is_none_or(|target| target == node.local),
-                Test::Name("", "*") => node.kind == named,
-                Test::Name(_, local) => {
-                    node.kind == named && (local == "*" || local == node.local) && self.tree.namespace(*at) == namespace
-                }
-            }
-        };
-        // A step such as `following::a[1]` need not look beyond that node.
-        let wanted = if let Some(Expr::Number(position)) = step.predicates.first() { *position as usize } else { usize::MAX };
+        let namespace = self.namespace(step)?;
         let mut all = vec![];
         for at in from {
-            checkpoint();
-            let found = with_checkpoints(along(self.tree, step.axis, *at)).filter(passes).take(wanted).collect();
-            self.gather(&mut all, self.filtered(found, &step.predicates)?);
+            self.gather(&mut all, self.rest(self.select(*at, step, namespace)?)?);
         }
         Ok(ordered(all))
+    }
+
+    /// Returns the namespace URI that a step's test asks for.
+    fn namespace(&self, step: &Step<'_>) -> Result<&str, SqlError> {
+        match step.test {
+            Test::Name("xml", _) => Ok(XML_NAMESPACE),
+            Test::Name(prefix, _) if !prefix.is_empty() => match self.namespaces.iter().rfind(|(known, _)| known == prefix) {
+                Some((_, uri)) => Ok(uri.as_str()),
+                None => Err(failed(&format!("Undefined namespace prefix: {prefix}"))),
+            },
+            _ => Ok(""),
+        }
+    }
+
+    /// Begins a step from one node. Only a predicate that calls `last()` needs all of its candidates at once.
+    fn select<'s>(&'s self, from: usize, step: &'s Step<'s>, namespace: &'s str) -> Result<Selection<'s>, SqlError> {
+        checkpoint();
+        let tree = self.tree;
+        let candidates = with_checkpoints(along(tree, step.axis, from)).filter(move |at| passes(tree, *at, step, namespace));
+        let (early, late) = step.predicates.split_at(step.predicates.iter().take_while(|predicate| !predicate.needs_size()).count());
+        let selection = Selection::new(Box::new(candidates), early);
+        if late.is_empty() {
+            return Ok(selection);
+        }
+        Ok(Selection::new(Box::new(self.filtered(self.rest(selection)?, late)?.into_iter()), &[]))
+    }
+
+    /// Returns the next candidate that satisfies all predicates.
+    fn next(&self, selection: &mut Selection<'_>) -> Result<Option<usize>, SqlError> {
+        'candidates: while !selection.is_done
+            && let Some(node) = selection.candidates.next()
+        {
+            for (predicate, position) in selection.predicates.iter().zip(&mut selection.positions) {
+                *position += 1;
+                selection.is_done |= matches!(predicate, Expr::Number(wanted) if *position as f64 >= *wanted);
+                // These predicates do not ask for the size.
+                if !self.holds(predicate, node, (*position, 0))? {
+                    continue 'candidates;
+                }
+            }
+            return Ok(Some(node));
+        }
+        Ok(None)
+    }
+
+    fn rest(&self, mut selection: Selection<'_>) -> Result<Vec<usize>, SqlError> {
+        std::iter::from_fn(|| self.next(&mut selection).transpose()).collect()
     }
 
     /// Keeps the nodes that satisfy each predicate in turn. Positions count in the given order.
@@ -125,53 +207,51 @@ impl Evaluator<'_> {
         for predicate in predicates {
             let mut kept = vec![];
             for (node, position) in nodes.iter().copied().zip(1usize..) {
-                let is_kept = match self.value(predicate, Focus { node, place: Some((position, nodes.len())) })? {
-                    Value::Number(number) => number == position as f64,
-                    other => other.truth(),
-                };
-                kept.extend(is_kept.then_some(node));
+                kept.extend(self.holds(predicate, node, (position, nodes.len()))?.then_some(node));
             }
             nodes = kept;
         }
         Ok(nodes)
     }
 
+    /// Whether a node satisfies a predicate. `place` is the node's position and the number of nodes.
+    fn holds(&self, predicate: &Expr<'_>, node: usize, place: (usize, usize)) -> Result<bool, SqlError> {
+        let focus = Focus { node, place: Some(place) };
+        if predicate.is_node_set() {
+            return self.truth(predicate, focus);
+        }
+        Ok(match self.value(predicate, focus)? {
+            Value::Number(number) => number == place.0 as f64,
+            other => other.truth(),
+        })
+    }
+
     fn apply(&self, left: &Value, operator: Operator, right: &Expr<'_>, focus: Focus) -> Result<Value, SqlError> {
         let compute: fn(f64, f64) -> f64 = match operator {
-            Operator::Or => return Ok(Value::Bool(left.truth() || self.value(right, focus)?.truth())),
-            Operator::And => return Ok(Value::Bool(left.truth() && self.value(right, focus)?.truth())),
+            Operator::Or => return Ok(Value::Bool(left.truth() || self.truth(right, focus)?)),
+            Operator::And => return Ok(Value::Bool(left.truth() && self.truth(right, focus)?)),
             Operator::Add => |a, b| a + b,
             Operator::Subtract => |a, b| a - b,
             Operator::Multiply => |a, b| a * b,
             Operator::Divide => |a, b| a / b,
             Operator::Modulo => |a, b| a % b,
-            _ => return Ok(Value::Bool(self.compare(left, operator, &self.value(right, focus)?))),
+            _ => return Ok(Value::Bool(compare(self.tree, left, operator, &self.value(right, focus)?))),
         };
         Ok(Value::Number(compute(left.number(self.tree), self.value(right, focus)?.number(self.tree))))
     }
+}
 
-    /// Compares two values. A node set satisfies a comparison if the text of one of its nodes does.
-    fn compare(&self, left: &Value, operator: Operator, right: &Value) -> bool {
-        let tree = self.tree;
-        let text = |at: &usize| Value::Text(tree.text(*at).into_owned());
-        let is_equal = || match (left, right) {
-            (Value::Bool(_), _) | (_, Value::Bool(_)) => left.truth() == right.truth(),
-            (Value::Text(left), Value::Text(right)) => left == right,
-            _ => left.number(tree) == right.number(tree),
-        };
-        match (left, right) {
-            (Value::Nodes(_), Value::Bool(_)) => self.compare(&Value::Bool(left.truth()), operator, right),
-            (Value::Bool(_), Value::Nodes(_)) => self.compare(left, operator, &Value::Bool(right.truth())),
-            (Value::Nodes(nodes), _) => nodes.iter().any(|at| self.compare(&text(at), operator, right)),
-            (_, Value::Nodes(nodes)) => nodes.iter().any(|at| self.compare(left, operator, &text(at))),
-            _ => match operator {
-                Operator::Less => left.number(tree) < right.number(tree),
-                Operator::AtMost => left.number(tree) <= right.number(tree),
-                Operator::Greater => left.number(tree) > right.number(tree),
-                Operator::AtLeast => left.number(tree) >= right.number(tree),
-                _ => is_equal() == (operator == Operator::Equal),
-            },
-        }
+/// Whether a node passes a step's test. `namespace` is the URI of the test's prefix.
+fn passes(tree: &Tree<'_>, at: usize, step: &Step<'_>, namespace: &str) -> bool {
+    let node = &tree.nodes[at];
+    let named = if step.axis == Axis::Attribute { NodeKind::Attribute } else { NodeKind::Element };
+    match step.test {
+        Test::Node => true,
+        Test::Text => node.is_text(),
+        Test::Comment => node.kind == NodeKind::Comment,
+        Test::Instruction(target) => node.kind == NodeKind::Instruction && target.is_none_or(|target| target == node.local),
+        Test::Name("", "*") => node.kind == named,
+        Test::Name(_, local) => node.kind == named && (local == "*" || local == node.local) && tree.namespace(at) == namespace,
     }
 }
 

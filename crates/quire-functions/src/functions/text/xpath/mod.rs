@@ -1,8 +1,9 @@
 //! The functions that query an `xml` document with XPath 1.0: `xpath`, `xpath_exists` and `xmlexists`.
 //!
-//! `tree` reads the document and `syntax` the expression. `evaluate` and `library` compute a `value`, whose nodes `markup` writes as XML.
-//! No file is read and no entity is expanded.
+//! `tree` reads the document and `syntax` the expression. `evaluate`, `comparison` and `library` compute a `value`, whose nodes `markup` writes
+//! as XML. No file is read and no entity is expanded.
 
+mod comparison;
 mod evaluate;
 mod library;
 mod markup;
@@ -29,6 +30,11 @@ use crate::functions::base::result_limits::{CallMemory, TextBuffer, requested};
 
 const PLAIN: &[Kind] = &[Kind::Text, Kind::Of(SqlType::Xml)];
 const WITH_NAMESPACES: &[Kind] = &[Kind::Text, Kind::Of(SqlType::Xml), Kind::Array];
+/// The context in which an expression begins.
+const DOCUMENT: Focus = Focus { node: ROOT, place: None };
+
+/// What a function computes of an expression.
+type Evaluation = fn(&Evaluator<'_>, &Expr<'_>) -> Result<Value, SqlError>;
 
 pub(super) fn udfs() -> Vec<ScalarUDF> {
     let (list, truth) = (ResultType::By(|_| Ok(SqlType::Xml.array().field("", true))), ResultType::Is(Kind::Bool));
@@ -42,7 +48,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
 fn xpath(call: &Call) -> Result<ArrayRef> {
     let mut queries = Queries::of(call)?;
     let lists = call.text_lists(call.strict(|row| {
-        let Some((tree, value)) = queries.run(row)? else { return Ok(None) };
+        let Some((tree, value)) = queries.run(row, |evaluator, expr| evaluator.value(expr, DOCUMENT))? else { return Ok(None) };
         elements(&tree, &value, call.room)
     }))?;
     Ok(arrow::compute::cast(&lists, call.returns.data_type())?)
@@ -51,7 +57,11 @@ fn xpath(call: &Call) -> Result<ArrayRef> {
 /// Tests whether the result has an element. A result that is not a node set always has one, even if it is `false()`.
 fn exists(call: &Call) -> Result<ArrayRef> {
     let mut queries = Queries::of(call)?;
-    bools(call.strict(|row| Ok(queries.run(row)?.map(|(_, value)| !matches!(value, Value::Nodes(nodes) if nodes.is_empty())))))
+    let has_element: Evaluation = |evaluator, expr| {
+        let is_found = if expr.is_node_set() { evaluator.truth(expr, DOCUMENT) } else { evaluator.value(expr, DOCUMENT).map(|_| true) };
+        is_found.map(Value::Bool)
+    };
+    bools(call.strict(|row| Ok(queries.run(row, has_element)?.map(|(_, value)| value.truth()))))
 }
 
 /// The arguments of a call, and the expression that was parsed last, which the next row usually has too.
@@ -71,7 +81,7 @@ impl<'c> Queries<'c> {
     }
 
     /// Evaluates the expression of a row whose expression and document are not NULL.
-    fn run(&mut self, row: usize) -> Row<(Tree<'c>, Value)> {
+    fn run(&mut self, row: usize, evaluate: Evaluation) -> Row<(Tree<'c>, Value)> {
         // An untyped NULL shows as one only after its cast to an array.
         if self.namespaces.as_ref().is_some_and(|arrays| arrays.lists.is_null(row)) {
             return Ok(None);
@@ -88,7 +98,7 @@ impl<'c> Queries<'c> {
             _ => syntax::parse(text)?,
         };
         let evaluator = Evaluator { tree: &tree, namespaces: &namespaces, room: call.room };
-        let value = evaluator.value(&expr, Focus { node: ROOT, place: None })?;
+        let value = evaluate(&evaluator, &expr)?;
         self.parsed = Some((text, expr));
         Ok(Some((tree, value)))
     }

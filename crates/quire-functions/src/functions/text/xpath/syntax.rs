@@ -28,6 +28,24 @@ pub(super) enum Expr<'e> {
     Path(Box<Expr<'e>>, Vec<Expr<'e>>, Vec<Step<'e>>),
 }
 
+impl Expr<'_> {
+    /// Whether the expression's form shows that its value is a node set.
+    pub(super) fn is_node_set(&self) -> bool {
+        matches!(self, Expr::Root | Expr::Here | Expr::Union(_) | Expr::Path(..))
+    }
+
+    /// Whether the expression calls `last()` for its own context. A predicate within the expression has another context.
+    pub(super) fn needs_size(&self) -> bool {
+        match self {
+            Expr::Call(name, arguments) => *name == "last" || arguments.iter().any(Expr::needs_size),
+            Expr::Chain(first, others) => first.needs_size() || others.iter().any(|(_, operand)| operand.needs_size()),
+            Expr::Union(paths) => paths.iter().any(Expr::needs_size),
+            Expr::Path(start, ..) => start.needs_size(),
+            Expr::Number(_) | Expr::Literal(_) | Expr::Variable(_) | Expr::Root | Expr::Here => false,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operator {
     Or,
