@@ -1,8 +1,9 @@
 //! What is published as Iceberg, and who gets it from the catalog. `make lake` reads the rows with other engines.
 
+use std::collections::HashMap;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, Quire, connect_with, http, lines, program, sqlstate, until_lines};
 use serde_json::{Value, json};
 use tokio_postgres::Client;
@@ -83,6 +84,7 @@ async fn the_live_values_of_a_plain_numeric_choose_its_type() -> Result<()> {
     let table = "CREATE TABLE t AS SELECT g AS id, CASE g WHEN 7 THEN 'NaN' ELSE g * 1.5 END AS total FROM generate_series(1, 17000) g";
     each(&client, &[table, PUBLISH]).await?;
     let mut types = vec![];
+    let mut fields = Fields::default();
     for (change, expected) in [
         ("SELECT", "string"),
         ("DELETE FROM t WHERE id = 7", "decimal(38, 1)"),
@@ -91,8 +93,8 @@ async fn the_live_values_of_a_plain_numeric_choose_its_type() -> Result<()> {
     ] {
         client.batch_execute(change).await?;
         until_lines(&client, "SELECT state, lsn >= (SELECT max(lsn) FROM quire_history) FROM quire_iceberg", &["published|t"]).await?;
-        let location = lines(&client, "SELECT metadata_location FROM quire_iceberg").await?.concat();
-        let metadata: Value = serde_json::from_str(&std::fs::read_to_string(location.trim_start_matches("file://"))?)?;
+        let metadata = metadata_file(&client).await?;
+        fields.add(&metadata)?;
         let (schemas, snapshots) =
             (metadata["schemas"].as_array().context("schemas")?, metadata["snapshots"].as_array().context("snapshots")?);
         let schema_of = |snapshot: &Value| schemas.iter().find(|schema| schema["schema-id"] == snapshot["schema-id"]);
@@ -103,6 +105,75 @@ async fn the_live_values_of_a_plain_numeric_choose_its_type() -> Result<()> {
         let says_why = lines(&client, "SELECT count(*) FROM quire_iceberg WHERE left_out ~ 'decimal type of column \"total\"'").await?;
         assert_eq!(says_why, [if expected == "string" { "1" } else { "0" }]);
     }
+    Ok(())
+}
+
+/// The type of each field id in the metadata of a table that a test has seen.
+#[derive(Default)]
+struct Fields(HashMap<u64, Value>);
+
+impl Fields {
+    /// Fails if a field id has another type than before.
+    fn add(&mut self, metadata: &Value) -> Result<()> {
+        for schema in metadata["schemas"].as_array().context("schemas")? {
+            for field in schema["fields"].as_array().context("fields")? {
+                let known = self.0.entry(field["id"].as_u64().context("an id")?).or_insert_with(|| field["type"].clone());
+                ensure!(*known == field["type"], "{field} had the type {known}");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads the metadata file of the only table.
+async fn metadata_file(client: &Client) -> Result<Value> {
+    let location = lines(client, "SELECT metadata_location FROM quire_iceberg").await?.concat();
+    Ok(serde_json::from_str(&std::fs::read_to_string(location.trim_start_matches("file://"))?)?)
+}
+
+#[tokio::test]
+async fn a_new_type_gets_a_new_field_id_also_from_the_next_leader() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let mut client = quire.connect().await?;
+    each(&client, &["CREATE TABLE t AS SELECT 1 AS a, 1.5::numeric(5,1) AS b, 1 AS c, 1.5 AS d, 1 AS kept", PUBLISH]).await?;
+    let mut fields = Fields::default();
+    for (change, is_new_leader) in [
+        ("SELECT", false),
+        ("ALTER TABLE t ALTER a TYPE text, ALTER b TYPE numeric(9,3), ALTER d TYPE numeric[] USING ARRAY[d]", false),
+        ("ALTER TABLE t ALTER a TYPE float8 USING a::float8, ALTER c TYPE int[] USING ARRAY[c]", true),
+    ] {
+        if is_new_leader {
+            // The next leader must see only the new types.
+            client.batch_execute("ALTER DATABASE quire RESET quire.iceberg").await?;
+            quire.stop().await?;
+            quire.restart().await?;
+            client = quire.connect().await?;
+        }
+        each(&client, &[change, PUBLISH]).await?;
+        published(&client).await?;
+        fields.add(&metadata_file(&client).await?)?;
+    }
+    assert_eq!(fields.0.len(), 10, "five columns and five changes: {:?}", fields.0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_catalog_serves_the_file_at_its_metadata_location() -> Result<()> {
+    let quire = Quire::builder().flag("--seal-age", "1h").start().await?;
+    let client = quire.connect().await?;
+    each(&client, &["CREATE TABLE idle AS SELECT 1 AS n; CREATE TABLE busy (n int)", PUBLISH]).await?;
+    let mut locations = vec![];
+    for _ in 0..2 {
+        client.batch_execute("INSERT INTO busy VALUES (1)").await?;
+        published(&client).await?;
+        let (_, table) = ask(&quire, "GET", "namespaces/public/tables/idle", "", "").await?;
+        let file: Value = serde_json::from_str(&std::fs::read_to_string(path_of(&table["metadata-location"])?)?)?;
+        assert_eq!(table["metadata"], file);
+        assert_eq!(lines(&client, "SELECT DISTINCT lsn FROM quire_iceberg").await?, [file["current-snapshot-id"].to_string()]);
+        assert_eq!(ask(&quire, "GET", "namespaces/public/tables/idle", "", "").await?.1, table, "a second request writes no file");
+        locations.push(table["metadata-location"].clone());
+    }
+    assert_ne!(locations[0], locations[1]);
     Ok(())
 }
 

@@ -1,8 +1,9 @@
 //! Builds Iceberg format 2 files for a table whose data files are Quire's segments. No IO and no clock.
 //!
 //! `columns` decides which columns can be published and as which type, `numerics` which decimal type holds a column's values, and `values`
-//! which rows a reader would misread. `vectors` converts vectors. `data_files` describes segments, and writes what segments lack: unsealed
-//! rows, converted copies and position deletes. `manifests` lists those files, and `metadata` builds the file from which a reader starts.
+//! which rows a reader would misread. `field_ids` gives each type of a column its field id. `vectors` converts vectors. `data_files`
+//! describes segments, and writes what segments lack: unsealed rows, converted copies and position deletes. `manifests` lists those files,
+//! and `metadata` builds the file from which a reader starts.
 #![forbid(unsafe_code)]
 
 mod columns;
@@ -10,6 +11,9 @@ pub use columns::{iceberg_type, is_converted, is_measured, table_omission};
 
 mod numerics;
 pub use numerics::{NumericSize, Scales, as_published};
+
+mod field_ids;
+pub use field_ids::FieldTypes;
 
 mod vectors;
 

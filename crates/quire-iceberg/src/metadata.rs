@@ -7,6 +7,7 @@ use quire_segment::field_ids;
 use quire_types::{ColumnDef, LogTime, Lsn, page_checksum};
 use serde_json::{Value, json};
 
+use crate::field_ids::{FieldTypes, RETIRED_FIELDS};
 use crate::iceberg_type;
 use crate::manifests::{Content, Manifest};
 
@@ -21,6 +22,8 @@ pub struct Snapshot {
     pub list: String,
     schema: Arc<Value>,
     summary: Value,
+    /// The value of the property [`RETIRED_FIELDS`] while this snapshot is the current one.
+    retired_fields: Option<Arc<str>>,
 }
 
 impl Snapshot {
@@ -36,7 +39,12 @@ impl Snapshot {
             "total-delete-files": files(Content::Deletes).count().to_string(),
             "total-equality-deletes": "0",
         });
-        Snapshot { lsn, at, list, schema, summary }
+        Snapshot { lsn, at, list, schema, summary, retired_fields: None }
+    }
+
+    /// Returns the snapshot with the fields that its table has published before, so that the next leader gives none of them another type.
+    pub fn remembering(self, types: &FieldTypes) -> Snapshot {
+        Snapshot { retired_fields: types.retired_in(&self.schema).map(Arc::from), ..self }
     }
 
     /// Returns a snapshot with the same files at a later commit, which did not change the table.
@@ -57,7 +65,7 @@ pub fn schema<'a>(columns: impl Iterator<Item = &'a ColumnDef>) -> Value {
 pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) -> String {
     let snapshots = || earlier.iter().chain([current]);
     let schemas: BTreeMap<_, &Value> = snapshots().map(|snapshot| (snapshot.schema["schema-id"].as_u64(), &*snapshot.schema)).collect();
-    let snapshot = |Snapshot { lsn, at, list, schema, summary }: &Snapshot| {
+    let snapshot = |Snapshot { lsn, at, list, schema, summary, .. }: &Snapshot| {
         json!({
             "snapshot-id": lsn.0,
             "sequence-number": lsn.0,
@@ -69,6 +77,11 @@ pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) 
     };
     let logged = |snapshot: &Snapshot| json!({ "snapshot-id": snapshot.lsn.0, "timestamp-ms": snapshot.at.0 / 1000 });
     let hash = page_checksum(location.as_bytes());
+    // Another engine's clean-up would remove Quire's segments.
+    let mut properties = json!({ "gc.enabled": "false" });
+    if let Some(retired) = &current.retired_fields {
+        properties[RETIRED_FIELDS] = Value::from(&**retired);
+    }
     let metadata = json!({
         "format-version": 2,
         "table-uuid": format!("{:08x}-0000-8000-8000-{:012x}", hash >> 32, hash as u32),
@@ -83,8 +96,7 @@ pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) 
         "last-partition-id": 999,
         "default-sort-order-id": 0,
         "sort-orders": [{ "order-id": 0, "fields": [] }],
-        // Another engine's clean-up would remove Quire's segments.
-        "properties": { "gc.enabled": "false" },
+        "properties": properties,
         "current-snapshot-id": current.lsn.0,
         "refs": { "main": { "snapshot-id": current.lsn.0, "type": "branch" } },
         "snapshots": snapshots().map(snapshot).collect::<Value>(),

@@ -6,19 +6,31 @@ use std::collections::BTreeMap;
 use arrow::array::{Array, ArrayRef, AsArray};
 use quire_types::{ColumnDef, ColumnId, SqlType};
 
+use crate::field_ids::of_measured;
+use crate::is_measured;
+
 /// The precision of every published decimal, which is Iceberg's maximum, so that larger values seldom change a column's type.
-const PRECISION: u8 = 38;
+pub(crate) const PRECISION: u8 = 38;
 /// The highest scale that trailing zeros can give a published decimal, because readers need the other digits for sums and products.
 const PADDED_SCALE_MAX: u32 = 18;
 
 /// The scale of each numeric column that is published as a decimal.
 pub type Scales = BTreeMap<ColumnId, i8>;
 
-/// Returns the column definition with the type that Iceberg readers see.
-pub fn as_published(column: &ColumnDef, scales: &Scales) -> ColumnDef {
-    let Some(scale) = scales.get(&column.id) else { return column.clone() };
-    let decimal = SqlType::Numeric { precision: PRECISION, scale: *scale };
-    ColumnDef { ty: if column.ty.element().is_some() { decimal.array() } else { decimal }, ..column.clone() }
+/// Returns the column definition with the type and the field id that Iceberg readers see. `scales` are by the column's own id, and `field`
+/// is the id that [`crate::FieldTypes`] has assigned.
+pub fn as_published(column: &ColumnDef, field: ColumnId, scales: &Scales) -> ColumnDef {
+    if !is_measured(column.ty) {
+        return ColumnDef { id: field, ..column.clone() };
+    }
+    let scale = scales.get(&column.id).copied();
+    let is_array = column.ty.element().is_some();
+    let ty = match scale.map(|scale| SqlType::Numeric { precision: PRECISION, scale }) {
+        Some(decimal) if is_array => decimal.array(),
+        Some(decimal) => decimal,
+        None => column.ty,
+    };
+    ColumnDef { id: of_measured(field, is_array, scale), ty, ..column.clone() }
 }
 
 /// The maximum number of digits before and after the decimal point in a set of numerics.

@@ -143,8 +143,7 @@ impl Executor {
 
     async fn convert(&self, ConvertJob { segment, columns, scales, renumbered, key }: ConvertJob, room: Room) -> Result<(), JobError> {
         let footer = Arc::new(Footer::parse(&segment).map_err(PickError::from)?);
-        let field =
-            |column: &ColumnDef| ColumnDef { id: *renumbered.get(&column.id).unwrap_or(&column.id), ..as_published(column, &scales) };
+        let field = |column: &ColumnDef| as_published(column, *renumbered.get(&column.id).unwrap_or(&column.id), &scales);
         let mut writer = DataWriter::new(&columns.iter().map(field).collect::<Vec<_>>())?;
         for row_group in 0..segment.row_groups.len() {
             let values = self.pages.decoded((&segment, &footer), row_group, &columns).await?;

@@ -51,6 +51,8 @@ const LARGE_BYTES: u64 = 4 << 20;
 const TABLES_AT_ONCE: usize = 16;
 /// How long the files of a replaced Iceberg snapshot are kept, if the history retains its segments that long.
 const KEEP: Duration = Duration::from_secs(3600);
+/// How long a request to the catalog waits for its metadata file to be written. The compute node waits several times as long.
+const SERVING_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the key prefix of a log's Iceberg files.
 pub(crate) fn folder(log: &str) -> String {
@@ -84,8 +86,7 @@ pub(crate) struct Publications(Mutex<BTreeMap<DatabaseId, BTreeMap<TableId, List
 #[derive(Clone)]
 struct Listed {
     publication: Publication,
-    /// The URL of the table's folder.
-    location: String,
+    files: Arc<Files>,
     snapshots: Snapshots,
     /// The recent publications of the table's database.
     commits: Arc<[Commit]>,
@@ -97,16 +98,30 @@ impl Publications {
         self.0.lock().get(&database).into_iter().flatten().map(|(_, listed)| listed.publication.clone()).collect()
     }
 
-    pub(crate) fn of_table(&self, table: TableId) -> Option<Publication> {
-        let Listed { publication, location, snapshots, commits } = self.0.lock().values().find_map(|tables| tables.get(&table)).cloned()?;
-        Some(Publication { metadata: snapshots.for_catalog(&location, &commits).unwrap_or_default(), ..publication })
+    /// Returns a table's publication with the metadata that the catalog serves, and with the location of a file that has exactly that
+    /// metadata. While no file can be written, this is the table's own metadata file, which lists fewer snapshots.
+    pub(crate) async fn of_table(&self, table: TableId) -> Option<Publication> {
+        let Listed { publication, files, snapshots, commits } = self.0.lock().values().find_map(|tables| tables.get(&table)).cloned()?;
+        let folder = files.location(table);
+        let own = Publication { metadata: snapshots.file(&folder).unwrap_or_default(), ..publication };
+        let Some(metadata) = snapshots.for_catalog(&folder, &commits).filter(|metadata| *metadata != own.metadata) else {
+            return Some(own);
+        };
+        let written = clock::timeout(SERVING_MAX, Box::pin(files.serve_metadata(table, own.lsn, &metadata))).await;
+        let error = match written {
+            Ok(Ok(location)) => return Some(Publication { location, metadata, ..own }),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the object store does not answer".to_string(),
+        };
+        tracing::warn!(table = table.0, %error, "cannot write an Iceberg metadata file, so the catalog lists fewer snapshots");
+        Some(own)
     }
 
-    fn replace(&self, id: DatabaseId, database: &Database, files: &Files) {
+    fn replace(&self, id: DatabaseId, database: &Database, files: &Arc<Files>) {
         let commits: Arc<[Commit]> = database.commits.iter().map(|(commit, _)| *commit).collect();
         let listed = |(id, table): (&TableId, &Table)| {
             let (publication, snapshots) = (table.publication.clone(), table.snapshots.clone());
-            (*id, Listed { publication, location: files.location(*id), snapshots, commits: commits.clone() })
+            (*id, Listed { publication, files: files.clone(), snapshots, commits: commits.clone() })
         };
         let tables = database.tables.iter().map(listed).collect();
         self.0.lock().insert(id, tables);
@@ -129,7 +144,7 @@ pub(crate) struct Publisher {
 /// One round of publishing one database as Iceberg tables.
 struct Round<'a> {
     publisher: &'a Publisher,
-    files: &'a Files,
+    files: &'a Arc<Files>,
     view: &'a View,
     catalog: Catalog,
     at: LogTime,
@@ -201,7 +216,7 @@ impl Publisher {
             loop {
                 clock::sleep(TICK).await;
                 if let Some(log) = self.replica.published().log_name().filter(|_| self.replica.is_leader()) {
-                    self.lead(Files::new(self.objects.clone(), folder(&log), self.keep)).await;
+                    self.lead(Arc::new(Files::new(self.objects.clone(), folder(&log), self.keep))).await;
                 }
             }
         };
@@ -213,7 +228,7 @@ impl Publisher {
     }
 
     /// Publishes Iceberg snapshots until this node's term as leader ends.
-    async fn lead(&self, files: Files) {
+    async fn lead(&self, files: Arc<Files>) {
         let term = self.replica.term();
         let leading = async {
             while self.replica.is_leader() && self.replica.term() == term {
@@ -241,7 +256,7 @@ impl Publisher {
         self.held.lock().iter().for_each(|lsn| self.retired.readers.hold(PUBLISHER, PUBLISHER_NAME, *lsn));
     }
 
-    async fn run_round(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) {
+    async fn run_round(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Arc<Files>) {
         let (view, began) = (self.replica.view(), clock::now());
         let published: Vec<DatabaseId> =
             view.catalog.databases.values().filter(|database| database.is_published()).map(|database| database.id).collect();
@@ -264,7 +279,7 @@ impl Publisher {
     }
 
     /// Takes the expired snapshots out of the catalog and the metadata files, and only then removes their files.
-    async fn remove_expired(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Files) -> Result<(), ObjectError> {
+    async fn remove_expired(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Arc<Files>) -> Result<(), ObjectError> {
         let now = clock::now();
         for (id, database) in databases.iter_mut() {
             let work: Vec<_> = database.tables.values_mut().map(|table| table.expire(files, now).boxed()).collect();

@@ -78,7 +78,7 @@ impl Delta {
         }
         widen(&mut sizes, self.sizes.iter());
         self.scales = choose_scales(&sizes, earlier);
-        let mut writer = DataWriter::new(&fields.iter().map(|field| as_published(field, &self.scales)).collect::<Vec<_>>())?;
+        let mut writer = DataWriter::new(&fields.iter().map(|field| as_published(field, field.id, &self.scales)).collect::<Vec<_>>())?;
         writer.write(&published)?;
         Ok((writer.finish()?, live.num_rows() as u64))
     }

@@ -1,7 +1,7 @@
 //! Manages the objects below `iceberg/<log>/`. Each is written once, and removed some time after the last snapshot that references it was
 //! replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::{ObjectError, Objects};
-use quire_types::{Lsn, TableId};
+use quire_types::{Lsn, TableId, page_checksum};
 
 use super::table::Table;
 use crate::replica::Replica;
@@ -20,6 +20,7 @@ const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
 /// The time after which a collection of Iceberg files starts no further deletes, because the next snapshot waits for it.
 const COLLECT_MAX: Duration = Duration::from_secs(2);
 const REMOVED_AT_ONCE: usize = 64;
+const METADATA_SUFFIX: &str = "metadata.json";
 
 pub(super) struct Files {
     objects: Objects,
@@ -31,12 +32,14 @@ pub(super) struct Files {
     unused: Mutex<BTreeMap<String, Option<Instant>>>,
     /// The time of the last garbage collection of Iceberg files, and whether the files of earlier leaders have been listed.
     collected: Mutex<(Instant, bool)>,
+    /// The checksum and the URL of the metadata file that was last written for the catalog, by table. These files are in use.
+    served: Mutex<BTreeMap<TableId, (u64, String)>>,
 }
 
 impl Files {
     pub(super) fn new(objects: Objects, folder: String, keep: Duration) -> Files {
         let root = format!("{}/", objects.url().trim_end_matches('/'));
-        Files { objects, root, folder, keep, unused: Mutex::default(), collected: Mutex::new((clock::now(), false)) }
+        Files { objects, root, folder, keep, unused: Mutex::default(), collected: Mutex::new((clock::now(), false)), served: Mutex::default() }
     }
 
     pub(super) fn url(&self, key: &str) -> String {
@@ -63,6 +66,32 @@ impl Files {
     pub(super) async fn put(&self, url: &str, bytes: Bytes) -> Result<(), ObjectError> {
         metrics::counter!("quire_storage_written_bytes_total", "by" => "iceberg").increment(bytes.len() as u64);
         self.objects.put_if_absent(&self.begin(url), bytes).await.map(drop)
+    }
+
+    /// Uploads a new metadata file of a table, and returns its URL.
+    pub(super) async fn put_metadata(&self, table: TableId, lsn: Lsn, metadata: Bytes) -> Result<String, ObjectError> {
+        let url = self.new_url(table, lsn, ("metadata", METADATA_SUFFIX));
+        self.put(&url, metadata).await?;
+        Ok(url)
+    }
+
+    /// Returns the URL of a file with the metadata that the catalog is about to serve. The first request for this metadata writes the file.
+    pub(super) async fn serve_metadata(&self, table: TableId, lsn: Lsn, metadata: &str) -> Result<String, ObjectError> {
+        let checksum = page_checksum(metadata.as_bytes());
+        let last = self.served.lock().get(&table).cloned();
+        if let Some((_, url)) = last.filter(|(served, _)| *served == checksum) {
+            return Ok(url);
+        }
+        let url = self.put_metadata(table, lsn, Bytes::copy_from_slice(metadata.as_bytes())).await?;
+        self.served.lock().insert(table, (checksum, url.clone()));
+        Ok(url)
+    }
+
+    /// Reads the metadata file of a table that has the highest LSN, whichever leader wrote it.
+    pub(super) async fn newest_metadata(&self, table: TableId) -> Result<Option<Bytes>, ObjectError> {
+        let found = self.objects.list(&format!("{}/{table}/metadata", self.folder)).await?;
+        let Some(newest) = found.iter().rfind(|object| object.key.ends_with(METADATA_SUFFIX)) else { return Ok(None) };
+        self.objects.get_range(&newest.key, 0..newest.bytes).await.map(Some)
     }
 
     pub(super) async fn length(&self, url: &str) -> Result<u64, ObjectError> {
@@ -100,9 +129,12 @@ impl Files {
     }
 
     fn due(&self, tables: &[&Table], now: Instant, expired_at: Instant) -> Vec<String> {
+        let published: BTreeSet<TableId> = tables.iter().map(|table| table.publication.table).collect();
+        let mut served = self.served.lock();
+        served.retain(|table, _| published.contains(table));
         let mut unused = self.unused.lock();
         unused.values_mut().for_each(|since| *since = since.or(Some(now)));
-        for url in tables.iter().flat_map(|table| table.urls()) {
+        for url in tables.iter().flat_map(|table| table.urls()).chain(served.values().map(|(_, url)| url)) {
             unused.get_mut(url).into_iter().for_each(|since| *since = None);
         }
         unused.iter().filter(|(_, since)| since.is_some_and(|since| since + self.keep <= expired_at)).map(|(url, _)| url.clone()).collect()

@@ -23,7 +23,7 @@ pub(super) struct Source {
     pub(super) rows: Arc<TableView>,
     /// The stored table's definitions of the published columns, in the published order.
     pub(super) columns: Vec<ColumnDef>,
-    /// The field id of each of `columns`, which is the id of the published table's column of that name.
+    /// The field id of each of `columns`, which is that of the published table's column of the same name.
     pub(super) field_ids: BTreeMap<ColumnId, ColumnId>,
     /// The segments that another partition already gives to the published table. Position deletes name their file by its path, so these
     /// need a copy.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::Int64Type;
-use quire_iceberg::{DataFile, Scales, is_converted, may_be_misread, misread_rows, position_deletes};
+use quire_iceberg::{DataFile, Scales, as_published, is_converted, is_measured, may_be_misread, misread_rows, position_deletes};
 use quire_kit::task;
 use quire_objects::ObjectError;
 use quire_segment::Footer;
@@ -52,7 +52,7 @@ fn values(column: &ColumnDef, scales: &Scales) -> Values {
     (column.id, column.ty, scales.get(&column.id).copied())
 }
 
-/// Whether a partition's segment cannot itself be a file of the parent: readers would find a column under the wrong field id, or another
+/// Whether a segment cannot itself be a file of the published table: readers would find a column under the wrong field id, or another
 /// partition has the same file.
 fn is_misplaced(segment: &SegmentMeta, source: &Source) -> bool {
     let is_stored = |column: &ColumnId| segment.column_ordinal(*column).is_some();
@@ -92,7 +92,8 @@ impl PublishedSegment {
                 segment.bytes,
             ),
         };
-        let data = Arc::new(data.with_statistics(segment, &columns, &source.field_ids));
+        let field_ids = columns.iter().map(|column| (column.id, as_published(column, source.field_ids[&column.id], scales).id));
+        let data = Arc::new(data.with_statistics(segment, &columns, &field_ids.collect()));
         Ok(PublishedSegment {
             fields: columns.iter().map(|column| (source.field_ids[&column.id], values(column, scales))).collect(),
             data,
@@ -144,7 +145,9 @@ impl<'a> Reader<'a> {
         let (table, mut contents, mut renumbered) = (source.def.id, vec![], BTreeMap::new());
         for column in columns {
             contents.extend(column.id.0.to_be_bytes());
-            // No column's id begins with 0xfe or 0xff.
+            // No column's id begins with 0xfd, 0xfe or 0xff. The first mark sets a copy apart from that of a release before 0.5, in which a
+            // measured numeric has the column's own id.
+            contents.extend(is_measured(column.ty).then_some(0xfd));
             contents.extend(scales.get(&column.id).into_iter().flat_map(|scale| [0xff, *scale as u8]));
             if let Some(field) = source.field_ids.get(&column.id).filter(|field| **field != column.id) {
                 contents.push(0xfe);

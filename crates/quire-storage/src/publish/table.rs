@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
 use quire_iceberg::{
-    Content, DataFile, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_measured, manifest, manifest_list,
+    Content, DataFile, FieldTypes, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_measured, manifest, manifest_list,
     table_omission,
 };
 use quire_kit::clock::Instant;
@@ -36,6 +36,8 @@ pub(super) struct Table {
     contents: Contents,
     parts: BTreeMap<TableId, Part>,
     scales: Scales,
+    /// The fields that this and earlier leaders have published; `None` until those of earlier leaders are read.
+    field_types: Option<FieldTypes>,
 }
 
 /// Everything that a table's snapshot depends on.
@@ -113,14 +115,19 @@ impl Table {
         let state = State::of(table, round);
         let stored: HashSet<TableId> = state.stored.iter().map(|(def, _)| def.id).collect();
         self.parts.retain(|id, _| stored.contains(id));
+        let mut field_types = match &self.field_types {
+            Some(known) => known.clone(),
+            None => Box::pin(earlier_field_types(files, table)).await?,
+        };
         let contents = match state.omission {
-            None => Box::pin(self.contents(round, &state)).await?,
+            None => Box::pin(self.contents(round, &state, &mut field_types)).await?,
             Some(why) => Contents { omissions: vec![why.into()], ..Contents::default() },
         };
         let mut snapshots = Snapshots::default();
         if !contents.list.is_empty() {
             snapshots = self.snapshots.clone();
-            snapshots.push(Snapshot::new(lsn, round.at, contents.list.clone(), contents.schema.clone(), &contents.manifests), round.began);
+            let snapshot = Snapshot::new(lsn, round.at, contents.list.clone(), contents.schema.clone(), &contents.manifests);
+            snapshots.push(snapshot.remembering(&field_types), round.began);
             snapshots = snapshots.without_expired(round.began, files.keep).unwrap_or(snapshots);
         }
         let location = write_metadata(files, (table, lsn), &snapshots).await?;
@@ -129,6 +136,7 @@ impl Table {
         let omissions = contents.omissions.clone();
         self.publication = Publication { table, location, lsn, at: round.at, copied_bytes, omissions, ..Publication::default() };
         (self.snapshots, self.contents, self.state) = (snapshots, contents, Some(state));
+        self.field_types = Some(field_types);
         Ok(())
     }
 
@@ -143,10 +151,17 @@ impl Table {
         Ok(true)
     }
 
-    async fn contents(&mut self, round: &Round<'_>, state: &State) -> Result<Contents, PublishError> {
-        let (columns, others): (Vec<_>, Vec<_>) = state.def.columns.iter().cloned().partition(|column| iceberg_type(column).is_some());
-        let mut omissions: Vec<String> =
-            others.iter().map(|column| format!("column \"{}\", because Iceberg has no such type", column.name)).collect();
+    async fn contents(&mut self, round: &Round<'_>, state: &State, field_types: &mut FieldTypes) -> Result<Contents, PublishError> {
+        let mut columns = vec![];
+        let mut omissions = vec![];
+        for column in &state.def.columns {
+            if let Some(id) = field_types.assign(column) {
+                columns.push(ColumnDef { id, ..column.clone() });
+            } else {
+                let why = if iceberg_type(column).is_none() { "Iceberg has no such type" } else { "it has had too many types" };
+                omissions.push(format!("column \"{}\", because {why}", column.name));
+            }
+        }
         if columns.is_empty() {
             omissions.push("the table, because it has no other column".into());
             return Ok(Contents { omissions, ..Contents::default() });
@@ -168,7 +183,7 @@ impl Table {
         let strings = columns.iter().filter(|column| is_measured(column.ty) && !self.scales.contains_key(&column.id));
         let why = "a value is NaN or infinite, or the values need more than 38 digits: readers get strings";
         omissions.extend(strings.map(|column| format!("the decimal type of column \"{}\", because {why}", column.name)));
-        let published: Vec<ColumnDef> = columns.iter().map(|column| as_published(column, &self.scales)).collect();
+        let published: Vec<ColumnDef> = columns.iter().map(|column| as_published(column, column.id, &self.scales)).collect();
         let (schema, mut manifests) = (Arc::new(quire_iceberg::schema(published.iter())), vec![]);
         for (content, files) in self.files_by_manifest(&sources) {
             manifests.extend(self.manifest(round, content, files, &schema).await?);
@@ -245,10 +260,17 @@ impl Table {
     }
 }
 
+/// Reads the fields of the newest metadata file that the bucket has for a table.
+async fn earlier_field_types(files: &Files, table: TableId) -> Result<FieldTypes, ObjectError> {
+    let Some(file) = files.newest_metadata(table).await? else { return Ok(FieldTypes::default()) };
+    Ok(FieldTypes::of_metadata(&file).unwrap_or_else(|| {
+        tracing::warn!(table = table.0, "an Iceberg metadata file is damaged, so the table's fields get their ids anew");
+        FieldTypes::default()
+    }))
+}
+
 /// Writes the metadata file that lists these snapshots. Returns its URL, which is empty if there is no snapshot.
 async fn write_metadata(files: &Files, (table, lsn): (TableId, Lsn), snapshots: &Snapshots) -> Result<String, ObjectError> {
     let Some(metadata) = snapshots.file(&files.location(table)) else { return Ok(String::new()) };
-    let url = files.new_url(table, lsn, ("metadata", "metadata.json"));
-    files.put(&url, metadata.into()).await?;
-    Ok(url)
+    files.put_metadata(table, lsn, metadata.into()).await
 }

@@ -74,7 +74,7 @@ impl v1::tables_server::Tables for TablesService {
         self.replica.linearize().await.map_err(propose_status)?;
         let found = match request.into_inner().of.ok_or_else(|| Status::invalid_argument("neither a database nor a table"))? {
             Of::Database(database) => self.publications.of_database(DatabaseId(database)),
-            Of::Table(table) => self.publications.of_table(TableId(table)).into_iter().collect(),
+            Of::Table(table) => self.publications.of_table(TableId(table)).await.into_iter().collect(),
         };
         Ok(Response::new(v1::PublicationsReply { publications: found.into_iter().map(Into::into).collect() }))
     }
