@@ -170,7 +170,8 @@ fn check_escapes(inputs: &[Input]) -> Result<()> {
 }
 
 fn create_table(table: &str, targets: &[Target], key: &[usize]) -> String {
-    let mut lines: Vec<String> = targets.iter().map(|target| format!("{} {}", printable_identifier(&target.name), target.sql_type)).collect();
+    let mut lines: Vec<String> =
+        targets.iter().map(|target| format!("{} {}", printable_identifier(&target.name), target.sql_type)).collect();
     if !key.is_empty() {
         lines.push(format!("PRIMARY KEY ({})", column_list(targets, key)));
     }

@@ -36,9 +36,10 @@ pub(crate) struct CatalogCache {
 type Display = (Vec<String>, String, Style);
 
 /// The cached rows of system relations by relation oid and PostgreSQL version, each with the display settings that they were built for.
+/// The rows for a search path without a user's schema are kept beside the others, because some built-in functions set such a path.
 #[derive(Default)]
 struct Rows {
-    kept: HashMap<(i64, PostgresVersion), (Display, RecordBatch)>,
+    kept: HashMap<(i64, PostgresVersion, bool), (Display, RecordBatch)>,
     bytes: usize,
 }
 
@@ -79,7 +80,8 @@ impl CatalogCache {
 
     /// Returns the cached rows of a system relation, or builds them with `make` and caches them.
     pub(super) fn rows(&self, relation: &Relation, display: Display, make: impl FnOnce() -> Result<RecordBatch>) -> Result<RecordBatch> {
-        let key = (relation.oid, relation.version);
+        let has_users_schema = display.0.iter().any(|schema| !schema.starts_with("pg_"));
+        let key = (relation.oid, relation.version, has_users_schema);
         if let Some((_, rows)) = self.rows.lock().kept.get(&key).filter(|(of, _)| *of == display) {
             return Ok(rows.clone());
         }

@@ -39,7 +39,15 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn new(objects: Objects, folder: String, keep: Duration) -> Files {
         let root = format!("{}/", objects.url().trim_end_matches('/'));
-        Files { objects, root, folder, keep, unused: Mutex::default(), collected: Mutex::new((clock::now(), false)), served: Mutex::default() }
+        Files {
+            objects,
+            root,
+            folder,
+            keep,
+            unused: Mutex::default(),
+            collected: Mutex::new((clock::now(), false)),
+            served: Mutex::default(),
+        }
     }
 
     pub(super) fn url(&self, key: &str) -> String {

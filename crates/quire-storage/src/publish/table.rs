@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
 use quire_iceberg::{
-    Content, DataFile, FieldTypes, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_measured, manifest, manifest_list,
-    table_omission,
+    Content, DataFile, FieldTypes, Manifest, NumericSize, Scales, Snapshot, as_published, iceberg_type, is_measured, manifest,
+    manifest_list, table_omission,
 };
 use quire_kit::clock::Instant;
 use quire_kit::task;

@@ -35,9 +35,8 @@ fn compare_sets(tree: &Tree<'_>, left: &[usize], operator: Operator, right: &[us
         return false;
     }
     // `min` and `max` pass over NaN, which satisfies no comparison.
-    let extreme = |nodes: &[usize], pick: fn(f64, f64) -> f64| {
-        Value::Number(nodes.iter().map(|at| number_of(&tree.text(*at))).fold(f64::NAN, pick))
-    };
+    let extreme =
+        |nodes: &[usize], pick: fn(f64, f64) -> f64| Value::Number(nodes.iter().map(|at| number_of(&tree.text(*at))).fold(f64::NAN, pick));
     match operator {
         Operator::Less | Operator::AtMost => compare(tree, &extreme(left, f64::min), operator, &extreme(right, f64::max)),
         Operator::Greater | Operator::AtLeast => compare(tree, &extreme(left, f64::max), operator, &extreme(right, f64::min)),
