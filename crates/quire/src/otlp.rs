@@ -3,27 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
-use percent_encoding::percent_decode_str;
 use quire_client::Peer;
-use quire_kit::{Backoff, Shutdown, clock, task};
+use quire_kit::clock::{self, Instant};
+use quire_kit::{Backoff, Shutdown, task};
 use quire_pg::{Sampling, TraceQueue, TracedStatement, span_count};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::StatusCode;
 use serde_json::Value;
-use url::Url;
 
 use crate::cli::{LoggedStatements, StatementEvents};
+use crate::otlp::collector::{Collector, Failure, Taken};
 
+mod collector;
 mod spans;
 
-const HEADERS_VARIABLE: &str = "OTEL_EXPORTER_OTLP_HEADERS";
-const TRACES_PATH: &str = "/v1/traces";
+const PAGE: &str = "docs/operating/traces.md";
 /// The most statements in one request.
 const BATCH_MAX: usize = 256;
 /// How long statements gather after a request that was not full.
 const GATHER_TIME: Duration = Duration::from_millis(500);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest wait between two attempts to send a batch.
+/// The least time between two warnings about requests that the collector has taken only in part.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest wait between two attempts to send a batch, unless the collector asks for more.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How long a node that stops keeps sending what is in its queue.
 const FLUSH_TIME: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ impl EventSettings {
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
         let resource = Arc::new(spans::resource(service.as_deref().unwrap_or("quire"), &node.name, &node.group));
         let (queue, stop) = (Arc::new(TraceQueue::default()), Shutdown::new());
-        let sender = Sender { collector, resource, queue: queue.clone(), stop: stop.clone(), is_failing: false };
+        let sender = Sender { collector, resource, queue: queue.clone(), stop: stop.clone(), failing: None, warned: None };
         (Sampling { traces: Some(queue), ..self.sampling }, Some(Exporter { stop, task: task::spawn("send traces", sender.run()) }))
     }
 }
@@ -70,76 +70,15 @@ impl Exporter {
     }
 }
 
-#[derive(Clone)]
-struct Collector {
-    url: Url,
-    client: reqwest::Client,
-}
-
-/// Why a collector has not taken a request.
-struct Failure {
-    reason: String,
-    /// Whether OTLP allows the same request to be sent again.
-    may_retry: bool,
-}
-
-impl Collector {
-    fn new(endpoint: &str) -> anyhow::Result<Collector> {
-        let url = traces_url(endpoint).context("--otlp-endpoint must be a URL such as http://collector:4318")?;
-        let given = std::env::var_os(HEADERS_VARIABLE).unwrap_or_default();
-        let headers = headers(&given.to_string_lossy()).with_context(|| format!("cannot read {HEADERS_VARIABLE}"))?;
-        // A redirect would take the headers, which may be secrets, to another host.
-        let builder = reqwest::Client::builder().default_headers(headers).redirect(reqwest::redirect::Policy::none());
-        let client = builder.tls_built_in_root_certs(url.scheme() == "https").timeout(REQUEST_TIMEOUT).build();
-        Ok(Collector { url, client: client.context("cannot set up the client for --otlp-endpoint")? })
-    }
-
-    /// Sends a request, and returns the number of its spans that the collector has rejected.
-    async fn post(&self, body: String) -> Result<u64, Failure> {
-        let unreached = |error: reqwest::Error| Failure { reason: format!("{:#}", anyhow!(error.without_url())), may_retry: true };
-        let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/json").body(body);
-        let mut response = request.send().await.map_err(unreached)?;
-        let status = response.status();
-        if !status.is_success() {
-            return Err(Failure { reason: format!("it answers {status}"), may_retry: matches!(status.as_u16(), 429 | 502..=504) });
-        }
-        // The answer is short. Without one in JSON, the status alone says that all spans were taken.
-        let answer = response.chunk().await.ok().flatten().unwrap_or_default();
-        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-        let rejected = &answer["partialSuccess"]["rejectedSpans"];
-        Ok(rejected.as_u64().or_else(|| rejected.as_str()?.parse().ok()).unwrap_or(0))
-    }
-}
-
-/// Returns the URL to which traces are sent: the endpoint, with OTLP's path unless it has that already.
-fn traces_url(endpoint: &str) -> anyhow::Result<Url> {
-    let mut url = Url::parse(endpoint)?;
-    ensure!(matches!(url.scheme(), "http" | "https"), "it begins with neither http:// nor https://");
-    let path = format!("{}{TRACES_PATH}", url.path().trim_end_matches('/').trim_end_matches(TRACES_PATH));
-    url.set_path(&path);
-    Ok(url)
-}
-
-/// Parses a list such as `a=1,b=2` with percent-encoded values. An error does not quote the list, which may hold secrets.
-fn headers(list: &str) -> anyhow::Result<HeaderMap> {
-    let mut headers = HeaderMap::new();
-    for (entry, number) in list.split(',').zip(1usize..).filter(|(entry, _)| !entry.trim().is_empty()) {
-        let invalid = || format!("its entry {number} is not NAME=VALUE with the name and value of an HTTP header");
-        let (name, value) = entry.split_once('=').with_context(invalid)?;
-        let mut value = HeaderValue::from_bytes(&percent_decode_str(value.trim()).collect::<Vec<u8>>()).with_context(invalid)?;
-        value.set_sensitive(true);
-        headers.insert(HeaderName::from_bytes(name.trim().as_bytes()).with_context(invalid)?, value);
-    }
-    Ok(headers)
-}
-
 struct Sender {
     collector: Collector,
     resource: Arc<Value>,
     queue: Arc<TraceQueue>,
     stop: Shutdown,
-    /// Whether the last request failed. Only a change of this is logged.
-    is_failing: bool,
+    /// If the last request has failed, the status of its answer. Only a change of this is logged.
+    failing: Option<Option<StatusCode>>,
+    /// When a partial success was last logged.
+    warned: Option<Instant>,
 }
 
 impl Sender {
@@ -167,55 +106,56 @@ impl Sender {
         let mut backoff = Backoff::new(GATHER_TIME, RETRY_MAX);
         let refused = loop {
             let is_last = self.stop.is_triggered();
-            let answer = Box::pin(self.collector.post(body.clone())).await;
-            self.note(answer.as_ref().err());
-            match answer {
-                Ok(rejected) => break rejected.min(count),
-                Err(failure) if !failure.may_retry => break count,
-                Err(_) if is_last => return false,
-                Err(_) => self.pause(backoff.next_delay()).await,
+            let failure = match Box::pin(self.collector.post(body.clone())).await {
+                Ok(taken) => {
+                    self.note_success(&taken);
+                    break taken.rejected_spans.min(count);
+                }
+                Err(failure) => failure,
+            };
+            self.note_failure(&failure);
+            if !failure.may_retry() {
+                break count;
             }
+            if is_last {
+                return false;
+            }
+            // The wait that the collector has asked for also holds when the node stops.
+            let delay = backoff.next_delay().saturating_sub(failure.retry_after);
+            clock::sleep(failure.retry_after).await;
+            self.pause(delay).await;
         };
         metrics::counter!("quire_trace_spans_sent_total").increment(count - refused);
         metrics::counter!("quire_trace_spans_dropped_total", "cause" => "refused").increment(refused);
         true
     }
 
-    fn note(&mut self, failure: Option<&Failure>) {
-        metrics::counter!("quire_trace_requests_failed_total").increment(u64::from(failure.is_some()));
-        match (failure, std::mem::replace(&mut self.is_failing, failure.is_some())) {
-            (Some(Failure { reason, .. }), false) => {
-                tracing::warn!(reason, page = "docs/operating/traces.md", "the collector does not take traces");
-            }
-            (None, true) => tracing::info!("the collector takes traces again"),
-            _ => {}
+    fn note_failure(&mut self, failure: &Failure) {
+        metrics::counter!("quire_trace_requests_failed_total").increment(1);
+        if self.failing.replace(failure.status) != Some(failure.status) {
+            tracing::warn!(reason = failure.reason, answer = failure.message, page = PAGE, "the collector does not take traces");
+        }
+    }
+
+    fn note_success(&mut self, taken: &Taken) {
+        metrics::counter!("quire_trace_requests_failed_total").increment(0);
+        if self.failing.take().is_some() {
+            tracing::info!("the collector takes traces again");
+        }
+        let is_partial = taken.rejected_spans > 0 || taken.message.is_some();
+        if is_partial && self.warned.is_none_or(|warned| clock::since(warned) >= WARNING_INTERVAL) {
+            self.warned = Some(clock::now());
+            tracing::warn!(
+                rejected_spans = taken.rejected_spans,
+                answer = taken.message,
+                page = PAGE,
+                "the collector objects to some spans"
+            );
         }
     }
 
     /// Waits for `time`, or until the node stops.
     async fn pause(&self, time: Duration) {
         let _running = clock::timeout(time, self.stop.triggered()).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{headers, traces_url};
-
-    #[test]
-    fn an_endpoint_gets_the_path_once() {
-        for endpoint in ["http://c:4318/otlp", "http://c:4318/otlp/", "http://c:4318/otlp/v1/traces"] {
-            assert_eq!(traces_url(endpoint).expect("it is a URL").as_str(), "http://c:4318/otlp/v1/traces");
-        }
-        assert!(traces_url("collector:4318").is_err() && traces_url("").is_err());
-    }
-
-    #[test]
-    fn headers_are_decoded_and_never_quoted() {
-        let read = headers("Authorization=Basic%20a+b==, x-team = 7,").expect("the list is valid");
-        assert!(read["authorization"] == "Basic a+b==" && read["x-team"] == "7");
-        for list in ["secret", "a=secret%0Ab", "a secret=1"] {
-            assert!(!format!("{:#}", headers(list).expect_err("the list is invalid")).contains("secret"));
-        }
     }
 }
