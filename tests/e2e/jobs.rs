@@ -1,7 +1,7 @@
 //! Scheduled jobs on two compute nodes.
 
 use anyhow::{Result, ensure};
-use quire_tests::{Quire, lines, until_lines};
+use quire_tests::{Quire, lines, sqlstate, until_lines};
 
 #[tokio::test]
 async fn a_job_runs_once_for_each_due_time_as_its_owner_and_not_in_a_branch() -> Result<()> {
@@ -21,7 +21,9 @@ async fn a_job_runs_once_for_each_due_time_as_its_owner_and_not_in_a_branch() ->
         RESET ROLE";
     one.batch_execute(setup).await?;
     until_lines(&two, "SELECT count(*) >= 3 FROM ran", &["t"]).await?;
-    let each_once = "SELECT who, count(*) = count(DISTINCT due), count(*) = max(due) - min(due) + 1 FROM ran GROUP BY 1";
+    // Only a run that outlasts the interval lets due times be skipped.
+    let each_once = "SELECT who, count(*) = count(DISTINCT due), count(*) = max(due) - min(due) + 1
+        OR EXISTS (SELECT FROM cron.job_run_details WHERE username = 'ann' AND end_time - start_time >= '1 s') FROM ran GROUP BY 1";
     ensure!(lines(&two, each_once).await? == ["ann|t|t"]);
 
     let sleepers = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity JOIN cron.job_run_details ON pid = job_pid
@@ -44,5 +46,40 @@ async fn a_job_runs_once_for_each_due_time_as_its_owner_and_not_in_a_branch() ->
     until_lines(&branch, "SELECT DISTINCT active, database FROM cron.job", &["f|branch"]).await?;
     ensure!(lines(&one, "SELECT bool_and(active) FROM cron.job").await? == ["t"]);
     one.batch_execute("DROP EXTENSION pg_cron").await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn one_run_follows_a_slow_one_at_once() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let setup = "
+        CREATE EXTENSION pg_cron;
+        CREATE TABLE ran (due bigint DEFAULT current_setting('cron.due_time')::bigint);
+        SELECT cron.schedule('1 seconds', 'SELECT pg_sleep(4) WHERE NOT EXISTS (SELECT FROM ran); INSERT INTO ran DEFAULT VALUES')";
+    client.batch_execute(setup).await?;
+    until_lines(&client, "SELECT count(*) >= 2 FROM ran", &["t"]).await?;
+    let second_is_latest = "SELECT (SELECT due FROM ran ORDER BY due OFFSET 1 LIMIT 1) >= floor(extract(epoch FROM end_time))
+        FROM cron.job_run_details ORDER BY runid LIMIT 1";
+    ensure!(lines(&client, second_is_latest).await? == ["t"], "{:?}", lines(&client, "SELECT due FROM ran").await?);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_that_is_scheduled_again_runs_in_the_current_database() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE DATABASE other").await?;
+    let setup = "
+        CREATE EXTENSION pg_cron;
+        CREATE ROLE ann LOGIN;
+        GRANT USAGE ON SCHEMA cron TO ann;
+        SELECT cron.schedule_in_database('moved', '0 0 29 2 *', 'SELECT 1', 'other', 'ann');
+        ALTER EXTENSION pg_cron UPDATE;
+        SET ROLE ann;
+        SELECT cron.schedule('moved', '0 0 29 2 * 2028', 'SELECT 2')";
+    client.batch_execute(setup).await?;
+    ensure!(lines(&client, "SELECT jobid, database, command FROM cron.job").await? == ["1|quire|SELECT 2"]);
+    ensure!(sqlstate(&client, "UPDATE cron.local_job SET database = 'other'").await? == "44000");
     Ok(())
 }

@@ -10,19 +10,22 @@ KILL_EVERY_SECONDS = 3
 # A run commits a row at its start, and then lasts long enough for kills to hit some runs.
 SETUP = """
 CREATE EXTENSION pg_cron;
-CREATE TABLE started (job int, due bigint DEFAULT current_setting('cron.due_time')::bigint);
+CREATE TABLE started (job int, due bigint DEFAULT current_setting('cron.due_time')::bigint,
+    pid int DEFAULT pg_backend_pid());
 """
 COMMAND = "BEGIN; INSERT INTO started (job) VALUES ({job}); COMMIT; SELECT pg_sleep(0.2)"
 
 # For each job: the due times from its first to its last, and the runs that were claimed, that have written their row, and that have not
-# succeeded.
+# succeeded; and the due times that may have been skipped, because they had passed when a run of over a second ended.
 COUNTS = """
-SELECT jobid, c.due - s.first + 1, d.claimed, s.written, s.different, d.killed
+SELECT jobid, c.due - s.first + 1, d.claimed, s.written, s.different, d.killed, d.outlasted
 FROM cron.job j JOIN cron.job_claim c USING (jobid)
 JOIN (SELECT job::text AS jobname, min(due) AS first, count(*) AS written, count(DISTINCT due) AS different FROM started GROUP BY job) s
     USING (jobname)
-JOIN (SELECT jobid, count(*) AS claimed, count(*) FILTER (WHERE status <> 'succeeded') AS killed FROM cron.job_run_details GROUP BY 1) d
-    USING (jobid)
+JOIN (SELECT jobid, count(*) AS claimed, count(*) FILTER (WHERE status <> 'succeeded') AS killed,
+        coalesce(sum(floor(extract(epoch FROM end_time)) - 1 - coalesce(due, floor(extract(epoch FROM start_time)) - 30))
+            FILTER (WHERE end_time - start_time >= '1 s' AND return_message <> 'server restarted'), 0) AS outlasted
+    FROM cron.job_run_details LEFT JOIN started ON pid = job_pid GROUP BY 1) d USING (jobid)
 """
 OVERLAPS = """
 SELECT count(*)
@@ -49,12 +52,12 @@ def check(connection: Connection, jobs: int) -> str:
     counts = connection.execute(COUNTS).fetchall()
     if len(counts) != jobs:
         raise Failed(f"{len(counts)} of {jobs} jobs have run")
-    for jobid, due, claimed, written, different, killed in counts:
+    for jobid, due, claimed, written, different, killed, outlasted in counts:
         if written != different or claimed > due:
             raise Failed(
                 f"job {jobid} has started twice: {due} due times, {claimed} claims, {written} rows for {different} due times"
             )
-        if claimed < due or written < claimed - killed:
+        if claimed + outlasted < due or written < claimed - killed:
             raise Failed(
                 f"job {jobid} has missed runs: {due} due times, {claimed} claims, {killed} unfinished, {written} rows"
             )

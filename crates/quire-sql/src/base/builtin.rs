@@ -28,10 +28,11 @@ pub(crate) const CRON_SCHEMA: &str = "cron";
 /// The relations of pg_cron whose contents are dumped.
 pub(crate) const CRON_DUMPED: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];
 /// The names of pg_cron's other relations and of its functions.
-pub(crate) const CRON_OTHERS: [&str; 14] = [
+pub(crate) const CRON_OTHERS: [&str; 15] = [
     "job_claim",
     "job_home",
     "own_job",
+    "local_job",
     "alterable_job",
     "schedule",
     "schedule_in_database",

@@ -26,7 +26,11 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         let (ExtensionAction::Create { schema, version, .. }, None) = (&statement.action, transaction.catalog().extension(PG_CRON)) else {
-            return change_extension(&mut self.statement, statement, transaction);
+            let response = change_extension(&mut self.statement, statement, transaction)?;
+            if matches!(statement.action, ExtensionAction::Update { .. }) {
+                self.update_pg_cron(transaction).await?;
+            }
+            return Ok(response);
         };
         if !transaction.catalog().access.is_superuser(self.statement.cell.identity()?.current) {
             return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("permission denied to create extension \"{PG_CRON}\""))
@@ -38,10 +42,20 @@ impl Session {
             self.statement.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
         }
         notice_other_version(&mut self.statement, PG_CRON, version.as_deref());
-        self.run_script(include_str!("install.sql"), transaction).await?;
+        self.run_script(concat!(include_str!("install.sql"), include_str!("update.sql")), transaction).await?;
         let (database, now) = (transaction.catalog().database, transaction.catalog().schema_by_name(CRON_SCHEMA).map(|schema| schema.id));
         transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name: PG_CRON.into(), was: None, now })?;
         Ok(Response::Complete("CREATE EXTENSION".into()))
+    }
+
+    /// Replaces the objects that an earlier release has installed differently, if a superuser asks and the schema still has its name.
+    async fn update_pg_cron(&mut self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let catalog = transaction.catalog();
+        let has_schema = catalog.schema_by_name(CRON_SCHEMA).is_some_and(|schema| Some(schema.id) == catalog.extension(PG_CRON));
+        if has_schema && catalog.access.is_superuser(self.statement.cell.identity()?.current) {
+            self.run_script(concat!("DROP VIEW IF EXISTS cron.local_job;", include_str!("update.sql")), transaction).await?;
+        }
+        Ok(())
     }
 
     /// Runs DROP EXTENSION, and drops the objects of pg_cron if it is among the extensions.

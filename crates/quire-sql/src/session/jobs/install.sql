@@ -1,4 +1,5 @@
--- The objects of the extension pg_cron. The bootstrap role runs this script, with only pg_catalog on the search path.
+-- The objects of the extension pg_cron. The bootstrap role runs this script, with only pg_catalog on the search path, and
+-- then `update.sql`.
 --
 -- No function here writes a job with more rights than its caller has. Roles write through two views, which accept only their own rows.
 -- Each call of a function of this schema has exactly the declared types, so that no overload by another role is a better match.
@@ -78,42 +79,6 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION cron.check_schedule(schedule text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-    words text := lower(btrim(regexp_replace(schedule, '\s+', ' ', 'g')));
-    fields text[] := string_to_array(words, ' ');
-    lowest constant integer[] := '{0, 0, 1, 1, 0}';
-    highest constant integer[] := '{59, 23, 31, 12, 7}';
-    names text[];
-    item text;
-    parts text[];
-    bounds integer[];
-    is_valid boolean := cardinality(fields) = 5;
-BEGIN
-    IF words ~ '^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|0*([1-9]|[1-5][0-9]) seconds?)$' THEN
-        RETURN;
-    ELSIF words IN ('@reboot', '@restart') THEN
-        RAISE feature_not_supported USING MESSAGE = format('schedule %s is not supported', words);
-    END IF;
-    FOR place IN 1 .. least(cardinality(fields), 5) LOOP
-        names := CASE place WHEN 4 THEN '{jan,feb,mar,apr,may,jun,jul,aug,sep,oct,nov,dec}' WHEN 5 THEN '{sun,mon,tue,wed,thu,fri,sat}'
-            ELSE '{}' END;
-        FOREACH item IN ARRAY string_to_array(fields[place], ',') LOOP
-            CONTINUE WHEN item ~ '^\*(/0*[1-9][0-9]{0,2})?$' OR (place = 3 AND item = '$');
-            parts := regexp_match(item, '^([0-9]{1,3}|[a-z]{3})(?:-([0-9]{1,3}|[a-z]{3})(?:/0*[1-9][0-9]{0,2})?)?$');
-            bounds := '{}';
-            FOREACH item IN ARRAY ARRAY[parts[1], coalesce(parts[2], parts[1])] LOOP
-                bounds := bounds || CASE WHEN item ~ '^[0-9]' THEN item::integer ELSE array_position(names, item) - 1 + lowest[place] END;
-            END LOOP;
-            is_valid := is_valid AND lowest[place] <= bounds[1] AND bounds[1] <= bounds[2] AND bounds[2] <= highest[place];
-        END LOOP;
-    END LOOP;
-    IF is_valid IS NOT TRUE THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('invalid schedule: %s', schedule),
-            HINT = 'Use cron format (e.g. 5 4 * * *), or interval format ''[1-59] seconds''';
-    END IF;
-END $$;
-
 CREATE FUNCTION cron.check_owner(username text, database text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     logs_in boolean := (SELECT rolcanlogin FROM pg_roles WHERE rolname = username);
@@ -149,18 +114,6 @@ BEGIN
             CASE WHEN job_name IS NULL THEN 'job_name' WHEN schedule IS NULL THEN 'schedule' ELSE 'command' END);
     END IF;
     PERFORM cron.check_schedule(schedule);
-END $$;
-
-CREATE FUNCTION cron.schedule(job_name text, schedule text, command text) RETURNS bigint LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp AS $$
-#variable_conflict use_column
-DECLARE
-    id bigint;
-BEGIN
-    PERFORM cron.check_given($1, $2, $3), cron.check_owner(current_user::text, current_database()::text), cron.adopt_copy();
-    INSERT INTO cron.own_job (jobname, schedule, command) VALUES ($1, $2, $3)
-    ON CONFLICT (jobname, username) DO UPDATE SET schedule = $2, command = $3 RETURNING jobid INTO id;
-    RETURN id;
 END $$;
 
 CREATE FUNCTION cron.schedule_in_database(

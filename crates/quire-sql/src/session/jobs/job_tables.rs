@@ -103,11 +103,14 @@ pub(super) struct RunEnd {
     pub(super) message: String,
     /// The time of the end, in seconds since 1970.
     pub(super) ended: f64,
+    /// How long the run has taken, or 0 if that is unknown.
+    #[serde(skip)]
+    pub(super) seconds: f64,
 }
 
 impl RunEnd {
     pub(super) fn failed(runid: i64, message: &str) -> RunEnd {
-        RunEnd { runid, status: "failed", message: message.into(), ended: clock::wall().as_secs_f64() }
+        RunEnd { runid, status: "failed", message: message.into(), ended: clock::wall().as_secs_f64(), seconds: 0.0 }
     }
 }
 
@@ -218,8 +221,9 @@ impl JobTables {
     /// holds up the jobs of others.
     pub(super) async fn record(&mut self, ends: &[RunEnd]) -> Result<(), SqlError> {
         let runs = ends.iter().map(|end| end.runid.to_string()).collect::<Vec<_>>().join(", ");
+        let skips: String = ends.iter().filter_map(|end| self.skip_after(end)).collect();
         let sql = format!(
-            "UPDATE cron.job_claim SET holder = NULL WHERE holder IS NOT NULL AND runid IN ({runs}); \
+            "{skips}UPDATE cron.job_claim SET holder = NULL WHERE holder IS NOT NULL AND runid IN ({runs}); \
              UPDATE cron.job_run_details d SET status = e.status, return_message = e.message, end_time = to_timestamp(e.ended) \
              FROM json_to_recordset({}) e(runid bigint, status text, message text, ended float8) \
              WHERE d.runid = e.runid AND d.runid IN ({runs}) \
@@ -227,6 +231,13 @@ impl JobTables {
             literal(serde_json::to_string(ends))
         );
         run_text(&mut self.session, &sql).await.map(drop)
+    }
+
+    /// Returns the statement that skips the due times which a slow run has outlasted, if there are any.
+    fn skip_after(&self, end: &RunEnd) -> Option<String> {
+        let row = self.rows.iter().find(|row| row.runid == Some(end.runid))?;
+        let due = self.schedules.get(row.schedule.as_ref()?)?.as_ref()?.skipped_after(end.seconds, end.ended)?;
+        Some(format!("UPDATE cron.job_claim SET due = {due} WHERE jobid = {} AND runid = {} AND due < {due}; ", row.jobid, end.runid))
     }
 
     /// Deletes the details of the oldest runs.

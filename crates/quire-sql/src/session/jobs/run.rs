@@ -57,6 +57,7 @@ impl Drop for Closing {
 impl Run {
     /// Runs the command, once the node has a place for it.
     pub(super) async fn run(self, engine: Arc<Engine>, places: Arc<Semaphore>) -> RunEnd {
+        let began = clock::now();
         let _place = places.acquire().await.expect("the semaphore is never closed");
         engine.open_sessions.background.jobs_running.fetch_add(1, Ordering::Relaxed);
         metrics::gauge!("quire_sql_jobs_running").increment(1.0);
@@ -76,7 +77,7 @@ impl Run {
             () = self.cancel.triggered() => RunEnd::failed(self.runid, "job canceled"),
         };
         metrics::counter!("quire_sql_job_runs_total", "status" => end.status).increment(1);
-        end
+        RunEnd { seconds: clock::since(began).as_secs_f64(), ..end }
     }
 }
 

@@ -1,9 +1,9 @@
 //! pg_cron's schedules, and the times at which they are due. All times are whole seconds since 1970.
 
-use chrono::DateTime;
+use chrono::{DateTime, Datelike, NaiveDate};
 use chrono_tz::Tz;
-use croner::Cron;
 use croner::parser::CronParser;
+use croner::{Cron, Weekday};
 
 /// How late a run of an interval schedule may start. This outlasts a failover or the loss of a node, and bounds the runs that catch up.
 const INTERVAL_LATE_SECONDS_MAX: i64 = 30;
@@ -19,28 +19,38 @@ pub(super) enum Schedule {
 
 impl Schedule {
     /// Parses a schedule. Returns `None` if it is invalid, or names a day that never comes. `cron.check_schedule` tells users the syntax.
+    /// As in pg_cron, words after a name or after the fifth field are ignored.
     pub(super) fn parse(text: &str) -> Option<Schedule> {
         let text = text.to_lowercase();
         let (pattern, needs_both_days) = match text.split_whitespace().collect::<Vec<_>>()[..] {
             [count, "second" | "seconds"] => {
                 return count.parse::<i64>().ok().filter(|count| (1..60).contains(count)).map(Schedule::Interval);
             }
-            ["@midnight"] => ("@daily".to_string(), false),
-            [name] => (name.to_string(), false),
+            ["@midnight", ..] => ("@daily".to_string(), false),
+            [name, ..] if name.starts_with('@') => (name.to_string(), false),
             // As in Vixie cron, either kind of day is enough unless one of them begins with a star.
-            [minute, hour, day, month, weekday] => {
+            [minute, hour, day, month, weekday, ..] => {
                 (format!("{minute} {hour} {} {month} {weekday}", day.replace('$', "L")), day.starts_with('*') || weekday.starts_with('*'))
             }
             _ => return None,
         };
-        let schedule = Schedule::Calendar(Box::new(CronParser::builder().dom_and_dow(needs_both_days).build().parse(&pattern).ok()?));
-        schedule.after(0, Tz::GMT).map(|_| schedule)
+        let cron = CronParser::builder().dom_and_dow(needs_both_days).build().parse(&pattern).ok()?;
+        has_a_day(&cron).then(|| Schedule::Calendar(Box::new(cron)))
     }
 
     /// Returns the first due time after the one that was `claimed`, leaving out those that are too late at `now`.
     pub(super) fn next(&self, claimed: i64, now: i64, zone: Tz) -> Option<i64> {
         let late_max = if matches!(self, Schedule::Interval(_)) { INTERVAL_LATE_SECONDS_MAX } else { CALENDAR_LATE_SECONDS_MAX };
         self.after(claimed.max(now - late_max - 1), zone)
+    }
+
+    /// Returns the time up to which due times are skipped after a run that has outlasted the interval. As in pg_cron, one run follows at
+    /// once. Times have fractions here.
+    pub(super) fn skipped_after(&self, seconds_run: f64, ended: f64) -> Option<i64> {
+        match self {
+            Schedule::Interval(seconds) if seconds_run >= *seconds as f64 => Some(ended as i64 - seconds),
+            _ => None,
+        }
     }
 
     fn after(&self, time: i64, zone: Tz) -> Option<i64> {
@@ -54,9 +64,20 @@ impl Schedule {
     }
 }
 
+/// Whether any day matches a pattern. Without one, the library's search for the next time would go on for thousands of years.
+fn has_a_day(cron: &Cron) -> bool {
+    // In 28 years, each month has each of its lengths and begins on each day of the week.
+    let years = 2000..2028;
+    let months = (1..=12).filter(|month| cron.pattern.month_match(*month).is_ok_and(|matches| matches));
+    let mut days = months
+        .flat_map(|month| years.clone().flat_map(move |year| (1..=31).filter_map(move |day| NaiveDate::from_ymd_opt(year, month, day))));
+    let weekday = |day: NaiveDate| Weekday::from_days_from_sunday(day.weekday().num_days_from_sunday());
+    days.any(|day| cron.pattern.day_match(day.year(), day.month(), day.day(), weekday(day)).is_ok_and(|matches| matches))
+}
+
 #[cfg(test)]
 mod tests {
-    use chrono::DateTime;
+    use chrono::{DateTime, Datelike, NaiveDate};
     use chrono_tz::Tz;
 
     use super::Schedule;
@@ -83,11 +104,21 @@ mod tests {
             ("0 0 */2 * tue", "01-09 00:00:00"),
             ("0 0 30 2 *", "never"),
             ("60 seconds", "never"),
-            ("* * * * * *", "never"),
+            ("0 0 31 2,4,jun */2", "never"),
+            ("0 0 31 2 mon", "02-05 00:00:00"),
+            ("*/5 * * * * *", "01-01 00:05:00"),
+            ("@daily at last", "01-02 00:00:00"),
         ] {
             assert_eq!(next(text, START, Tz::GMT), due, "{text}");
         }
         assert_eq!(next("0 9 * * *", START, Tz::Europe__Berlin), "01-01 08:00:00");
+    }
+
+    #[test]
+    fn schedules_that_are_never_due_are_not_searched() {
+        for text in ["5 1 31 2 *", "0 0 30-31 feb */2", "0 0 31 4,6,9,11 *"] {
+            assert!(Schedule::parse(text).is_none(), "{text}");
+        }
     }
 
     #[test]
