@@ -9,6 +9,7 @@ mod advisory_locks;
 mod archive;
 mod arrivals;
 mod as_of;
+mod background_work;
 mod binary_values;
 mod bounded_work;
 mod branches;

@@ -1,8 +1,9 @@
 //! Traces of statements: what a collector gets, and what the log has of the same sample.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use quire_tests::{Quire, program, sqlstate, until_lines};
@@ -18,6 +19,9 @@ const CALLER: &str = "00f067aa0ba902b7";
 struct Collector {
     is_open: AtomicBool,
     spans: Mutex<Vec<Value>>,
+    /// The status with further headers, and the body, of the next answers. They go before the usual ones.
+    script: Mutex<VecDeque<(&'static str, &'static str)>>,
+    arrivals: Mutex<Vec<Instant>>,
 }
 
 impl Collector {
@@ -44,16 +48,26 @@ impl Collector {
         let length: usize = head.lines().find_map(|line| line.strip_prefix("content-length: ")).context("no length")?.parse()?;
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await?;
-        let mut status = "503 Service Unavailable";
-        if self.is_open.load(Ordering::Relaxed) {
+        self.arrivals.lock().map_err(|_| anyhow!("poisoned"))?.push(Instant::now());
+        let scripted = self.script.lock().map_err(|_| anyhow!("poisoned"))?.pop_front();
+        let (mut status, answer) = scripted.unwrap_or(("503 Service Unavailable", "{}"));
+        if scripted.is_none() && self.is_open.load(Ordering::Relaxed) {
             let request: Value = serde_json::from_slice(&body)?;
             let spans = request["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().context("no spans")?;
             self.spans.lock().map_err(|_| anyhow!("poisoned"))?.extend(spans.iter().cloned());
             status = "200 OK";
         }
-        stream.write_all(format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}").as_bytes()).await?;
+        stream
+            .write_all(format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{answer}", answer.len()).as_bytes())
+            .await?;
         Ok(())
     }
+}
+
+/// Starts a node that sends all its statements to `url`.
+async fn tracing_all(url: String) -> Result<Quire> {
+    let builder = Quire::builder().flag("--otlp-endpoint", url).flag("--sample-one-in", "1");
+    builder.env("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20a+b=").start().await
 }
 
 /// Returns the sqlcommenter comment for a trace.
@@ -86,7 +100,7 @@ async fn the_sample_reaches_a_collector_that_was_down_and_is_all_that_the_log_ha
     client.execute(format!("{} INSERT INTO t VALUES (2, $1)", comment(2, "01")).as_str(), &[&"a parameter"]).await?;
     client.batch_execute(&format!("CREATE ROLE r PASSWORD 'a secret' {};", comment(3, "01"))).await?;
     for _ in 0..20 {
-        client.batch_execute(&format!("SELECT 'ordinary' {}", comment(4, "00"))).await?;
+        client.batch_execute(&format!("SELECT 1 AS ordinary {}", comment(4, "00"))).await?;
     }
     holder.batch_execute("BEGIN; UPDATE t SET note = 'held' WHERE id = 1").await?;
     let (update, watcher) = (format!("UPDATE t SET note = 'late' WHERE id = 1 {}", comment(5, "00")), quire.connect().await?);
@@ -145,5 +159,100 @@ async fn the_event_of_a_query_has_its_time_in_the_queue() -> Result<()> {
         events.any(|event| event["sql"] == endless && event["queue_milliseconds"].as_f64().is_some_and(|waited| waited > 100.0)),
         "{log}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_secret_reaches_the_log_or_the_collector() -> Result<()> {
+    let (collector, url) = Collector::start().await?;
+    collector.is_open.store(true, Ordering::Relaxed);
+    let mut quire = tracing_all(url).await?;
+    let client = quire.connect().await?;
+    let setup = "
+        CREATE EXTENSION pgcrypto;
+        CREATE EXTENSION pg_cron;
+        CREATE FUNCTION fits(a text) RETURNS bool LANGUAGE sql AS $$SELECT crypt(a, 'xx') = ''$$;
+        CREATE FUNCTION log_in(a text) RETURNS bool LANGUAGE sql AS $$SELECT fits(a)$$;
+        PREPARE p AS SELECT crypt($1, 'xx')";
+    client.batch_execute(setup).await?;
+    let early =
+        |blanks: usize| format!("WITH v(k) AS (VALUES ('hunter2')) {} SELECT encrypt('a', k::bytea, 'aes') FROM v", " ".repeat(blanks));
+    let succeeding = [
+        "SELECT crypt('hunter2', gen_salt('md5'))",
+        "SELECT public.\"pgp_sym_encrypt\"('a', $k$hunter2$k$)",
+        "SELECT /* a /* b */ it's */ PGP_SYM_ENCRYPT('a', 'hunter2')",
+        "SELECT pgp_sym_encrypt('a', E'a'\n'\\'hunter2')",
+        "DO $$ BEGIN PERFORM digest('hunter2', 'sha1'); END $$",
+        "SELECT log_in('hunter2')",
+        "EXECUTE p('hunter2')",
+        "SET app.k = 'hunter2'",
+        "SET app.k TO hunter2",
+        "SELECT set_config('app.k', 'hunter2', false)",
+        "CREATE ROLE r; ALTER ROLE r SET app.k = 'hunter2'",
+        "SELECT cron.schedule('1 seconds', $$SELECT pgp_sym_encrypt('a', 'hunter2') AS of_a_job$$)",
+        "SELECT hmac('a', k, 'md5') FROM (VALUES ('hunter2')) v(k)",
+        &early(600),
+        &early(6000),
+    ];
+    for sql in succeeding {
+        client.batch_execute(sql).await.with_context(|| sql.to_string())?;
+    }
+    for sql in [
+        "CREATE SUBSCRIPTION s CONNECTION 'postgres://u:hunter2@h/db' PUBLICATION p",
+        "ALTER SUBSCRIPTION s CONNECTION \"postgres://u:hunter2@h/db\"",
+        "SELECT dblink_connect('postgres://u:hunter2@h/db')",
+        "SELECT crypt('a'hunter2', 'xx')",
+        "SELECT crypt('a' 'hunter2', 'xx')",
+        "SELECT pgp_sym_encrypt('a', 'hunter2'::int::text)",
+        "SELECT pgp_sym_decrypt('\\x00', 'hunter2')",
+    ] {
+        sqlstate(&client, sql).await?;
+    }
+    ensure!(client.execute("SELECT crypt($1::text::int::text, 'xx')", &[&"hunter2"]).await.is_err());
+    client.batch_execute("SELECT 'plain' AS shown").await?;
+    sqlstate(&client, "SELECT 'plain'::int").await?;
+    sqlstate(&client, "SELECT 'plain' FROM missing").await?;
+    quire.process().logs_after(0, r#""background":"pg_cron""#).await?;
+    quire.stop().await?;
+
+    let spans = collector.spans.lock().map_err(|_| anyhow!("poisoned"))?.clone();
+    let sent = serde_json::to_string(&spans)?;
+    let log = quire.process().log()?;
+    ensure!(!log.contains("hunter2"), "{:?}", log.lines().filter(|line| line.contains("hunter2")).collect::<Vec<_>>());
+    ensure!(!sent.contains("hunter2") && !sent.contains("plain"), "{sent}");
+    for text in ["SELECT crypt($1, gen_salt($2))", "SELECT pgp_sym_encrypt($1, $2) AS of_a_job", r#"relation \"missing\" does not exist"#] {
+        ensure!(log.contains(text) && sent.contains(text), "{text} is missing in {sent}\n{log}");
+    }
+    ensure!(log.contains("SELECT 'plain' AS shown") && sent.contains("SELECT $1 AS shown"), "{sent}\n{log}");
+    ensure!(spans.iter().any(|span| attribute(span, "quire.background") == Some("pg_cron")), "{sent}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_answers_of_a_collector_are_heeded_and_logged() -> Result<()> {
+    let (collector, url) = Collector::start().await?;
+    collector.is_open.store(true, Ordering::Relaxed);
+    collector.script.lock().map_err(|_| anyhow!("poisoned"))?.extend([
+        ("429 Too Many Requests\r\nRetry-After: 3", "slow down"),
+        ("400 Bad Request", r#"{"code": 3, "message": "no tenant has the token a+b="}"#),
+        ("200 OK", r#"{"partialSuccess": {"rejectedSpans": "1", "errorMessage": "a span is too old"}}"#),
+    ]);
+    let mut quire = tracing_all(url).await?;
+    quire.allow_log(REFUSED);
+    quire.allow_log("the collector objects to some spans");
+    let client = quire.connect().await?;
+    for logged in ["no tenant has the token ***", "a span is too old"] {
+        client.batch_execute("SELECT 1").await?;
+        quire.process().logs_after(0, logged).await?;
+    }
+    let arrivals = collector.arrivals.lock().map_err(|_| anyhow!("poisoned"))?.clone();
+    ensure!(arrivals[1] - arrivals[0] >= Duration::from_secs(3) && quire.process().log()?.contains("slow down"));
+
+    for (trace, state) in [(1, "a%3D1%2Cb%40c%3Dx%20y"), (2, "no%20list")] {
+        client.batch_execute(&format!("SELECT 1 {}", comment(trace, "01").replace("*/", &format!(",tracestate='{state}'*/")))).await?;
+    }
+    quire.stop().await?;
+    let spans = collector.spans.lock().map_err(|_| anyhow!("poisoned"))?.clone();
+    ensure!(statement_in(&spans, 1)?.0["traceState"] == "a=1,b@c=x y" && statement_in(&spans, 2)?.0["traceState"].is_null(), "{spans:?}");
     Ok(())
 }

@@ -1,17 +1,25 @@
 //! State that the sessions of a compute node share, and that other sessions and nodes can inspect.
 //!
 //! `open_sessions` records each session's activity, `cancel` stops its statements, and `admission` queues large queries. `statement_totals` and
-//! `profiles` collect statistics, `notifications` delivers NOTIFY, and `cluster` asks the other nodes. This crate runs no statement.
+//! `profiles` collect statistics, `notifications` delivers NOTIFY, and `cluster` asks the other nodes. `statement_events` logs and traces
+//! statements, also those without a client (`background_statement`). This crate knows no SQL beyond the words of a text.
 #![forbid(unsafe_code)]
 
 pub mod admission;
+pub mod background_statement;
 pub mod cancel;
 pub mod cluster;
 pub mod freshness;
+pub mod logged_text;
 pub mod notifications;
 pub mod open_sessions;
 pub mod profiles;
 pub mod progress;
+mod secrets;
+pub mod statement_events;
 pub mod statement_shape;
 pub mod statement_totals;
+mod trace_queue;
+mod traceparent;
+pub mod turns;
 pub mod work;

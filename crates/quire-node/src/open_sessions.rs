@@ -28,6 +28,7 @@ use crate::cancel::{CancelHandle, unknown_outcome};
 use crate::freshness::Freshness;
 use crate::profiles::Profiles;
 use crate::progress::Progress;
+use crate::statement_events::Reporter;
 use crate::statement_totals::StatementTotals;
 
 /// The most bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, less the terminating zero.
@@ -74,6 +75,8 @@ pub struct Counters {
 pub struct Background {
     /// The options that the server gives to all its sessions.
     pub defaults: OnceLock<SessionOptions>,
+    /// Where all sessions of the node report their statements.
+    pub reporter: OnceLock<Arc<Reporter>>,
     pub jobs_running: AtomicU64,
     /// For each database with pg_cron, when this node's next job is due, in microseconds since 1970; `u64::MAX` if none is.
     pub next_jobs_us: Mutex<BTreeMap<DatabaseId, u64>>,
@@ -401,6 +404,16 @@ impl OpenSession {
         self.is_to_end.trigger();
         // A COPY that waits for its client listens to nothing else.
         self.cancel.interrupt();
+        // No connection drops the work of a background session, which may compute without a pause.
+        if self.is_background {
+            self.cancel.cancel();
+        }
+    }
+
+    /// Signals the session to terminate with an error other than that of an administrator's command.
+    pub(crate) fn end_with(&self, reason: SqlError) {
+        self.end_reason.get_or_init(|| reason);
+        self.end();
     }
 
     /// Ends the session because its locks may go to others. A statement outside a transaction block goes on without its row and table
@@ -477,8 +490,7 @@ impl SessionRegistration {
             threads::serve("transaction timeout", async move {
                 clock::sleep(limit).await;
                 if let Some(session) = session.upgrade() {
-                    session.end_reason.get_or_init(transaction_timeout);
-                    session.end();
+                    session.end_with(transaction_timeout());
                 }
             })
         });

@@ -165,8 +165,8 @@ fn piece(text: &str, first: char, before: Option<u8>) -> (Piece, usize) {
     let word = |text: &str| text.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$')).unwrap_or(text.len());
     match first {
         first if first.is_whitespace() => (Piece::Blank, up_to(text.find(|c: char| !c.is_whitespace()))),
-        '-' if text.starts_with("--") => (Piece::Blank, up_to(text.find('\n'))),
-        '/' if text.starts_with("/*") => (Piece::Blank, within(2, "*/")),
+        '-' if text.starts_with("--") => (Piece::Blank, up_to(text.find(['\n', '\r']))),
+        '/' if text.starts_with("/*") => (Piece::Blank, comment(text)),
         '\'' => (Piece::Constant, quoted(text, 0, false)),
         'e' | 'E' if text[1..].starts_with('\'') => (Piece::Constant, quoted(text, 1, true)),
         'b' | 'B' | 'x' | 'X' | 'n' | 'N' if text[1..].starts_with('\'') => (Piece::Constant, quoted(text, 1, false)),
@@ -187,8 +187,27 @@ fn piece(text: &str, first: char, before: Option<u8>) -> (Piece, usize) {
     }
 }
 
+/// Returns the end of the comment at the front of `text`. Comments nest.
+fn comment(text: &str) -> usize {
+    let mut depth = 0usize;
+    let mut end = 0;
+    while let Some(pair) = text.as_bytes().get(end..end + 2) {
+        match pair {
+            b"/*" => depth += 1,
+            b"*/" if depth == 1 => return end + 2,
+            b"*/" => depth -= 1,
+            _ => {
+                end += 1;
+                continue;
+            }
+        }
+        end += 2;
+    }
+    text.len()
+}
+
 /// Returns the end of the string literal whose opening quote is at `at`. A quote within is doubled, or follows a backslash if
-/// `backslashes`.
+/// `backslashes`. Backslashes keep that meaning in a part that continues the literal on another line.
 fn quoted(text: &str, at: usize, backslashes: bool) -> usize {
     let bytes = text.as_bytes();
     let mut end = at + 1;
@@ -196,6 +215,9 @@ fn quoted(text: &str, at: usize, backslashes: bool) -> usize {
         match bytes[end] {
             b'\\' if backslashes => end += 2,
             b'\'' if bytes.get(end + 1) == Some(&b'\'') => end += 2,
+            b'\'' if backslashes && text[end + 1..].trim_start().starts_with('\'') => {
+                end = text.len() - text[end + 1..].trim_start().len() + 1;
+            }
             b'\'' => return end + 1,
             _ => end += 1,
         }
@@ -236,6 +258,8 @@ mod tests {
             ("SELECT a, 5 FROM t GROUP BY 1, f(a, 2), 3 + a", "SELECT a, $1 FROM t GROUP BY 1, f(a, $2), $3 + a"),
             ("select (select a order by 1), 2 order by 2 desc, 1 limit 3", "select (select a order by 1), $1 order by 2 desc, 1 limit $2"),
             ("SELECT a GROUP BY 1 UNION SELECT a, 2", "SELECT a GROUP BY 1 UNION SELECT a, $1"),
+            ("SELECT /* a /* b */ it's */ 'c' -- d\r, 'e\nf'", "SELECT $1 , $2"),
+            ("SELECT E'a'\n'b\\'c', 'd'", "SELECT $1, $2"),
             ("", ""),
         ] {
             assert_eq!(&*Shape::of(sql).text, shape, "{sql}");

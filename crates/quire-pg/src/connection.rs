@@ -14,8 +14,9 @@ use pgwire::messages::{PgWireBackendMessage as Out, PgWireFrontendMessage as In}
 use quire_client::SessionLocks;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
+use quire_sql::statement_events::StatementEvents;
 use quire_sql::{
-    ImplicitTransaction, Inbox, ParsedStatement, Phase, Request, Response, Session, SqlError, TransactionStatus, command_word,
+    ImplicitTransaction, Inbox, LoggedText, ParsedStatement, Phase, Request, Response, Session, SqlError, TransactionStatus, command_word,
 };
 use quire_types::Notification;
 
@@ -29,12 +30,8 @@ use crate::serve::{CLOSE_TIMEOUT, ServerState, Stop};
 use crate::session_slot::SessionSlot;
 use crate::signal::Signal;
 use crate::startup::{ClientInfo, refuse, shutting_down};
-use crate::statement_events::EventState;
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields, replication};
-
-/// The most characters of a query string that are logged.
-const LOGGED_CHARACTERS: usize = 500;
 
 /// A client connection that has finished startup, with its session and protocol state.
 pub(crate) struct Connection {
@@ -55,7 +52,7 @@ pub(crate) struct Connection {
     /// The queue of NOTIFY messages for the client.
     inbox: Arc<Inbox>,
     pub(crate) client_info: ClientInfo,
-    pub(crate) events: EventState,
+    pub(crate) events: StatementEvents,
     /// The idle timeout that applies since the last ReadyForQuery, and the error to send when it expires.
     silence: Option<(Duration, SqlError)>,
     /// Whether an implicit transaction is open for the extended-protocol statements since the last Sync.
@@ -73,14 +70,6 @@ pub(crate) struct Completion {
     /// The command tag, not yet sent. `None` for an empty query string and for a suspended portal.
     pub(crate) tag: Option<String>,
     pub(crate) rows: u64,
-}
-
-impl Completion {
-    /// Returns the number of rows that the statement returned or, according to its command tag, changed.
-    pub(crate) fn all_rows(&self) -> u64 {
-        let changed = self.tag.as_deref().and_then(|tag| tag.rsplit(' ').next()?.parse().ok()).unwrap_or_default();
-        self.rows.max(changed)
-    }
 }
 
 /// How many rows of a result were sent, and whether the result is exhausted.
@@ -117,7 +106,7 @@ impl Connection {
         let (inbox, is_replication) = (session.inbox(), session.is_replication());
         let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
-            events: EventState::new(&shared.options.sampling),
+            events: shared.engine.statement_events(),
             shared,
             wire,
             session,
@@ -187,7 +176,7 @@ impl Connection {
                     continue;
                 }
                 Err(error) => {
-                    self.log_uncounted(String::new, clock::now(), Err(&error));
+                    self.log_uncounted(LoggedText::default, clock::now(), Err(&error));
                     self.session.fail();
                     self.send_error(&error);
                     self.ready().await?;
@@ -300,7 +289,7 @@ impl Connection {
         let ended = self.guarded(RunOn::of(self.session.ends_briefly()), |session| session.end_implicit()).await?;
         if ended.is_err() || self.events.phases.has_entered(Phase::Commit) {
             let done = Completion { tag: Some("COMMIT".into()), rows: 0 };
-            self.log_uncounted(|| "COMMIT".into(), began, ended.as_ref().map(|_| &done));
+            self.log_uncounted(|| LoggedText::new("COMMIT"), began, ended.as_ref().map(|_| &done));
         }
         Ok(ended)
     }
@@ -386,12 +375,13 @@ impl Connection {
         // The last statement's CommandComplete waits until the implicit transaction has committed.
         let mut last_tag = None;
         let mut failed = false;
+        // All statements have the whole query string as their text.
+        let text = statements[0].logged_text();
         for request in statements {
             if let Some(tag) = last_tag.take() {
                 self.send_complete(tag);
             }
             let (began, sent) = (clock::now(), self.wire.total());
-            let summary = request.summary();
             let outcome = match request.portal_command().filter(|(name, _)| self.extended.has(name)) {
                 Some((portal, command)) => Box::pin(self.on_portal(portal, command)).await,
                 None => match self.run_request(request).await {
@@ -400,8 +390,8 @@ impl Connection {
                     Err(cause) => Err(cause),
                 },
             };
-            let outcome = outcome.map_err(|cause| self.log_cut_short(&summary, began, cause))?;
-            self.log(summary, began, self.wire.total() - sent, outcome.as_ref());
+            let outcome = outcome.map_err(|cause| self.log_cut_short(|| text.clone(), began, cause))?;
+            self.log(|| text.clone(), began, self.wire.total() - sent, outcome.as_ref());
             match outcome {
                 Ok(done) => last_tag = done.tag,
                 Err(error) => {
@@ -453,7 +443,7 @@ impl Connection {
         // The session itself moves the parsing of long texts to another thread.
         let parsed = self.guarded(RunOn::ConnectionThread, |session| session.parse(text)).await?;
         if let Err(error) = &parsed {
-            self.log(|| sql.trim().chars().take(LOGGED_CHARACTERS).collect(), began, 0, Err(error));
+            self.log(|| LoggedText::new(&sql), began, 0, Err(error));
         }
         Ok(parsed)
     }

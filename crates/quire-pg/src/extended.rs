@@ -13,8 +13,9 @@ use pgwire::messages::extendedquery::{
 use pgwire::messages::response::EmptyQueryResponse;
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_sql::statement_events::TraceParent;
 use quire_sql::{
-    CHANGED_RESULT, ImplicitTransaction, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, SqlError,
+    CHANGED_RESULT, ImplicitTransaction, LoggedText, OutputColumn, PortalCommand, Prepared, Request, Response, RowValue, Rows, SqlError,
     TransactionStatus, ValueResult, lost_transaction,
 };
 
@@ -22,7 +23,6 @@ use crate::connection::{Completion, Connection, RowsSent, tag_of};
 use crate::place::RunOn;
 use crate::results::Results;
 use crate::rows::Formats;
-use crate::traceparent::TraceParent;
 use crate::wire::WireError;
 use crate::{copy, params};
 
@@ -112,7 +112,7 @@ impl ExtendedQueryState {
     /// Returns the trace parent for a Bind. A named statement has one only the first time, because drivers reuse it for other callers.
     fn take_parent(&mut self, statement: &str) -> Option<TraceParent> {
         match statement {
-            "" => self.unnamed_parent,
+            "" => self.unnamed_parent.clone(),
             _ if self.named_parents.is_empty() => None,
             name => self.named_parents.remove(name),
         }
@@ -130,7 +130,7 @@ fn no_portal(name: &str) -> SqlError {
 impl Connection {
     /// Logs the error of an extended-protocol message that runs no statement, and fails the message.
     pub(crate) fn reject(&mut self, error: &SqlError) {
-        self.log_uncounted(String::new, clock::now(), Err(error));
+        self.log_uncounted(LoggedText::default, clock::now(), Err(error));
         self.fail_message(error);
     }
 
@@ -182,14 +182,14 @@ impl Connection {
                         Some(prepared)
                     }
                     Err(error) => {
-                        self.log(|| logged.summary(), began, 0, Err(&error));
+                        self.log(|| LoggedText::shared(&logged.source), began, 0, Err(&error));
                         self.fail_message(&error);
                         return Ok(());
                     }
                 }
             }
         };
-        self.extended.set_parent(&name, self.events.parent);
+        self.extended.set_parent(&name, self.events.parent.clone());
         self.session.store_statement(name, prepared, sent);
         self.send_state_to_proxy();
         self.wire.send(Out::ParseComplete(ParseComplete::new()));
@@ -214,7 +214,7 @@ impl Connection {
                 let prepared = self.session.statement_named(statement).ok().flatten();
                 // The error's own message may quote a parameter.
                 let logged = SqlError::new(error.code, "the statement cannot be bound");
-                self.log_uncounted(|| prepared.map(|prepared| prepared.summary()).unwrap_or_default(), clock::now(), Err(&logged));
+                self.log_uncounted(|| prepared.as_deref().map(Prepared::logged_text).unwrap_or_default(), clock::now(), Err(&logged));
                 self.fail_message(&error);
             }
         }
@@ -236,7 +236,13 @@ impl Connection {
                 .map_err(|error| self.session.with_type_names(error))?;
         let columns = prepared.as_ref().and_then(|p| p.columns.as_ref()).map_or(0, |c| c.len());
         let codes: &[i16] = if columns == 0 { &[] } else { &bind.result_column_format_codes };
-        Ok(Portal { formats: Formats::new(codes, columns)?, prepared, parameters, progress: Progress::Bound, parent: self.events.parent })
+        Ok(Portal {
+            formats: Formats::new(codes, columns)?,
+            prepared,
+            parameters,
+            progress: Progress::Bound,
+            parent: self.events.parent.clone(),
+        })
     }
 
     pub(crate) fn describe(&mut self, describe: &Describe) -> Result<(), WireError> {
@@ -309,11 +315,11 @@ impl Connection {
         };
         let (began, sent) = (clock::now(), self.wire.total());
         let began_in_block = self.session.transaction_status() != TransactionStatus::Idle;
-        self.events.parent = portal.parent;
+        self.events.parent.clone_from(&portal.parent);
         let outcome = self.advance(&mut portal, limit).await;
-        let summary = || portal.prepared.as_ref().map(|p| p.summary()).unwrap_or_default();
-        let outcome = outcome.map_err(|cause| self.log_cut_short(summary, began, cause))?;
-        self.log(summary, began, self.wire.total() - sent, outcome.as_ref());
+        let text = || portal.prepared.as_deref().map(Prepared::logged_text).unwrap_or_default();
+        let outcome = outcome.map_err(|cause| self.log_cut_short(text, began, cause))?;
+        self.log(text, began, self.wire.total() - sent, outcome.as_ref());
         match outcome {
             Ok(done) => {
                 if began_in_block && self.session.transaction_status() == TransactionStatus::Idle {

@@ -71,16 +71,7 @@ mod rows;
 
 mod params;
 
-mod logged_text;
-
-mod statement_events;
-pub use statement_events::Sampling;
-
-mod trace_queue;
-pub use trace_queue::{SampleReason, TraceQueue, TracedStatement, span_count};
-
-mod traceparent;
-pub use traceparent::TraceParent;
+mod reporting;
 
 mod login_attempts;
 

@@ -38,7 +38,7 @@ impl Connection {
             Err(error) => outcome = Err(error),
         }
         // A stream may last for months, so only its start counts as a statement.
-        self.log(|| text, began, 0, outcome.as_ref());
+        self.log(|| quire_sql::LoggedText::new(&text), began, 0, outcome.as_ref());
         let ended = match sender {
             Some(sender) => self.copy_both(sender).await?,
             None => outcome.map(drop),

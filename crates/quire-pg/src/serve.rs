@@ -11,6 +11,7 @@ use metrics::{Counter, Histogram};
 use quire_client::Peer;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
+use quire_sql::statement_events::Sampling;
 use quire_sql::{DEFAULT_GROUP, Engine, SessionOptions, SqlError};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
@@ -19,7 +20,6 @@ use crate::access::Access;
 use crate::connections_starting::ConnectionsStarting;
 use crate::proxy::{Proxy, ProxyOptions};
 use crate::signal::Signal;
-use crate::statement_events::Sampling;
 use crate::wire::WireError;
 use crate::{relayed, startup};
 
@@ -198,6 +198,7 @@ impl Server {
         metrics::gauge!("quire_pg_connections").increment(0);
         let (connections_max, postgres_version) = (options.connections_max, options.postgres_version);
         engine.set_background_options(SessionOptions { connections_max, postgres_version, ..SessionOptions::default() });
+        engine.set_sampling(options.sampling.clone());
         Server(Arc::new(ServerState {
             node: engine.peers().own(),
             proxy: options.proxy.clone().map(Proxy::new),

@@ -30,13 +30,6 @@ pub struct ParsedStatement {
     pub source: SourceText,
 }
 
-impl ParsedStatement {
-    /// Returns the statement's query string, truncated for logs.
-    pub fn summary(&self) -> String {
-        summary(&self.source)
-    }
-}
-
 /// Trims and truncates SQL text for logs.
 pub fn summary(text: &str) -> String {
     let text = text.trim();
@@ -166,7 +159,7 @@ mod tests {
         assert_eq!(parsed.len(), 3);
         assert!(matches!(parsed[1].command, Command::Pg(_)));
         for statement in parsed {
-            assert_eq!(statement.summary(), "SELECT 1;\nCREATE USER a PASSWORD '**''*\n**' LOGIN; ALTER ROLE a SET x.y = 'z'");
+            assert_eq!(&*statement.source, "SELECT 1;\nCREATE USER a PASSWORD '**''*\n**' LOGIN; ALTER ROLE a SET x.y = 'z'");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quire_client::Peer;
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, task};
-use quire_pg::{Sampling, TraceQueue, TracedStatement, span_count};
+use quire_sql::statement_events::{Sampling, TraceQueue, TracedStatement, span_count};
 use reqwest::StatusCode;
 use serde_json::Value;
 

@@ -30,7 +30,7 @@ use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-const REFRESH: &str = "REFRESH MATERIALIZED VIEW";
+pub(crate) const REFRESH: &str = "REFRESH MATERIALIZED VIEW";
 
 pub(crate) async fn create_materialized_view(
     cx: &mut StatementContext,

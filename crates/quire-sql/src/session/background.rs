@@ -1,11 +1,19 @@
-//! Sessions without a client, in which the node runs jobs and refreshes materialized views.
+//! Sessions and statements without a client, in which the node runs jobs, refreshes materialized views and builds indexes.
 
 use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt};
-use quire_error::sqlstate;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use quire_error::{quoted, sqlstate};
 use quire_kit::random;
+use quire_node::background_statement::BackgroundStatement;
+use quire_node::cancel::Lifetime;
+use quire_node::logged_text::LoggedText;
+use quire_node::statement_events::Outcome;
+use quire_node::statement_shape::Shape;
+use quire_node::work::Work;
 use quire_settings::options::{Login, SessionOptions};
+use quire_syntax::source_text::SourceText;
+use quire_types::{Catalog, TableDef};
 
 use crate::SqlError;
 use crate::dml::response::Response;
@@ -46,15 +54,35 @@ pub(crate) fn new_pid(engine: &Engine) -> i32 {
     pids.find(|pid| engine.open_sessions.find(*pid).is_none()).expect("the iterator never ends")
 }
 
+/// Starts a statement that the caller runs itself, shown as `command` and the table's name. It is under the session's timeouts, and does
+/// not keep the group awake.
+pub(crate) fn begin_maintenance(session: &mut Session, command: &str, table: &TableDef, catalog: &Catalog) -> BackgroundStatement {
+    let schema = catalog.schemas.get(&table.schema).map(|schema| quoted(&schema.name)).unwrap_or_default();
+    let text = SourceText::from(Arc::<str>::from(format!("{command} {schema}.{}", quoted(&table.name))));
+    session.statement.cell.moments.begin_statement();
+    session.listed.runs(&text, session.statement.cell.moments.statement(), false);
+    session.shape = Some(Shape::of(&text));
+    session.is_lightweight = true;
+    session.statement.work.has_run = true;
+    let lifetime = session.lifetime();
+    begin(session, LoggedText::of_definitions(&text), lifetime)
+}
+
+fn begin(session: &Session, text: LoggedText, lifetime: Lifetime) -> BackgroundStatement {
+    BackgroundStatement::new(session.listed.shared(), session.statement.engine.statement_events(), text, lifetime)
+}
+
+/// Counts, logs and traces a statement that has ended with a command tag or an error.
+pub(crate) fn end_statement(session: &mut Session, mut statement: BackgroundStatement, tag: Result<&str, &SqlError>) {
+    let outcome = tag.map(|tag| Outcome { tag: Some(tag), rows: 0 });
+    let work = session.take_work(statement.seconds(), outcome.map(Outcome::all_rows));
+    statement.report(work, outcome);
+}
+
 /// Runs a query string as the simple protocol does, discards its rows, and returns its last command tag. Statements compute on the thread
 /// that polls this future. After the error of a terminated session, the session must be closed.
 pub(crate) async fn run_text(session: &mut Session, sql: &str) -> Result<String, SqlError> {
-    let is_to_end = session.is_to_end();
-    let ended = tokio::select! {
-        biased;
-        error = is_to_end => Err(error),
-        ended = Box::pin(run_statements(session, sql)) => ended,
-    };
+    let ended = Box::pin(run_statements(session, sql)).await;
     if ended.is_err() {
         session.fail();
     }
@@ -71,25 +99,38 @@ pub(crate) fn rest(session: &mut Session) {
     session.silence();
 }
 
+/// The session itself times each of these statements, so none gets a lifetime here.
 async fn run_statements(session: &mut Session, sql: &str) -> Result<String, SqlError> {
-    let statements = session.parse(sql.into()).await?;
+    let text = LoggedText::new(sql);
+    let parsing = begin(session, text.clone(), Lifetime::default());
+    let statements = parsing.run(session.parse(sql.into())).await;
+    parsing.report_failure(statements.as_ref().err());
+    let statements = statements?;
     let are_several = statements.len() > 1;
     if are_several {
         session.begin_implicit(ImplicitTransaction::QueryString);
     }
     let mut ended = Ok(String::new());
     for request in session.requests(statements, sql.len()) {
-        ended = match session.execute(request).await {
-            Ok(response) => command_tag(response).await,
-            Err(error) => Err(error),
-        };
+        let statement = begin(session, text.clone(), Lifetime::default());
+        ended = statement.run(async { command_tag(session.execute(request).await?).await }.boxed()).await;
+        end_statement(session, statement, ended.as_deref());
         if ended.is_err() {
             session.fail();
             break;
         }
     }
-    let committed = if are_several { session.end_implicit().await } else { Ok(()) };
-    ended.and_then(|tag| committed.map(|()| tag))
+    if !are_several {
+        return ended;
+    }
+    if ended.is_err() {
+        let rolled_back = session.end_implicit().await;
+        return ended.and_then(|tag| rolled_back.map(|()| tag));
+    }
+    let mut commit = begin(session, LoggedText::new("COMMIT"), Lifetime::default());
+    let committed = commit.run(session.end_implicit()).await;
+    commit.report(Work::default(), committed.as_ref().map(|()| Outcome { tag: Some("COMMIT"), rows: 0 }));
+    committed.and(ended)
 }
 
 /// Reads a response to its end, and returns its command tag.

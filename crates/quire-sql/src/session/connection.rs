@@ -234,7 +234,7 @@ impl Session {
 
     /// Starts cancellation and the timeouts for a new statement. The time spent parsing a query string counts toward its first
     /// statement.
-    fn lifetime(&mut self) -> Lifetime {
+    pub(super) fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
         if matches!(self.block, Block::None) {
             self.listed.limit_transaction(None);

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_kit::cancel;
+use quire_node::logged_text::without_secrets;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::access::AccessStatement;
 use quire_syntax::statements::copy::CopyStatement;
@@ -132,7 +133,7 @@ impl Session {
 
     /// Writes an audit record of a statement that changed roles, privileges or policies.
     fn log_privilege_change(&self, source: &SourceText) {
-        tracing::info!(role = self.statement.options.user, statement = &**source, "roles or rights changed");
+        tracing::info!(role = self.statement.options.user, statement = without_secrets(source), "roles or rights changed");
     }
 
     async fn dispatched_pg(&mut self, statement: &PgStatement, job: Job<'_>) -> Result<Response, SqlError> {

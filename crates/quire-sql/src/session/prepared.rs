@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use quire_binder::Type;
+use quire_node::logged_text::LoggedText;
 use quire_node::statement_shape::Shape;
 use quire_syntax::outline::StatementKind;
 use quire_syntax::parse::ParsedStatement;
@@ -20,9 +21,6 @@ use crate::planner::binding_context::BindingContext;
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::executable::Executable;
-
-/// The longest text that a statement's log event shares until the statement has ended.
-const SHARED_BYTES_MAX: usize = 4 << 10;
 
 /// A reusable statement of a client or function, with its cached executable. A query or DML statement is prepared on its first execution,
 /// and again when its binding context changes.
@@ -91,9 +89,8 @@ pub(crate) struct AnalysisKey {
 }
 
 impl Prepared {
-    /// Returns the statement's text, shortened for logs.
-    pub fn summary(&self) -> String {
-        self.statement.parsed.summary()
+    pub fn logged_text(&self) -> LoggedText {
+        LoggedText::shared(&self.statement.parsed.source)
     }
 }
 
@@ -120,13 +117,8 @@ impl Request {
         Request { source: statement.parsed.source.clone(), statement, values, expected: None }
     }
 
-    /// Returns a function that gives the statement's text, shortened for logs. It does not keep a long text alive.
-    pub fn summary(&self) -> impl Fn() -> String + Send + use<> {
-        let text = match self.source.len() {
-            ..=SHARED_BYTES_MAX => self.source.clone(),
-            _ => SourceText::from(Arc::<str>::from(quire_syntax::parse::summary(&self.source))),
-        };
-        move || quire_syntax::parse::summary(&text)
+    pub fn logged_text(&self) -> LoggedText {
+        LoggedText::shared(&self.source)
     }
 }
 

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
 use quire_kit::random;
-use quire_pg::{SampleReason, TracedStatement};
 use quire_sql::Phase;
+use quire_sql::statement_events::{SampleReason, TracedStatement};
 use serde_json::{Value, json};
 
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;
 const STATUS_ERROR: u8 = 2;
+/// The most members that W3C allows in a `tracestate`.
+const STATE_MEMBERS_MAX: usize = 32;
 
 /// Returns the resource that describes a compute node.
 pub(super) fn resource(service: &str, node: &str, group: &str) -> Value {
@@ -31,7 +34,7 @@ pub(super) fn request(resource: &Value, statements: &[TracedStatement]) -> Strin
 
 /// Returns a span for each phase that a statement entered, and the statement's own span, which is their parent.
 fn spans_of(statement: &TracedStatement) -> Vec<Value> {
-    let trace_id = format!("{:032x}", statement.parent.map_or_else(|| random::u128().max(1), |parent| parent.trace_id));
+    let trace_id = format!("{:032x}", statement.parent.as_ref().map_or_else(|| random::u128().max(1), |parent| parent.trace_id));
     let span = |name: &str, kind: u8, start: Duration, length: Duration| {
         // Planning may have begun before the statement, in its Parse message.
         let time = |offset: Duration| (statement.began_wall + offset.min(statement.duration)).as_nanos().to_string();
@@ -47,7 +50,7 @@ fn spans_of(statement: &TracedStatement) -> Vec<Value> {
     let operation = operation(statement);
     let mut own = span(&operation, KIND_SERVER, Duration::ZERO, statement.duration);
     own["attributes"] = attributes(statement, &operation).into();
-    if let Some(parent) = statement.parent {
+    if let Some(parent) = &statement.parent {
         own["parentSpanId"] = format!("{:016x}", parent.span_id).into();
     }
     if statement.reason == SampleReason::Error {
@@ -62,7 +65,23 @@ fn spans_of(statement: &TracedStatement) -> Vec<Value> {
         }
     }
     spans.push(own);
+    if let Some(state) = statement.parent.as_ref().and_then(|parent| trace_state(parent.state.as_deref()?)) {
+        for span in &mut spans {
+            span["traceState"] = state.as_str().into();
+        }
+    }
     spans
+}
+
+/// Decodes a `tracestate`. Returns `None` unless it is a list of `key=value` as W3C defines it.
+fn trace_state(encoded: &str) -> Option<String> {
+    let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
+    let members: Vec<&str> = decoded.split(',').map(str::trim_ascii).filter(|member| !member.is_empty()).collect();
+    let is_key =
+        |key: &str| !key.is_empty() && key.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-' | b'*' | b'/' | b'@'));
+    let is_value = |value: &str| !value.is_empty() && value.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'=');
+    let is_valid = members.iter().all(|member| member.split_once('=').is_some_and(|(key, value)| is_key(key) && is_value(value)));
+    (is_valid && (1..=STATE_MEMBERS_MAX).contains(&members.len())).then(|| members.join(","))
 }
 
 /// Returns the words of a statement's command tag. A failed statement has no tag, and is named by its first word.
@@ -83,9 +102,10 @@ fn attributes(statement: &TracedStatement, operation: &str) -> Vec<Value> {
         text("db.query.text", &statement.sql),
         text("db.response.status_code", statement.sqlstate),
         text("user.name", &statement.user),
-        text("quire.peer", &statement.peer),
         text("quire.sampled", statement.reason.name()),
     ];
+    attributes.extend(statement.peer.map(|peer| text("quire.peer", &peer.to_string())));
+    attributes.extend(statement.background.as_deref().map(|application| text("quire.background", application)));
     if statement.reason == SampleReason::Error {
         attributes.push(text("error.type", statement.sqlstate));
     }

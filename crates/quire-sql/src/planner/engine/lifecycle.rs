@@ -9,6 +9,7 @@ use quire_client::View;
 use quire_distributed::TaskPort;
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_node::statement_events::{Reporter, Sampling, StatementEvents};
 use quire_settings::options::{Login, SessionOptions};
 use quire_settings::settings::{GROUP, Settings};
 
@@ -57,6 +58,17 @@ impl Engine {
     /// Sets the options that the server gives to all its sessions, for those without a client. Only the first call counts.
     pub fn set_background_options(&self, options: SessionOptions) {
         self.open_sessions.background.defaults.get_or_init(|| options);
+    }
+
+    /// Sets which statements the node logs and traces. Only the first call counts.
+    pub fn set_sampling(&self, sampling: Sampling) {
+        self.open_sessions.background.reporter.get_or_init(|| Arc::new(Reporter::new(sampling, self.client.clone())));
+    }
+
+    /// Creates the state with which a session logs and traces its statements.
+    pub fn statement_events(&self) -> StatementEvents {
+        let reporter = self.open_sessions.background.reporter.get().cloned();
+        StatementEvents::new(reporter.unwrap_or_else(|| Arc::new(Reporter::new(Sampling::default(), self.client.clone()))))
     }
 
     /// Returns a future that completes when this node's session `pid` is next cancelled.

@@ -103,12 +103,13 @@ impl Engine {
     fn load(&self) -> PeerLoad {
         let (sessions, counters, now) = (self.open_sessions.all(), &self.open_sessions.counters, open_sessions::now());
         let background = &self.open_sessions.background;
-        let is_busy = sessions.iter().filter(|session| !session.is_monitor).any(|session| {
+        // Of the background work, only jobs keep a group awake.
+        let is_busy = sessions.iter().filter(|session| !session.is_monitor && !session.is_background).any(|session| {
             let doing = session.doing();
             match doing.state {
                 State::Idle => false,
                 State::Active => doing.transaction_began.is_some_and(|began| now - began > CHECK_MICROSECONDS_MAX),
-                State::IdleInTransaction | State::IdleInFailedTransaction => !session.is_background,
+                State::IdleInTransaction | State::IdleInFailedTransaction => true,
             }
         });
         let is_busy = is_busy || background.jobs_running.load(Ordering::Relaxed) > 0;

@@ -26,10 +26,13 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 use crate::base::errors::client_error;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::indexes::index_forms::{IndexScopes, OpenIndexScope, all_indexes, lacks_codes};
+use crate::session::background::{background_session, begin_maintenance, end_statement};
 use crate::session::engine::contexts::session_context;
 use crate::transaction::scope::{Scope, ScopeCell};
 use crate::{Engine, Login, Session, SessionOptions, SqlError};
 
+/// The `application_name` of the sessions that build runs.
+const APPLICATION: &str = "quire index";
 /// How often a node looks for segments that lack index data (runs), in order to build it.
 const TICK: Duration = Duration::from_millis(500);
 /// How long index runs are built for one table before the other tables get their turn. A segment that has been started is finished.
@@ -154,10 +157,8 @@ impl Job {
             let is_wanted = if is_own { !lacking.is_empty() } else { self.is_missed && (lacks_plain || !lacking.is_empty()) };
             is_done &= !is_wanted;
             if is_wanted && client.claim_segment(table.id, segment.id).await.map_err(client_error)? {
-                let mut runs = vec![];
-                for form in &lacking {
-                    runs.push((form.id.0, self.build(table, segment, form).await?));
-                }
+                let runs =
+                    if lacking.is_empty() { vec![] } else { Box::pin(self.build_all(&view.catalog, table, segment, &lacking)).await? };
                 client.add_runs(table.id, segment.id, runs, forms.iter().map(|form| form.id.0).collect()).await.map_err(client_error)?;
                 if clock::since(start) >= TURN {
                     break;
@@ -174,6 +175,31 @@ impl Job {
         let schema = view.catalog.schemas.get(&table.schema).ok_or_else(|| SqlError::internal("a table is in no schema"))?;
         let catalog = self.engine.databases.view(schema.database, view)?.catalog.clone();
         owner_session(&self.engine, catalog, table, vec![])?.statement.run_forms(table)
+    }
+
+    /// Builds a segment's runs as one statement of the table's owner.
+    async fn build_all(
+        &self,
+        catalog: &Catalog,
+        table: &TableDef,
+        segment: &Arc<SegmentMeta>,
+        forms: &[Arc<RunForm>],
+    ) -> Result<Vec<(u64, Bytes)>, SqlError> {
+        let schema = catalog.schemas.get(&table.schema).ok_or_else(|| SqlError::internal("a table is in no schema"))?;
+        let owner = catalog.access.name_of(catalog.owner_of(RightsTarget::Relation(table.id)));
+        let mut session = background_session(&self.engine, &catalog.database_name(schema.database), &owner, APPLICATION).await?;
+        let statement = begin_maintenance(&mut session, "REINDEX TABLE", table, catalog);
+        let building = async {
+            let mut runs = vec![];
+            for form in forms {
+                runs.push((form.id.0, self.build(table, segment, form).await?));
+            }
+            Ok(runs)
+        };
+        let runs = statement.run(building.boxed()).await;
+        end_statement(&mut session, statement, runs.as_ref().map(|_| "REINDEX"));
+        session.close();
+        runs
     }
 
     async fn build(&self, table: &TableDef, segment: &Arc<SegmentMeta>, form: &RunForm) -> Result<Bytes, SqlError> {

@@ -155,11 +155,13 @@ fn check_login(engine: &Engine, options: &SessionOptions) -> Result<(), SqlError
         return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" is not permitted to log in", role.name));
     }
     let database = engine.database(&options.database)?;
-    let is_full = |limit| engine.open_sessions.all().iter().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
+    // The node's own work takes no place from a client.
+    let counted = || engine.open_sessions.all().into_iter().filter(|session| options.is_background || !session.is_background);
+    let is_full = |limit| counted().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
     if !role.superuser && role.connection_limit.is_some_and(is_full) {
         return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for role \"{}\"", role.name));
     }
-    let is_full = |limit| engine.open_sessions.all().iter().filter(|session| session.database == database.name).count() >= limit as usize;
+    let is_full = |limit| counted().filter(|session| session.database == database.name).count() >= limit as usize;
     if !role.superuser && database.connection_limit.is_some_and(is_full) {
         return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for database \"{}\"", database.name));
     }

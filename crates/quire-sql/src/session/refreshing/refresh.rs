@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use quire_client::View;
@@ -10,7 +11,7 @@ use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDe
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::ddl::materialized_views::{allow_owner, bind_as_owner, resume_after_query};
+use crate::ddl::materialized_views::{REFRESH, allow_owner, bind_as_owner, resume_after_query};
 use crate::dml::view_changes::changed_rows::{RowsMark, purged_rows};
 use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
 use crate::dml::view_changes::shape::deciding_tables;
@@ -18,7 +19,7 @@ use crate::dml::view_changes::writing::{Basis, Way, bring_up_to_date};
 use crate::dml::write_context::WriteContext;
 use crate::names::materialized_views::query_of;
 use crate::planner::engine::Engine;
-use crate::session::background::{background_session, rest};
+use crate::session::background::{background_session, begin_maintenance, end_statement, rest};
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 
@@ -84,11 +85,13 @@ impl Drop for OwnerSession {
 
 /// Makes a view equal to its query at a new snapshot. `last` is the last refresh, or the reason why there is none to build on. Returns no
 /// way if nothing has changed, and nothing at all if the view no longer refreshes itself. `idle` holds the session between refreshes.
+/// The refresh is cancelled if it makes another session wait for the view, or for longer than `patience` for another table.
 pub(super) async fn refresh(
     engine: &Arc<Engine>,
     (database, id): (DatabaseId, TableId),
     last: Result<Refreshed, &'static str>,
     idle: &mut Option<OwnerSession>,
+    patience: Duration,
 ) -> Result<Option<(Refreshed, Option<Way>)>, SqlError> {
     let client = &engine.client;
     let taken = client.snapshot().await.map_err(client_error)?;
@@ -122,13 +125,11 @@ pub(super) async fn refresh(
         Some(kept) => kept,
         None => OwnerSession { session: Box::new(background_session(engine, &name, &owner, APPLICATION).await?), operation: None },
     };
-    let is_to_end = kept.session.is_to_end();
     let last = last.as_ref().map(|last| (last, &purged)).map_err(|reason| *reason);
-    let done = tokio::select! {
-        biased;
-        error = is_to_end => Err(error),
-        done = Box::pin(in_transaction(&mut kept, &table, view, last)) => done,
-    };
+    let mut statement = begin_maintenance(&mut kept.session, REFRESH, &table, &view.catalog);
+    statement.give_way(client.clone(), id, patience);
+    let done = statement.run(in_transaction(&mut kept, &table, view, last).boxed()).await;
+    end_statement(&mut kept.session, statement, done.as_ref().map(|_| REFRESH));
     // Only an immutable query is refreshed from changes, and that leaves nothing behind in its session.
     if matches!(done, Ok((_, Some(Way::Changes | Way::Groups)))) {
         rest(&mut kept.session);
@@ -152,7 +153,6 @@ async fn in_transaction(
     transaction.queried = true;
     transaction.locks().begin_attempt(true);
     let cx = &mut session.statement;
-    cx.cell.moments.begin_statement();
     cx.cell.set(transaction.scope());
     let (mut operation, prepared) = match kept.take() {
         Some((operation, prepared)) => (operation, Some(prepared)),

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use quire_client::{AdvisoryLock, LockOutcome, LockSession, SessionLocks};
+use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task, threads};
 use quire_node::freshness::Freshness;
 use quire_node::open_sessions::{self, OpenSessions};
+use quire_node::turns::Turns;
 use quire_settings::as_of::SNAPSHOT_LOCKS;
 use quire_types::{Catalog, DatabaseId, TableId};
-use tokio::sync::Semaphore;
 
 use crate::SqlError;
 use crate::base::errors::is_retryable;
@@ -34,8 +35,11 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 const KEPT_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// The longest interval for which a view's session stays open between refreshes. With a longer one, the time of opening it matters little.
 const IDLE_SESSION_INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// The most refreshes that a node runs at once, so that they leave processors and memory to the clients' statements.
-const REFRESHES_MAX: usize = 4;
+/// How long a refresh may block a change of a table's definition after it was stopped once. The time doubles with each further stop in a
+/// row, so that a table which is truncated again and again does not starve the view.
+const PATIENCE_FIRST: Duration = Duration::from_secs(1);
+/// The errors of a refresh that was cancelled, terminated or timed out.
+const STOPPED: [&str; 3] = [sqlstate::QUERY_CANCELED, sqlstate::ADMIN_SHUTDOWN, sqlstate::TRANSACTION_TIMEOUT];
 
 /// A view that refreshes itself, with its interval.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +51,7 @@ struct Schedule {
 
 /// Runs a task for each view that refreshes itself. Ends when the engine closes or is dropped.
 pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
-    let (mut running, turns) = (BTreeMap::<Schedule, Shutdown>::new(), Arc::new(Semaphore::new(REFRESHES_MAX)));
+    let (mut running, turns) = (BTreeMap::<Schedule, Shutdown>::new(), Arc::new(Turns::default()));
     let (mut seen, mut asked) = (Weak::<Catalog>::new(), clock::now());
     let (mut nodes, mut must_ask) = (Vec::<u64>::new(), false);
     let look = |engine: Arc<Engine>| {
@@ -85,7 +89,7 @@ fn schedules(catalog: &Catalog) -> impl Iterator<Item = Schedule> {
 }
 
 /// Starts a view's task, and returns the signal that ends it.
-fn start(engine: Weak<Engine>, schedule: Schedule, turns: Arc<Semaphore>) -> Shutdown {
+fn start(engine: Weak<Engine>, schedule: Schedule, turns: Arc<Turns>) -> Shutdown {
     let stop = Shutdown::new();
     let stopped = stop.clone();
     let keeping = async move {
@@ -138,20 +142,23 @@ async fn take_over(engine: &Weak<Engine>, table: TableId) -> Option<Ownership> {
 }
 
 /// Refreshes a view at its interval, until the lock is lost or the view no longer refreshes itself.
-async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut ownership: Ownership, turns: &Semaphore) {
+async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut ownership: Ownership, turns: &Turns) {
     let mut last: Result<Refreshed, &'static str> = Err("this node has not refreshed the view before");
     let (mut failures, mut has_retried, mut idle) = (0u32, false, None);
+    let mut patience = Duration::ZERO;
     while ownership.locks.confirm().await.is_ok() {
-        let (Ok(turn), Some(engine)) = (turns.acquire().await, engine.upgrade()) else { return };
+        let turn = turns.take().await;
+        let Some(engine) = engine.upgrade() else { return };
         let (began, at, had_basis) = (clock::now(), open_sessions::now(), last.is_ok());
         let oldest = last.as_ref().ok().map(|last| last.view.lsn).or_else(|| engine.client.known_view().map(|view| view.lsn));
         ownership.report(|state| state.held = oldest.map(|lsn| lsn.0));
-        let work = async move { (Box::pin(refresh(&engine, (schedule.database, schedule.table), last, &mut idle)).await, idle) };
-        let done = AssertUnwindSafe(threads::spawn_on_workers("refresh a view", work)).catch_unwind().await;
+        let work = async move { (Box::pin(refresh(&engine, (schedule.database, schedule.table), last, &mut idle, patience)).await, idle) };
+        let done = turn.during(AssertUnwindSafe(threads::spawn_on_workers("refresh a view", work)).catch_unwind()).await;
         let bug = |_| (Err(SqlError::internal("the refresh failed because of a bug; the server's log has more")), None);
         let (done, session) = done.unwrap_or_else(bug);
         idle = session.filter(|_| schedule.every <= IDLE_SESSION_INTERVAL_MAX);
-        drop(turn);
+        let is_stopped = done.as_ref().is_err_and(|error| STOPPED.contains(&error.code));
+        patience = if is_stopped { patience.saturating_mul(2).max(PATIENCE_FIRST) } else { Duration::ZERO };
         // After a failure it may be unknown whether the commit has happened.
         last = Err("the attempt before has failed");
         let wait = match done {
@@ -167,7 +174,7 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
                 schedule.every.saturating_sub(clock::since(began))
             }
             // Joining old rows with new ones can raise an error that the query itself does not raise.
-            Err(error) if !has_retried && (had_basis || is_retryable(&error)) => {
+            Err(error) if !has_retried && !is_stopped && (had_basis || is_retryable(&error)) => {
                 tracing::info!(view = schedule.table.0, sqlstate = error.code, "a refresh has failed, trying again in full");
                 if !is_retryable(&error) {
                     metrics::counter!("quire_sql_view_refresh_failures_total").increment(1);

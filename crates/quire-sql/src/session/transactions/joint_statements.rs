@@ -103,7 +103,7 @@ impl Session {
             Ok(_) => return Ok(None),
             Err(error) if error.code == sqlstate::QUERY_CANCELED => return Err(error),
             Err(error) => {
-                tracing::debug!(%error, "statement failed on rows that are not committed, trying again alone");
+                tracing::debug!(sqlstate = error.code, "statement failed on rows that are not committed, trying again alone");
                 return Ok(None);
             }
         };

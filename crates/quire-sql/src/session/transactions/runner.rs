@@ -164,7 +164,7 @@ impl Session {
                                 | sqlstate::DEADLOCK_DETECTED
                         ) =>
                 {
-                    tracing::debug!(%error, "statement failed on the latest snapshot, trying again on a fresh one");
+                    tracing::debug!(sqlstate = error.code, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();
                 }
                 Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX && !streams => {

@@ -1,14 +1,16 @@
 //! The bounded queue of the sampled statements that wait to be sent to a collector of traces.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use metrics::Counter;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
-use quire_sql::{Phase, PhaseTimes, Work};
+use quire_table::phases::{Phase, PhaseTimes};
 
 use crate::traceparent::TraceParent;
+use crate::work::Work;
 
 /// The most failed and slow statements that wait.
 const URGENT_MAX: usize = 32_768;
@@ -50,14 +52,16 @@ pub struct TracedStatement {
     pub work: Work,
     pub user: String,
     pub database: String,
-    pub peer: String,
+    pub peer: Option<SocketAddr>,
+    /// The `application_name` of a session without a client.
+    pub background: Option<String>,
     pub pid: i32,
-    /// The statement's text as the log shows it.
+    /// The statement's text without constants.
     pub sql: String,
     pub tag: Option<String>,
     pub rows: u64,
     pub sqlstate: &'static str,
-    /// The error's message, if the log shows it.
+    /// The error's message, if it quotes no value.
     pub error: Option<String>,
 }
 
@@ -127,7 +131,8 @@ mod tests {
                 work: Work::default(),
                 user: String::new(),
                 database: String::new(),
-                peer: String::new(),
+                peer: None,
+                background: None,
                 pid: 1,
                 sql: String::new(),
                 tag: None,

@@ -1,26 +1,31 @@
-//! Takes the caller's trace context out of a query string: a comment in sqlcommenter's form, with a W3C `traceparent`.
+//! Takes the caller's trace context out of a query string: a comment in sqlcommenter's form, with a W3C `traceparent` and `tracestate`.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The most bytes of a comment in which a `traceparent` is looked for.
 const COMMENT_BYTES_MAX: usize = 4096;
+/// The most bytes of a `tracestate` that are kept: the 512 characters that W3C asks to pass on, if all are percent-encoded.
+const STATE_BYTES_MAX: usize = 3 * 512;
 
 /// The span of the caller, whose child a statement's span is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceParent {
     pub trace_id: u128,
     pub span_id: u64,
     /// Whether the caller records this trace.
     pub is_sampled: bool,
+    /// The caller's `tracestate`, percent-encoded as in the comment.
+    pub state: Option<Arc<str>>,
 }
 
 impl TraceParent {
     /// Removes a comment with a valid `traceparent` from the start or end of `sql`, and returns that value. The comment differs in each
     /// call, so the statement caches could not recognize the text with it. A leading one becomes spaces, which keeps errors' positions.
-    pub(crate) fn take(sql: &mut String) -> Option<TraceParent> {
+    pub fn take(sql: &mut String) -> Option<TraceParent> {
         let last = trailing_comment(sql).and_then(|(start, body)| Some((start, TraceParent::in_comment(body)?)));
-        if let Some((start, _)) = last {
-            sql.truncate(start);
+        if let Some((start, _)) = &last {
+            sql.truncate(*start);
         }
         let first = leading_comment(sql).and_then(|(place, body)| Some((place, TraceParent::in_comment(body)?)));
         if let Some((place, _)) = &first {
@@ -40,7 +45,9 @@ impl TraceParent {
         let (version, trace_id, span_id, flags) = (number(2)?, number(32)?, number(16)?, number(2)?);
         // Later versions may add fields.
         let is_valid = version != 0xff && (version > 0 || fields.next().is_none()) && trace_id != 0 && span_id != 0;
-        is_valid.then_some(TraceParent { trace_id, span_id: span_id as u64, is_sampled: flags & 1 == 1 })
+        let state = body.split_once("tracestate='").and_then(|(_, rest)| rest.split('\'').next());
+        let state = state.filter(|state| state.len() <= STATE_BYTES_MAX).map(Arc::from);
+        is_valid.then_some(TraceParent { trace_id, span_id: span_id as u64, is_sampled: flags & 1 == 1, state })
     }
 }
 
@@ -77,9 +84,9 @@ mod tests {
 
     #[test]
     fn the_comment_leaves_the_text() {
-        let parent = Some(TraceParent { trace_id: 0xab, span_id: 0xcd, is_sampled: true });
+        let parent = Some(TraceParent { trace_id: 0xab, span_id: 0xcd, is_sampled: true, state: None });
         for end in ["", ";", " ;\n"] {
-            assert_eq!(taken(&format!("SELECT 1 /*action='a',{TAG}*/{end}")), (parent, "SELECT 1 ".into()));
+            assert_eq!(taken(&format!("SELECT 1 /*action='a',{TAG}*/{end}")), (parent.clone(), "SELECT 1 ".into()));
         }
         let sql = format!("/* é='a', {TAG} */ SELECT 1");
         assert_eq!(taken(&sql), (parent, format!("{:>1$}", "SELECT 1", sql.chars().count())));
