@@ -11,9 +11,11 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_error::SqlError;
 use quire_functions::functions::{collation_keys, sql_error};
 use quire_types::{Collation, ColumnId, IndexForm, IndexMethod, KeyPart, SqlType, TableDef};
+use quire_values::keys::compared_keys;
 
 use crate::indexes::run_form::{IndexExpressions, RunForm};
 use crate::indexes::unique_key::UniqueKey;
+use crate::partitions::part_type;
 
 /// The ordinal of an ad hoc index that is none of the table's declared indexes. Its entries are built in memory.
 pub(crate) const UNDECLARED: u32 = u32::MAX;
@@ -62,11 +64,11 @@ impl UniqueKey {
         if let Some(form) = &self.form {
             return form.parts(keys.column(0), row).map(Some);
         }
-        let part = |(column, by): (&ArrayRef, &Option<Collation>)| match by {
-            Some(by) => collation_keys(&column.slice(row, 1), by),
+        let part = |(at, column): (usize, &ArrayRef)| match &self.collations[at] {
+            Some(by) => collated_keys(&column.slice(row, 1), self.keyed[at], by),
             None => Ok(column.slice(row, 1)),
         };
-        self.collations.iter().any(Option::is_some).then(|| keys.columns().iter().zip(&self.collations).map(part).collect()).transpose()
+        self.collations.iter().any(Option::is_some).then(|| keys.columns().iter().enumerate().map(part).collect()).transpose()
     }
 }
 
@@ -101,8 +103,8 @@ fn collated_form(
     let mut index = IndexForm { method: IndexMethod::Btree, ..index.clone() };
     for ((key, expr), by) in index.keys.iter_mut().zip(&mut sql.keys).zip(collations) {
         if let Some(by) = by {
+            *expr = sort_keys(expr.clone(), part_type(table, &key.part), by.clone());
             key.part = KeyPart::Expression { sql: format!("quire_collation_key({:?}, {by:?})", key.part), ty: SqlType::Bytea };
-            *expr = sort_keys(expr.clone(), by.clone());
         }
     }
     let has_sql = index.texts().next().is_some();
@@ -114,11 +116,19 @@ fn only_form(table: &TableDef, ordinal: u32, index: &IndexForm, sql: Option<&Ind
     form.map(Arc::new).ok_or_else(|| SqlError::internal(format!("table {} has a key on a column it lacks", table.name)))
 }
 
-fn sort_keys(texts: Arc<dyn PhysicalExpr>, by: Collation) -> Arc<dyn PhysicalExpr> {
+/// Returns the keys by which a collation compares values. The trailing blanks of a `bpchar` do not count.
+pub(super) fn collated_keys(values: &ArrayRef, ty: Option<SqlType>, by: &Collation) -> Result<ArrayRef, SqlError> {
+    match ty {
+        Some(ty) if ty.has_blanks() => collation_keys(&compared_keys(values, ty), by),
+        _ => collation_keys(values, by),
+    }
+}
+
+fn sort_keys(texts: Arc<dyn PhysicalExpr>, ty: SqlType, by: Collation) -> Arc<dyn PhysicalExpr> {
     const NAME: &str = "quire_collation_key";
     let body = move |arguments: &[ColumnarValue]| {
         let texts = ColumnarValue::values_to_arrays(arguments)?.remove(0);
-        collation_keys(&texts, &by).map(ColumnarValue::Array).map_err(sql_error)
+        collated_keys(&texts, Some(ty), &by).map(ColumnarValue::Array).map_err(sql_error)
     };
     let function = create_udf(NAME, vec![DataType::Utf8View], DataType::BinaryView, Volatility::Immutable, Arc::new(body));
     let field = Arc::new(Field::new(NAME, DataType::BinaryView, true));

@@ -12,12 +12,12 @@ use arrow::datatypes::{DataType, Schema};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, Rows, SortField};
 use quire_error::{SqlError, sqlstate};
-use quire_functions::functions::collation_keys;
 use quire_types::{Collation, ColumnId, KeyAssert, SqlType, TableDef};
 use quire_values::TimeContext;
 use quire_values::keys::{canonical_array, compared_keys, has_equal_keys, key_type};
 
 use crate::indexes::key_form::KeyForm;
+use crate::indexes::key_runs::collated_keys;
 
 /// A key of a table: a unique constraint or index, or an index that is not unique.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub struct UniqueKey {
     pub form: Option<Arc<KeyForm>>,
     converter: Arc<RowConverter>,
     /// For each key column, its type if values must be normalized before they are compared.
-    keyed: Vec<Option<SqlType>>,
+    pub(super) keyed: Vec<Option<SqlType>>,
     /// For each key column, the collation by which texts of different bytes may be equal.
     pub collations: Vec<Option<Collation>>,
 }
@@ -117,8 +117,7 @@ impl UniqueKey {
     /// Converts keys to a form that compares as bytes. The floats 0 and -0 become one key, as do the numerics 1.5 and 1.50.
     pub fn convert(&self, columns: &[ArrayRef]) -> Result<Rows, SqlError> {
         let plain = |(at, column): (usize, &ArrayRef)| match (&self.collations[at], self.keyed[at]) {
-            (Some(by), Some(ty)) if ty.has_blanks() => collation_keys(&compared_keys(column, ty), by),
-            (Some(by), _) => collation_keys(column, by),
+            (Some(by), ty) => collated_keys(column, ty, by),
             (None, Some(ty)) => Ok(compared_keys(column, ty)),
             (None, None) => Ok(canonical_array(column)),
         };

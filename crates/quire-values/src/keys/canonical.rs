@@ -5,7 +5,7 @@
 //! casts, assignments) already have the positive NaN, but may be -0, which is printed as such. Computed values may be -NaN or -0.
 //!
 //! Equal numerics may differ in scale (1.5 and 1.50), and the scale is part of their bytes. The canonical form has the smallest scale. The
-//! same holds for ranges and arrays of numerics.
+//! same holds for ranges and arrays of numerics. A range over `bpchar` loses the trailing blanks of its bounds.
 
 use std::sync::Arc;
 
@@ -18,7 +18,10 @@ use crate::ranges;
 
 /// Whether equal values of an Arrow type may have different bits, as floats and numerics do.
 pub fn has_equal_variants(ty: &DataType) -> bool {
-    matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64) || shows_digits(ty)
+    matches!(ty, DataType::Float16 | DataType::Float32 | DataType::Float64)
+        || is_exact(ty)
+        || range_with_variants(ty).is_some()
+        || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
 }
 
 /// Whether a type is a row with a field whose equal values may have different bits.
@@ -31,13 +34,9 @@ pub fn has_equal_variants_in_items(ty: &DataType) -> bool {
     matches!(ty, DataType::List(item) if has_equal_variants(item.data_type()))
 }
 
-/// Whether equal values of a type may differ in scale: numerics, and ranges and arrays of numerics.
-fn shows_digits(ty: &DataType) -> bool {
-    is_exact(ty) || range_of_numbers(ty).is_some() || matches!(ty, DataType::List(item) if is_exact(item.data_type()))
-}
-
-fn range_of_numbers(ty: &DataType) -> Option<SqlType> {
-    SqlType::of_arrow(ty).filter(|ty| ty.range_over().is_some_and(ranges::of_numbers))
+/// Returns the SQL type of a range or multirange whose equal bounds may differ in scale or in trailing blanks.
+fn range_with_variants(ty: &DataType) -> Option<SqlType> {
+    SqlType::of_arrow(ty).filter(|ty| ty.range_over().is_some_and(|over| ranges::of_numbers(over) || over.element() == SqlType::Bpchar))
 }
 
 /// Canonicalizes a column so that equal values have equal bits: floats get one NaN and one zero, and numerics their smallest scale. Other
@@ -71,7 +70,7 @@ pub fn canonical_array(array: &ArrayRef) -> ArrayRef {
             let (fields, parts, nulls) = array.as_struct().clone().into_parts();
             Arc::new(StructArray::new(fields, parts.iter().map(canonical_array).collect(), nulls))
         }
-        ty => match range_of_numbers(ty).zip(range_bytes(array)) {
+        ty => match range_with_variants(ty).zip(range_bytes(array)) {
             Some((ty, bytes)) => {
                 let one = |value| Some(ranges::canonical(ty.range_over()?, value?));
                 let one = bytes.iter().map(one).collect::<LargeBinaryArray>();

@@ -174,7 +174,8 @@ pub fn key(over: RangeOver, bytes: &[u8]) -> &[u8] {
     if has_more { &bytes[..bytes.len() - rest.len()] } else { bytes }
 }
 
-/// Re-encodes a range of numerics with the smallest scale for each bound, so that equal ranges have equal bytes.
+/// Re-encodes a range of numerics with the smallest scale for each bound, or one of `bpchar` without trailing blanks, so that equal
+/// ranges have equal bytes.
 pub fn canonical(over: RangeOver, bytes: &[u8]) -> Vec<u8> {
     let mut spans = read(over, bytes);
     for bound in spans.iter_mut().flat_map(|span| [&mut span.lower, &mut span.upper]) {
@@ -182,6 +183,9 @@ pub fn canonical(over: RangeOver, bytes: &[u8]) -> Vec<u8> {
             let mut fewest = vec![];
             exact::canonical(number, &mut fewest);
             *number = fewest;
+        }
+        if let (SqlType::Bpchar, Some(Point::Value { key, form })) = (over.element(), &mut bound.point) {
+            form.clone_from(key);
         }
     }
     write(over, &spans)
