@@ -40,7 +40,9 @@ impl Binder<'_> {
                 Body::SetOperation(chain) if continues && (chain.operator, chain.all) == (operator, all) => chain.queries,
                 _ => vec![left],
             };
-            queries.push(right);
+            // Equal values may differ in padding or scale. PostgreSQL's INTERSECT returns those of the operand with fewer rows.
+            let is_smaller = operator == SetOperator::Intersect && reads_nothing(&right) && !reads_nothing(&queries[0]);
+            queries.insert(if is_smaller && self.options.expands { 0 } else { queries.len() }, right);
             (left, is_chain) = (Query::new(Body::SetOperation(SetOperation { operator, all, queries }), columns), true);
         }
         Ok(left)
@@ -77,6 +79,11 @@ impl Binder<'_> {
         }
         Ok(columns)
     }
+}
+
+/// Whether a query is a SELECT without FROM.
+fn reads_nothing(query: &Query) -> bool {
+    matches!(&query.body, Body::Select(select) if select.from.is_empty())
 }
 
 /// Returns a reference to a query's result column, positioned at its select-list entry.

@@ -44,7 +44,9 @@ impl Lowering<'_> {
         if (is_catalog_vector(&value.field) || matches!(value.ty, Type::INT2VECTOR | Type::OIDVECTOR)) && to.element().is_none() {
             value = self.kernel("array_to_string", vec![value, Value::text(" ")], Type::TEXT)?;
         }
-        if !has_blanks(&field) {
+        // A cast to `bytea`, or of an array to a string, reads the value's output form, which has the blanks of a `bpchar`.
+        let reads_output = to == SqlType::Bytea || value.sql_type().element().is_some() && to.element().is_none();
+        if !has_blanks(&field) && !reads_output {
             value = self.trimmed(value)?;
         }
         let from = value.sql_type();

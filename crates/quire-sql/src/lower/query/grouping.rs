@@ -11,9 +11,10 @@ use datafusion::functions_aggregate::min_max::min_udaf;
 use datafusion::logical_expr::{Aggregate, Case, Distinct, Expr, GroupingSet, LogicalPlan, Projection, SortExpr, cast, lit};
 use quire_binder::Type;
 use quire_binder::tree::{self, Grouping, Id};
-use quire_functions::functions::first_value;
+use quire_functions::functions::{extreme_by_key, first_value};
 use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
+use quire_values::keys::has_blanks;
 
 use super::Rows;
 use super::hoisting::needs_projection;
@@ -121,9 +122,21 @@ impl Lowering<'_> {
     }
 
     /// Removes duplicates from rows whose values are all fields of the plan.
-    pub(super) fn distinct_rows(&mut self, rows: Rows) -> Result<Rows> {
+    pub(super) fn distinct_rows(&mut self, rows: Rows, rank: Option<&Value>) -> Result<Rows> {
         let mut groups = Groups { keys: vec![], columns: HashMap::new(), calls: self.new_calls(), has_sets: false };
-        let values = rows.values.into_iter().map(|value| self.group_by(&mut groups, value)).collect::<Result<_>>()?;
+        let mut values = vec![];
+        for value in rows.values {
+            values.push(match rank {
+                // The row with the lowest rank decides the padding.
+                Some(rank) if has_blanks(&value.field) => {
+                    let key = self.trimmed(value.clone())?;
+                    self.group_by_bytes(&mut groups, key);
+                    let first = extreme_by_key(false).call(vec![value.expr.clone(), rank.expr.clone()]);
+                    value.with_expr(groups.calls.add(first, value.field.clone()))
+                }
+                _ => self.group_by(&mut groups, value)?,
+            });
+        }
         let plan = match groups.calls.exprs.is_empty() && groups.keys.iter().all(|key| key.try_as_col().is_some()) {
             true => LogicalPlan::Distinct(Distinct::All(Arc::new(rows.plan))),
             false => self.aggregate_node(rows.plan, groups.keys, groups.calls)?,

@@ -111,7 +111,7 @@ impl Lowering<'_> {
         }
         let mut rows = Rows { plan: self.project(list)?, values };
         if distinct_of(query) == Some(&Distinct::Rows) {
-            rows = self.distinct_rows(rows)?;
+            rows = self.distinct_rows(rows, None)?;
         }
         places.iter().zip(rows.values).for_each(|(at, value)| targets[*at] = self.temporary(value));
         Ok(rows.plan)

@@ -10,6 +10,7 @@ use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::{self as df, Join, JoinConstraint, JoinType, LogicalPlan, Union, Values, lit};
 use quire_binder::tree::{Column, Expr, SetOperation, SetOperator};
 use quire_table::execution::errors::datafusion_error;
+use quire_values::keys::has_blanks;
 
 use super::nodes::{self, List, from_scaled_parts, scaled_parts};
 use super::select::labels;
@@ -24,16 +25,28 @@ impl Lowering<'_> {
     pub(super) fn set_operation(&mut self, operation: &SetOperation, columns: &[Column]) -> Result<Rows> {
         let branches = operation.queries.iter().map(|query| self.query(query, Handles::Used)).collect::<Result<_>>()?;
         let (mut branches, labels) = (self.unified(branches, columns)?, labels(columns));
+        if operation.operator == SetOperator::Union && !operation.all && branches[0].values.iter().any(|value| has_blanks(&value.field)) {
+            return self.padded_union(branches, labels);
+        }
         let first = match operation.operator {
             SetOperator::Union => self.concatenated(std::mem::take(&mut branches), &labels)?,
             _ => self.materialized(branches.remove(0), &labels)?,
         };
-        let mut rows = if operation.all { first } else { self.distinct_rows(first)? };
+        let mut rows = if operation.all { first } else { self.distinct_rows(first, None)? };
         for other in branches {
             let other = self.materialized(other, &labels)?;
             rows = self.matched(rows, other, operation)?;
         }
         Ok(rows)
+    }
+
+    /// Lowers a UNION that has a `bpchar` column. Equal values get the padding of the first branch that has them, as in PostgreSQL.
+    fn padded_union(&mut self, mut branches: Vec<Rows>, mut labels: Vec<&str>) -> Result<Rows> {
+        (0..).zip(&mut branches).for_each(|(number, branch)| branch.values.push(Value::int4(number)));
+        labels.push("branch");
+        let mut rows = self.concatenated(branches, &labels)?;
+        let number = rows.values.pop();
+        self.distinct_rows(rows, number.as_ref())
     }
 
     fn unified(&mut self, mut branches: Vec<Rows>, columns: &[Column]) -> Result<Vec<Rows>> {
