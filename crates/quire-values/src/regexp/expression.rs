@@ -2,7 +2,8 @@
 //!
 //! Among the leftmost matches, PostgreSQL takes the longest, or the shortest if the first quantifier is lazy like `*?`. The regex crate
 //! takes the first that it finds, by the order of alternatives and the greediness of each quantifier. Where the two may differ, an
-//! automaton without that order finds the end of the match. The groups are searched again only if that end differs.
+//! automaton without that order finds the end of the match. The groups are searched again only if that end differs. Where the crate
+//! may give the groups other parts of the same match, as in `(Mr|Mrs)(.*)`, [`super::division`] finds them.
 //!
 //! A final `.*` or `.*$` matches any rest of a text. It is removed from the pattern, so that no search scans that rest. The groups of a
 //! plain sequence are found without the crate ([`super::sequence`]).
@@ -23,10 +24,12 @@ use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{Ast, RepetitionKind, RepetitionRange};
 
 use super::backtracking::Program;
+use super::division::Division;
 use super::long_search::{DfaGaveUp, LongSearch};
 use super::sequence::Sequence;
 use super::syntax::{ANY, TranslatedPattern};
 use super::too_complex;
+use super::tree::{MatchPreference, Node, preference};
 
 /// The memory limit for a compiled regular expression, so that a hostile pattern cannot exhaust the process.
 const COMPILED_BYTES_MAX: usize = 8 << 20;
@@ -55,6 +58,10 @@ struct Automaton {
     /// A faster way to the capture groups, if the pattern has some and is a plain sequence.
     sequence: Option<Arc<Sequence>>,
     end: End,
+    /// The pattern with its final `.*`.
+    pattern: Arc<str>,
+    /// What finds the capture groups if the regex crate cannot. It is built on first use.
+    division: Arc<OnceLock<Option<Division>>>,
     /// The length of the longest text that is searched without cancellation checks.
     short_bytes_max: usize,
     /// The cancellable regular expression search for long texts, which is built on first use.
@@ -185,6 +192,8 @@ impl Automaton {
             regex: Arc::new(regex),
             sequence,
             end,
+            pattern: pattern.into(),
+            division: Arc::default(),
             short_bytes_max,
             long: Arc::default(),
         }))
@@ -221,7 +230,10 @@ impl Automaton {
         let end = match &self.end {
             End::AsFound => first.end,
             End::OfText { .. } => text.len(),
-            End::Searched(ends) => ends.end(text, &first).unwrap_or(first.end),
+            End::Searched(ends) => {
+                let by_groups = || Some(ends.groups(text, first.start)?.swap_remove(0)?.end);
+                ends.end(text, &first).or_else(by_groups).unwrap_or(first.end)
+            }
         };
         Some(first.start..end)
     }
@@ -245,6 +257,14 @@ impl Automaton {
 
     /// Sets `groups` to the capture groups of the first match, or clears it if nothing matches.
     fn captures_at(&mut self, text: &str, at: usize, groups: &mut Vec<Option<Range<usize>>>) {
+        if let Some(division) = self.division.get_or_init(|| division_of(&self.pattern)) {
+            groups.clear();
+            if let Some(whole) = self.find_at(text, at) {
+                groups.resize(self.slots.len(), None);
+                division.divide(text, whole, groups);
+            }
+            return;
+        }
         let Some(first) = self.first_captures(text, at, groups) else {
             groups.clear();
             return;
@@ -266,6 +286,12 @@ impl Automaton {
             }
         }
     }
+}
+
+/// Returns what finds the capture groups of a pattern, or `None` if the regex crate does.
+fn division_of(pattern: &str) -> Option<Division> {
+    let tree = Node::new(pattern, &Parser::new().parse(pattern).ok()?)?;
+    if !tree.has_captures || tree.has_same_captures() { None } else { Division::new(&tree) }
 }
 
 /// Removes a final `.*` or `(.*)` that always reaches the end of the text from a pattern. The group remains, empty, and keeps its number.
@@ -319,28 +345,6 @@ impl Ends {
         let mut found = vm.create_captures();
         vm.search(&mut cache.lock(), &self.input(text, start), &mut found);
         found.is_match().then(|| found.iter().map(|group| group.map(|group| group.range())).collect())
-    }
-}
-
-/// Whether a pattern prefers the longest or the shortest of the matches that start at one position.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum MatchPreference {
-    Longest,
-    Shortest,
-}
-
-/// Returns a pattern's preference for longest or shortest matches: that of its first part that has one, as in section 9.7.3.5 of
-/// PostgreSQL's manual.
-fn preference(ast: &Ast) -> Option<MatchPreference> {
-    match ast {
-        Ast::Alternation(_) => Some(MatchPreference::Longest),
-        Ast::Concat(parts) => parts.asts.iter().find_map(preference),
-        Ast::Group(group) => preference(&group.ast),
-        Ast::Repetition(repeated) => match repeated.op.kind {
-            RepetitionKind::Range(RepetitionRange::Exactly(_)) => preference(&repeated.ast),
-            _ => Some(if repeated.greedy { MatchPreference::Longest } else { MatchPreference::Shortest }),
-        },
-        _ => None,
     }
 }
 
@@ -431,6 +435,7 @@ mod tests {
             (r"(?:(.*?)(\d+)(.*)){1,1}", "abc01234xyz", "abc01234xyz|abc|01234|xyz"),
             ("(a+?)(a*)", "xaaay", "a|a|"),
             ("a+?", "xaaay", "a"),
+            ("(a|ab)(c|bcd)(d*)", "abcd", "abcd|ab|c|d"),
             ("x|y", "z", "none"),
             (r"(.)\1", "foobar", "oo|o"),
             ("foo(?=bar)", "foobaz foobar", "foo"),

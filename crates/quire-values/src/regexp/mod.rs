@@ -3,6 +3,7 @@
 use quire_error::{SqlError, sqlstate};
 
 mod backtracking;
+mod division;
 mod expression;
 pub use expression::{Expression, RegexMatch};
 mod long_search;
@@ -10,6 +11,7 @@ mod released_syntax;
 mod sequence;
 mod sets;
 mod syntax;
+mod tree;
 
 /// The syntax in which a regular expression is written.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
