@@ -11,11 +11,10 @@ use arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
-use quire_error::{SqlError, sqlstate};
 
 use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
-use crate::functions::base::native::sql_error;
+use crate::functions::numbers::float_sums::{float_overflow, float_sum};
 
 /// Name of the only regression aggregate that returns a `bigint`, and 0 for no rows.
 const COUNT: &str = "regr_count";
@@ -99,7 +98,7 @@ struct Sums {
 
 impl Sums {
     fn add(&mut self, x: f64, y: f64) -> Result<()> {
-        (self.pairs, self.x, self.y) = (self.pairs + 1.0, self.x + x, self.y + y);
+        (self.pairs, self.x, self.y) = (self.pairs + 1.0, float_sum(self.x, x)?, float_sum(self.y, y)?);
         if self.pairs > 1.0 {
             let (of_x, of_y, share) = (x * self.pairs - self.x, y * self.pairs - self.y, 1.0 / (self.pairs * (self.pairs - 1.0)));
             self.xx += of_x * of_x * share;
@@ -124,8 +123,8 @@ impl Sums {
             let (pairs, product) = (self.pairs + other.pairs, self.pairs * other.pairs);
             *self = Sums {
                 pairs,
-                x: self.x + other.x,
-                y: self.y + other.y,
+                x: float_sum(self.x, other.x)?,
+                y: float_sum(self.y, other.y)?,
                 xx: self.xx + other.xx + product * of_x * of_x / pairs,
                 yy: self.yy + other.yy + product * of_y * of_y / pairs,
                 xy: self.xy + other.xy + product * of_x * of_y / pairs,
@@ -136,7 +135,7 @@ impl Sums {
 
     fn check(&self) -> Result<()> {
         match self.xx.is_infinite() || self.yy.is_infinite() || self.xy.is_infinite() {
-            true => Err(sql_error(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow"))),
+            true => Err(float_overflow()),
             false => Ok(()),
         }
     }

@@ -16,6 +16,7 @@ use quire_values::exact::{Column, Exact, ShortNumeric, Sum};
 use super::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, single};
 use crate::functions::base::native::{is_decimal, is_float, is_int, no_function, sql_error};
+use crate::functions::numbers::float_sums::{float_overflow, float_sum};
 
 /// The decimal precision of the partial sums of a variance.
 const SUM_DIGITS: u8 = 76;
@@ -277,15 +278,28 @@ struct FloatVariance {
 
 impl FloatVariance {
     #[inline]
-    fn add(&mut self, value: f64) {
+    fn add(&mut self, value: f64) -> Result<()> {
         self.count += 1.0;
-        self.sum += value;
+        self.sum = float_sum(self.sum, value)?;
         if self.count > 1.0 {
             let apart = value * self.count - self.sum;
             self.deviations += apart * apart / (self.count * (self.count - 1.0));
         } else if !value.is_finite() {
             self.deviations = f64::NAN;
         }
+        self.check()
+    }
+
+    /// Fails with 22003 if the deviations of finite values have overflown. Deviations from an infinite value are NaN.
+    #[inline]
+    fn check(&mut self) -> Result<()> {
+        if self.deviations.is_infinite() {
+            if self.sum.is_finite() {
+                return Err(float_overflow());
+            }
+            self.deviations = f64::NAN;
+        }
+        Ok(())
     }
 
     fn result(&self, measure: Measure) -> Option<f64> {
@@ -294,18 +308,19 @@ impl FloatVariance {
         (divisor > 0.0).then(|| if measure.root { variance.sqrt() } else { variance })
     }
 
-    fn merge(&mut self, count: f64, sum: f64, deviations: f64) {
+    fn merge(&mut self, count: f64, sum: f64, deviations: f64) -> Result<()> {
         if count == 0.0 {
-            return;
+            return Ok(());
         }
         if self.count == 0.0 {
             (self.count, self.sum, self.deviations) = (count, sum, deviations);
-            return;
+            return Ok(());
         }
         let apart = self.sum / self.count - sum / count;
         self.deviations += deviations + self.count * count * apart * apart / (self.count + count);
         self.count += count;
-        self.sum += sum;
+        self.sum = float_sum(self.sum, sum)?;
+        self.check()
     }
 }
 
@@ -318,18 +333,12 @@ impl Fold for OfFloats {
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let floats = values[0].as_primitive::<Float64Type>().values();
-        rows.each(values[0].nulls(), |state, row| {
-            state.add(floats[row]);
-            Ok(())
-        })
+        rows.each(values[0].nulls(), |state, row| state.add(floats[row]))
     }
 
     fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let [counts, sums, deviations] = std::array::from_fn(|at| partial[at].as_primitive::<Float64Type>().values());
-        rows.each(partial[0].nulls(), |state, row| {
-            state.merge(counts[row], sums[row], deviations[row]);
-            Ok(())
-        })
+        rows.each(partial[0].nulls(), |state, row| state.merge(counts[row], sums[row], deviations[row]))
     }
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {

@@ -1,5 +1,5 @@
-//! The aggregate `sum`. Arbitrary-precision numerics and money are summed here, decimals that may overflow in `checked_sums`, and all other
-//! types by DataFusion.
+//! The aggregate `sum`. Arbitrary-precision numerics and money are summed here, decimals that may overflow in `checked_sums`, floats in
+//! `float_sums`, and all other types by DataFusion.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,7 +18,9 @@ use datafusion::logical_expr::{
 use quire_values::exact::{self, Column, is_exact};
 
 use super::checked_sums::{self, may_overflow};
+use super::float_sums::{FloatGroupSums, FloatSum};
 use super::money::{self, MONEY};
+use crate::functions::aggregates::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, lists, single};
 use crate::functions::base::native::sql_error;
 
@@ -64,6 +66,7 @@ impl AggregateUDFImpl for Sum {
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
+            _ if *ty == DataType::Float64 => distinct_rows::accumulator(&args, Box::<FloatSum>::default()),
             _ if *ty == MONEY => Ok(single(money::MoneySum { is_distinct: args.is_distinct })),
             _ if may_overflow(ty) && args.is_distinct => Ok(single(checked_sums::CheckedDistinctSum(ty.clone()))),
             _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedSum::new(ty))),
@@ -74,6 +77,11 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
+        if *args.return_field.data_type() == DataType::Float64
+            && let Some(fields) = distinct_rows::state_fields(&args)
+        {
+            return Ok(fields);
+        }
         match is_exact(args.return_field.data_type()) {
             true if args.is_distinct => {
                 let item = Arc::new(Field::new_list_field(DataType::LargeBinary, true));
@@ -89,12 +97,13 @@ impl AggregateUDFImpl for Sum {
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
         let ty = args.return_field.data_type();
-        is_ours(ty) || may_overflow(ty) || self.inner.groups_accumulator_supported(args)
+        is_ours(ty) || may_overflow(ty) || *ty == DataType::Float64 || self.inner.groups_accumulator_supported(args)
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
+            _ if *ty == DataType::Float64 => distinct_rows::groups_accumulator(&args, Box::<FloatGroupSums>::default()),
             _ if *ty == MONEY => Ok(grouped(money::MoneySum { is_distinct: args.is_distinct })),
             _ if may_overflow(ty) && args.is_distinct => Ok(grouped(checked_sums::CheckedDistinctSum(ty.clone()))),
             _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedGroupSums::new(ty))),

@@ -7,6 +7,7 @@ pub(crate) mod checked_sums;
 mod decimals;
 pub(crate) mod exact;
 pub(crate) mod exact_sum;
+pub(crate) mod float_sums;
 pub(crate) mod math;
 pub(crate) mod money;
 mod money_words;
