@@ -9,7 +9,7 @@ use crate::planner::passes::node_expressions::keyed_value;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::logical_plan::Subquery;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
@@ -25,13 +25,24 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     if !contains_node(&plan, |node| Ok(matches!(node, LogicalPlan::Subquery(subquery) if needs_names(subquery))))? {
         return Ok(plan);
     }
-    let mut number = 0;
+    let mut number = last_number(&plan)?;
     // The walk shows the subquery of an expression as such a node, too.
     let changed = plan.transform_up_throughout(|node| match node {
         LogicalPlan::Subquery(subquery) => Ok(with_names(subquery, &mut number)?.update_data(LogicalPlan::Subquery)),
         other => Ok(Transformed::no(other)),
     })?;
     Ok(changed.data)
+}
+
+/// Returns the highest number among the names that are in use. The plan of a subquery that runs by itself passes here again.
+fn last_number(plan: &LogicalPlan) -> Result<usize> {
+    let mut last = 0;
+    plan.apply_throughout(|node| {
+        let numbers = node.schema().fields().iter().filter_map(|field| field.name().strip_prefix(READ)?.parse::<usize>().ok());
+        last = numbers.fold(last, usize::max);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(last)
 }
 
 fn needs_names(subquery: &Subquery) -> bool {
