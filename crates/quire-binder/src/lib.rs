@@ -29,7 +29,7 @@ mod types;
 pub use binder::{Binder, Clause, Columns, Dependency, Findings, LockedRelation, Options, Privilege};
 pub use builtin_bodies::{REPLICATION, builtin_body};
 pub use calls::TABLEFUNC;
-pub use dml::{BoundIndex, updatable};
+pub use dml::{BoundIndex, StagedQuery, updatable};
 pub use environment::{Environment, ExternalRelation, ForeignSignature, VariableConflict, Variables};
 pub use inlining::FunctionArguments;
 pub use quire_error::SqlError;

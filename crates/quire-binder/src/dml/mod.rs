@@ -10,6 +10,7 @@ mod insert;
 mod merge;
 mod returning;
 mod rights;
+mod stages;
 pub mod updatable;
 
 use std::collections::HashMap;
@@ -19,6 +20,7 @@ use quire_syntax::marks;
 use sqlparser::ast;
 
 pub use self::arbiter::BoundIndex;
+pub use self::stages::StagedQuery;
 use crate::tree::walk::Node;
 use crate::tree::{Action, CURRENT_OF, Change, Expr, HiddenColumn, Position, Relation, Source};
 use crate::{Binder, Clause, Result, SqlError, Type};

@@ -9,6 +9,7 @@ pub(crate) mod implication;
 mod properties;
 mod query;
 mod substitution;
+mod table_readers;
 mod volatility;
 pub mod walk;
 
@@ -20,6 +21,7 @@ pub use change::*;
 pub use expr::*;
 pub use query::*;
 use sqlparser::tokenizer::Span;
+pub use table_readers::TableReaders;
 
 use crate::{SqlError, Type};
 

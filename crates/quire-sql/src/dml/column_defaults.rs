@@ -12,6 +12,7 @@ use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
 use crate::SqlError;
+use crate::dml::batches::query_rows::program_rows;
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{batch_of, columns_of, compose, evaluate, hold_rows, numbered, numbered_rows, select, stage};
 use crate::lower::definitions::{bind_default, compile_default};
@@ -40,7 +41,8 @@ pub(crate) async fn default_values(cx: &StatementContext, table: &TableDef, colu
     Ok(quire_values::coerce(array, &field, column, &table.name, &cx.statement_time_context())?)
 }
 
-/// Converts a batch to table rows like [`complete_rows`], but runs the defaults' functions in the transaction, so they may write.
+/// Converts a batch to table rows like [`complete_rows`], but runs the defaults' functions in the transaction, so they may write. Generated
+/// columns stay NULL, because a BEFORE trigger may still change their inputs.
 pub(super) async fn complete_rows_in_transaction(
     cx: &mut StatementContext,
     table: &TableDef,
@@ -50,18 +52,24 @@ pub(super) async fn complete_rows_in_transaction(
 ) -> Result<RecordBatch, SqlError> {
     let calling = volatile_user_defaults(cx, table, targets)?;
     if calling.is_empty() || batch.num_rows() == 0 {
-        return complete_rows(cx, table, targets, batch).await;
+        return with_omitted_columns(cx, table, targets, batch).await;
     }
-    let staged = stage(cx, &numbered(&[batch_of(vec![], batch.num_rows())?])?)?;
+    let staged = (batch.num_rows() > 1).then(|| stage(cx, &numbered(&[batch_of(vec![], batch.num_rows())?])?)).transpose()?;
     let query = compose(cx, |binder| {
         let defaults = calling.iter().map(|position| binder.default_or_null(&table.columns[*position])).collect::<Result<_, _>>()?;
-        let (rows, _) = numbered_rows(binder, &staged, vec![]);
-        Ok(select(binder, defaults, vec![rows], None))
+        let from = staged.iter().map(|staged| numbered_rows(binder, staged, vec![]).0).collect();
+        Ok(select(binder, defaults, from, None))
     })?;
-    let values = Box::pin(hold_rows(cx, query, transaction)).await?;
-    let values = concat_batches(values[0].schema_ref(), &values).map_err(arrow_error)?;
+    let of_one_row = if staged.is_none() { Box::pin(program_rows(cx, query.clone(), transaction)).await? } else { None };
+    let values = match of_one_row {
+        Some(values) => values,
+        None => {
+            let values = Box::pin(hold_rows(cx, query, transaction)).await?;
+            concat_batches(values[0].schema_ref(), &values).map_err(arrow_error)?
+        }
+    };
     let all = batch_of(columns_of(batch).chain(columns_of(&values)).collect(), batch.num_rows())?;
-    complete_rows(cx, table, &[targets, &calling].concat(), &all).await
+    with_omitted_columns(cx, table, &[targets, &calling].concat(), &all).await
 }
 
 /// Returns the positions of the omitted columns whose defaults call a volatile user-defined function.
@@ -94,6 +102,11 @@ pub(crate) async fn complete_rows(
     targets: &[usize],
     batch: &RecordBatch,
 ) -> Result<RecordBatch, SqlError> {
+    let rows = with_omitted_columns(cx, table, targets, batch).await?;
+    stored_columns(cx, table)?.fill(rows)
+}
+
+async fn with_omitted_columns(cx: &StatementContext, table: &TableDef, targets: &[usize], batch: &RecordBatch) -> Result<RecordBatch, SqlError> {
     if batch.num_rows() < 2 || !defaults_read_sequences(table, targets) {
         return complete_by_columns(cx, table, targets, batch).await;
     }
@@ -123,6 +136,5 @@ async fn complete_by_columns(
             None => default_values(cx, table, column, rows).await?,
         });
     }
-    let rows = RecordBatch::try_new(table.arrow_schema_nullable(), columns).map_err(|e| SqlError::internal(e.to_string()))?;
-    stored_columns(cx, table)?.fill(rows)
+    RecordBatch::try_new(table.arrow_schema_nullable(), columns).map_err(|e| SqlError::internal(e.to_string()))
 }

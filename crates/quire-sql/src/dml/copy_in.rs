@@ -1,20 +1,21 @@
 //! A running COPY FROM STDIN: decodes the client's data into rows and writes them.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::AsArray;
-use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_copy::{CopyDecoder, CopyError};
 use quire_error::sqlstate;
 use quire_node::progress::{Progress, ProgressCounts, Work};
-use quire_table::execution::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::dml::batches::functions_beside_writer::complete_beside_writer;
 use crate::dml::batches::insert_batches::insert_batches;
+use crate::dml::batches::new_rows::{NewRows, wanted_rows};
+use crate::dml::batches::staged_rows::StagedRows;
+use crate::dml::generated_columns::stored_columns;
 use crate::dml::batches::row_sink::{RowSink, finish_rows};
 use crate::dml::column_defaults::complete_rows_in_transaction;
 use crate::dml::copy_defaults::{GivenRows, with_defaults};
@@ -52,6 +53,9 @@ pub(crate) enum TakenRows {
     Written(Box<RowSink>),
     /// The rows are buffered until the end of the COPY, because the table has triggers.
     Held(Vec<RecordBatch>),
+    /// The rows are buffered without their defaults, because a function of the table reads the table. Each run of rows has the table
+    /// positions of its columns.
+    Staged(VecDeque<(Vec<usize>, RecordBatch)>),
 }
 
 impl CopyIn {
@@ -126,26 +130,31 @@ impl CopyIn {
     async fn write_run(&mut self, session: &mut StatementContext, run: GivenRows, transaction: &mut Transaction) -> Result<(), SqlError> {
         let GivenRows { targets, batch } = run;
         let straight = targets.len() == self.table.columns.len() && targets.iter().enumerate().all(|(i, t)| i == *t);
-        let rows = match &self.taken {
+        let rows = match &mut self.taken {
+            TakenRows::Staged(runs) => {
+                runs.push_back((targets, session.engine.held_rows.count(batch)?));
+                return Ok(());
+            }
             _ if straight => batch,
             TakenRows::Written(_) => complete_beside_writer(session, &self.table, &targets, &batch, transaction).await?,
             TakenRows::Held(_) => complete_rows_in_transaction(session, &self.table, &targets, &batch, transaction).await?,
         };
-        let rows = match &self.wanted {
-            Some(condition) => {
-                let truth = condition.evaluate(&rows).and_then(|value| value.into_array(rows.num_rows())).map_err(datafusion_error)?;
-                let taken = truth.as_boolean().true_count() as u64;
-                self.progress.add(ProgressCounts { bytes: 0, rows: taken, rows_excluded: rows.num_rows() as u64 - taken });
-                filter_record_batch(&rows, truth.as_boolean()).map_err(|error| SqlError::internal(error.to_string()))?
-            }
-            None => rows,
-        };
+        let given = rows.num_rows() as u64;
+        let rows = wanted_rows(session, &self.table, self.wanted.as_ref(), rows)?;
+        if self.wanted.is_some() {
+            let taken = rows.num_rows() as u64;
+            self.progress.add(ProgressCounts { bytes: 0, rows: taken, rows_excluded: given - taken });
+        }
         if rows.num_rows() == 0 {
             return Ok(());
         }
         match &mut self.taken {
             TakenRows::Held(held) => session.engine.held_rows.push(held, rows)?,
-            TakenRows::Written(sink) => sink.push(session, rows, transaction).await?,
+            TakenRows::Written(sink) => {
+                let rows = stored_columns(session, &self.table)?.fill(rows)?;
+                sink.push(session, rows, transaction).await?;
+            }
+            TakenRows::Staged(_) => unreachable!("staged rows are buffered without their defaults"),
         }
         Ok(())
     }
@@ -155,18 +164,22 @@ impl CopyIn {
     }
 }
 
-/// Finishes a COPY FROM and returns its row count. Rows that were buffered for triggers are inserted now.
+/// Finishes a COPY FROM and returns its row count. Rows that were buffered are inserted now.
 pub(crate) async fn end_copy(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
     taken: TakenRows,
+    wanted: Option<Arc<dyn PhysicalExpr>>,
     transaction: &mut Transaction,
 ) -> Result<u64, SqlError> {
-    match taken {
-        TakenRows::Held(rows) => {
-            let written = insert_batches(cx, table, rows, "COPY FROM", None, transaction).await?;
-            Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
+    let rows = match taken {
+        TakenRows::Written(sink) => return finish_rows(cx, *sink, transaction).await,
+        TakenRows::Held(rows) => NewRows::Complete(rows),
+        TakenRows::Staged(runs) => {
+            let runs = runs.into_iter().map(|(targets, batch)| (targets, StagedRows::of_batches(vec![batch]))).collect();
+            NewRows::Staged { table: table.clone(), runs, wanted }
         }
-        TakenRows::Written(sink) => finish_rows(cx, *sink, transaction).await,
-    }
+    };
+    let written = insert_batches(cx, table, rows, "COPY FROM", None, transaction).await?;
+    Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
 }

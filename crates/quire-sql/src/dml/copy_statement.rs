@@ -1,5 +1,6 @@
 //! COPY: its options, and both directions.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +8,7 @@ use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use futures::stream::{self, StreamExt};
-use quire_binder::tree::as_table;
+use quire_binder::tree::{TableReaders, as_table};
 use quire_binder::updatable::has_instead;
 use quire_binder::{Binder, Clause, Options};
 use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
@@ -79,9 +80,12 @@ pub(crate) async fn copy_from(
     let targets = copy_columns(&table, columns)?;
     let binary = options.format.is_binary();
     let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
+    // With the option DEFAULT, any field may ask for its column's default.
+    let always_given = if options.default.is_some() { &[] } else { targets.as_slice() };
     let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_time_context())?;
     let wanted = copy.condition.as_ref().map(|condition| condition_on(cx, &table, condition)).transpose()?;
     let taken = match has_triggers(&table, transaction.catalog()) {
+        _ if TableReaders::see_new_rows(&table, always_given, transaction.catalog()) => TakenRows::Staged(VecDeque::new()),
         true => TakenRows::Held(vec![]),
         false => TakenRows::Written(Box::new(row_sink(cx, &table, "COPY FROM", transaction).await?)),
     };

@@ -164,6 +164,7 @@ pub(super) async fn change_found_rows(
     } else {
         vec![]
     };
+    let found = found.staged_if_needed(cx, &change)?;
     let change = Arc::new(change);
     let new_ids = returns_new_places(&change).then(|| ids_to_show(cx, &change, transaction)).transpose()?;
     let mut written = match &change.action {

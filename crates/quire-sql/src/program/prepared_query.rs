@@ -98,6 +98,11 @@ impl PreparedQuery {
         self.state.lock().is_brief
     }
 
+    /// Whether the query is known to return at most one row.
+    pub(crate) fn is_single(&self) -> bool {
+        self.state.lock().is_single
+    }
+
     /// Whether the query may call a volatile or user-defined function.
     pub(crate) fn may_have_effects(&self) -> bool {
         self.survey.as_ref().is_none_or(|survey| survey.has_effects)

@@ -67,8 +67,8 @@ impl Session {
     async fn write_and_commit_copy(&mut self, mut copy: CopyIn) -> Result<String, SqlError> {
         let (mut transaction, is_own) = self.copy_transaction(&mut copy)?;
         copy.write_rest(&mut self.statement, &mut transaction).await?;
-        let CopyIn { table, taken, progress: _shown, .. } = copy;
-        let rows = end_copy(&mut self.statement, &table, taken, &mut transaction).await?;
+        let CopyIn { table, taken, wanted, progress: _shown, .. } = copy;
+        let rows = end_copy(&mut self.statement, &table, taken, wanted, &mut transaction).await?;
         match is_own {
             true => self.commit(*transaction).await.map(drop)?,
             false => self.block = Block::Open(transaction),

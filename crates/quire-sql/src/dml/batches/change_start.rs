@@ -1,7 +1,8 @@
 //! The start of a change: fires BEFORE STATEMENT triggers, and decides whether rows are written in batches or one by one.
 //!
 //! A BEFORE ROW trigger sees the rows that its statement has written so far, and may change its own table. If such a trigger may access any
-//! table, each row is therefore added to the transaction before the trigger fires for the next row.
+//! table, each row is therefore added to the transaction before the trigger fires for the next row. The same holds for a
+//! [function that reads the table](super::staged_rows).
 
 use std::sync::Arc;
 
@@ -31,12 +32,14 @@ pub(crate) struct WriteIntent<'a> {
     pub(crate) set: &'a [usize],
     /// Whether the statement looks up existing rows. False for a plain INSERT or COPY.
     pub(crate) finds_rows: bool,
+    /// Whether the statement's functions read the table, and must see each row as soon as it is written.
+    pub(crate) is_staged: bool,
 }
 
 impl<'a> WriteIntent<'a> {
     /// Describes a plain INSERT or a COPY into a table that stores the rows itself.
     pub(crate) fn to_insert(what: &'static str, table: &'a Arc<TableDef>) -> WriteIntent<'a> {
-        WriteIntent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false }
+        WriteIntent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false, is_staged: false }
     }
 }
 
@@ -48,6 +51,8 @@ pub(crate) struct RowByRow {
     pub(crate) pin: IdPin,
     /// Whether unique keys are checked for each row instead of at the end. An INSERT does so if a trigger could remove a duplicate.
     pub(crate) checks_each_key: bool,
+    /// Whether a row that has changed since `start` is skipped instead of refused, because only a function can have changed the row.
+    pub(crate) skips_changed_rows: bool,
 }
 
 /// Whether a statement writes row by row, and whether its rows may change partition. The mode applies to each of the statement's partitions
@@ -90,7 +95,7 @@ pub(crate) async fn begin_change(
     let triggers = triggers(cx, intent.table, intent.set, transaction)?;
     match whole {
         Some(mode) => Ok(StartedChange { triggers: triggers.map(Triggers::of_rows), mode }),
-        None if triggers.is_none() && intent.table.has_only_own_rows() || transaction.catalog().triggers.is_empty() => {
+        None if !intent.is_staged && (triggers.is_none() && intent.table.has_only_own_rows() || transaction.catalog().triggers.is_empty()) => {
             Ok(StartedChange::default())
         }
         None => Box::pin(begin_with_triggers(cx, intent, triggers, transaction)).await,
@@ -103,11 +108,11 @@ async fn begin_with_triggers(
     triggers: Option<Triggers>,
     transaction: &mut Transaction,
 ) -> Result<StartedChange, SqlError> {
-    let WriteIntent { what, parts, operations, finds_rows, .. } = *intent;
+    let WriteIntent { what, parts, operations, finds_rows, is_staged, .. } = *intent;
     let access = row_trigger_access(cx, intent, transaction)?;
     let of_statement: Vec<_> = triggers.iter().flat_map(|triggers| triggers.before_statement(operations)).collect();
     let may_change_rows_first = finds_rows && table_access(&of_statement, transaction.catalog()) == TableAccess::Writes;
-    if access == TableAccess::None && !may_change_rows_first {
+    if access == TableAccess::None && !may_change_rows_first && !is_staged {
         begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
         return Ok(StartedChange { triggers, mode: WriteMode::default() });
     }
@@ -123,7 +128,9 @@ async fn begin_with_triggers(
         is_truncated || transaction.write_mark(part.id) != start.write_mark(part.id)
     });
     let checks_each_key = checks_after_each_row(access, operations);
-    let row_by_row = (access > TableAccess::None || has_changed).then(|| Arc::new(RowByRow { start, pin, checks_each_key }));
+    let skips_changed_rows = is_staged && access < TableAccess::Writes && !has_changed;
+    let is_row_by_row = access > TableAccess::None || has_changed || is_staged;
+    let row_by_row = is_row_by_row.then(|| Arc::new(RowByRow { start, pin, checks_each_key, skips_changed_rows }));
     Ok(StartedChange { triggers, mode: WriteMode { row_by_row, ..WriteMode::default() } })
 }
 

@@ -23,9 +23,11 @@ use crate::dml::batches::change_queries::{change_query, table_oid_query};
 use crate::dml::batches::change_start::{StartedChange, WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows::row_ids;
 use crate::dml::batches::found_partitions::{find_in_partitions, lock_ahead};
-use crate::dml::batches::found_rows::{QueryProgress, program_rows};
-use crate::dml::batches::insert_batches::{as_parent_rows, in_write_order, insert_in_parts, route_batches};
+use crate::dml::batches::found_rows::QueryProgress;
+use crate::dml::batches::query_rows::program_rows;
+use crate::dml::batches::insert_batches::{RoutedInput, as_parent_rows, in_write_order, insert_in_parts};
 use crate::dml::batches::merge::merge;
+use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::part_changes::change_for_part;
 use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of};
@@ -45,7 +47,7 @@ use crate::transaction::state::Transaction;
 pub(super) async fn insert_on_conflict_in_parts(
     cx: &mut WriteContext,
     change: &Change,
-    batches: Vec<RecordBatch>,
+    new: NewRows,
     transaction: &mut Transaction,
 ) -> Result<Upserted, SqlError> {
     let (table, mut written) = (&change.table(), Upserted::new(change));
@@ -54,16 +56,17 @@ pub(super) async fn insert_on_conflict_in_parts(
     if let Action::Insert(insert, _) = &mut change.action {
         (insert.rows, insert.query) = (vec![], None);
     }
-    let spread = route_batches(cx, table, batches, transaction)?;
-    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
+    let is_staged = new.is_staged();
+    let (mut input, parts) = RoutedInput::of(cx, table, new, transaction)?;
     let (operations, set) = conflict_operations(&change);
-    let intent = WriteIntent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true };
+    let intent = WriteIntent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true, is_staged };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let statement = begin_parts(cx);
+    while let Some(spread) = input.next(cx, table, transaction).await? {
     for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
         let own = change_for_part(&change, &part, transaction.catalog())?;
         let Upserted { rows, origins, old, .. } =
-            Box::pin(insert_on_conflict(cx, &own, vec![rows], Some(mode.clone()), transaction)).await?;
+            Box::pin(insert_on_conflict(cx, &own, NewRows::Complete(vec![rows]), Some(mode.clone()), transaction)).await?;
         written.rows.push(as_parent_rows(&rows, &part, table)?);
         if let (Some(all), Some(old)) = (&mut written.old, old) {
             all.push(as_parent_rows(&old, &part, table)?);
@@ -71,6 +74,7 @@ pub(super) async fn insert_on_conflict_in_parts(
         written
             .origins
             .extend(origins.into_iter().map(|(number, has_conflicted)| (u64::from(places.value(number as usize)), has_conflicted)));
+    }
     }
     end_triggers(cx, triggers, operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
@@ -100,7 +104,7 @@ pub(crate) async fn change_parts(
             transaction.check_replica_identity(part, &operations)?;
         }
     }
-    let intent = WriteIntent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let intent = WriteIntent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true, is_staged: progress.is_staged() };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
@@ -111,6 +115,7 @@ pub(crate) async fn change_parts(
     let (mut count, mut rows, each) = (0, vec![], PartChanges::new(change, &mode, &parts, found));
     for (part, found) in each.parts {
         let own = change_for_part(&each.change, &part, &scope.catalog)?;
+        let found = if progress.is_staged() { found.staged_if_needed(cx, &own)? } else { found };
         let written = Box::pin(change_rows(cx, own, found, Some(each.mode.clone()), transaction)).await?;
         count += written.count;
         rows.extend(shown_as_parent(&written.rows, &part, &table)?);
@@ -168,7 +173,8 @@ pub(crate) async fn merge_parts(
     }
     let (parts, of_met) = (catalog.with_rows(&table), of_clauses(&met));
     let found = if met.is_empty() { Some(vec![]) } else { Box::pin(find_in_partitions(cx, &of_met, &progress, transaction)).await? };
-    let intent = WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true };
+    let is_staged = progress.is_staged();
+    let intent = WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true, is_staged };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
@@ -176,12 +182,14 @@ pub(crate) async fn merge_parts(
     let (mut count, mut rows, each) = (0, vec![], PartChanges::new(&of_met, &mode, &parts, found));
     for (part, found) in each.parts {
         let own = change_for_part(&each.change, &part, &catalog)?;
+        let found = if is_staged { found.staged_if_needed(cx, &own)? } else { found };
         let written = Box::pin(merge(cx, &own, found, Some(each.mode.clone()), transaction)).await?;
         count += written.count;
         rows.extend(shown_as_parent(&written.rows, &part, &table)?);
     }
     if !others.is_empty() {
         let own = Arc::new(of_clauses(&others));
+        let progress = if is_staged { QueryProgress::NotRun.staged_if_needed(cx, &own)? } else { progress };
         let written = Box::pin(merge(cx, &own, progress, Some(mode.clone()), transaction)).await?;
         count += written.count;
         rows.extend(written.rows);

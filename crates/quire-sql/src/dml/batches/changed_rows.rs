@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, BooleanArray};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, new_null_array};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use quire_types::{LockMode, TableDef};
@@ -10,7 +10,7 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::dml::batches::table_writer::columns_equal;
-use crate::dml::generated_columns::{StoredColumns, stored_columns};
+use crate::dml::generated_columns::stored_positions;
 use crate::dml::rules::unique_key::update_lock_mode;
 use crate::dml::triggers::firing::filter_rows;
 use crate::planner::statement_context::StatementContext;
@@ -42,15 +42,14 @@ pub(crate) fn filter_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64>
 }
 
 /// Prepares the computation of new row versions for an UPDATE that assigns the columns at the positions `set`.
-pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> Result<ChangedColumns, SqlError> {
+pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> ChangedColumns {
     let schema = table.arrow_schema_nullable();
-    Ok(ChangedColumns {
+    ChangedColumns {
         table: table.clone(),
         schema,
         set: set.to_vec(),
-        stored: stored_columns(cx, table)?,
         time_context: cx.statement_time_context(),
-    })
+    }
 }
 
 /// Reads a `bigint` column of row ids, or of other non-negative numbers, into a vector.
@@ -58,14 +57,13 @@ pub(crate) fn row_ids(found: &RecordBatch, column: usize) -> Vec<u64> {
     found.column(column).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64).collect()
 }
 
-/// Computes the new versions of updated rows from the assigned values and the generated columns.
+/// Computes the new versions of updated rows from the assigned values. Generated columns are NULL until the BEFORE triggers have
+/// fired.
 pub(crate) struct ChangedColumns {
     table: Arc<TableDef>,
     schema: SchemaRef,
     /// The positions of the columns that the UPDATE assigns.
     set: Vec<usize>,
-    /// The table's stored generated columns.
-    stored: StoredColumns,
     time_context: TimeContext<'static>,
 }
 
@@ -94,7 +92,10 @@ impl ChangedColumns {
             let (value, column) = (found.column(at).clone(), &table.columns[position]);
             columns[position] = quire_values::coerce(value, schema.field(at), column, &table.name, &self.time_context)?;
         }
-        self.stored.fill(table_rows(&self.schema, columns)?)
+        for position in stored_positions(table) {
+            columns[position] = new_null_array(self.schema.field(position).data_type(), found.num_rows());
+        }
+        table_rows(&self.schema, columns)
     }
 }
 

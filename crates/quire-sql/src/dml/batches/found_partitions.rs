@@ -18,7 +18,8 @@ use crate::SqlError;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::change_queries::change_query_with_tables;
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
-use crate::dml::batches::found_rows::{QueryProgress, program_rows};
+use crate::dml::batches::found_rows::QueryProgress;
+use crate::dml::batches::query_rows::program_rows;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::new_ids::is_positioned;
 use crate::dml::own_queries::{batch_of, columns_of};
@@ -50,7 +51,7 @@ pub(super) async fn find_in_partitions(
 ) -> Result<Option<Vec<(Arc<TableDef>, RecordBatch)>>, SqlError> {
     let table = change.table();
     // A child by INHERITS may have columns that its parent's query does not read.
-    if !table.is_partitioned() || is_positioned(change) {
+    if !table.is_partitioned() || is_positioned(change) || progress.is_staged() {
         return Ok(None);
     }
     let query = change_query_with_tables(cx, change)?;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, Insert, Source};
 use quire_table::execution::errors::datafusion_error;
@@ -14,6 +13,8 @@ use crate::dml::batches::changed_partitions::insert_on_conflict_in_parts;
 use crate::dml::batches::found_rows::{QueryProgress, unplanned_rows};
 use crate::dml::batches::insert_batches::insert_batches;
 use crate::dml::batches::inserted_values::constant_rows;
+use crate::dml::batches::new_rows::NewRows;
+use crate::dml::batches::staged_rows::StagedRows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::row_sink::{finish_rows, row_sink};
 use crate::dml::batches::upserted_rows::{self, Upserted};
@@ -39,6 +40,11 @@ pub(crate) async fn run_insert(
         return Err(SqlError::unsupported("a row in a table without columns"));
     }
     let constants = if let QueryProgress::Rows(_) = found { None } else { constant_rows(cx, insert, &table)? };
+    if let QueryProgress::Staged(queries) = found {
+        let given = constants.map_or_else(|| StagedRows::of_queries(queries), StagedRows::of_batches);
+        let rows = NewRows::Staged { table, runs: [(targets.clone(), given)].into(), wanted: None };
+        return write_inserted_rows(cx, change, rows, transaction).await;
+    }
     let at_hand = match constants {
         None => unplanned_rows(cx, change, found, transaction).await?.map(|rows| vec![rows]),
         constants => constants,
@@ -47,7 +53,7 @@ pub(crate) async fn run_insert(
         for batch in batches {
             rows.push(complete_rows_in_transaction(cx, &table, targets, &batch, transaction).await?);
         }
-        return write_inserted_rows(cx, change, rows, transaction).await;
+        return write_inserted_rows(cx, change, NewRows::Complete(rows), transaction).await;
     }
     let query = query::plan(&cx.context, &cx.cell, change_query(cx, change)?).await?;
     let is_plain = matches!(change.action, Action::Insert(_, None)) && change.returning.is_none() && change.checks.is_empty();
@@ -60,14 +66,14 @@ pub(crate) async fn run_insert(
         let batch = complete_rows_in_transaction(cx, &table, targets, &batch.map_err(datafusion_error)?, transaction).await?;
         cx.engine.held_rows.push(&mut rows, batch)?;
     }
-    write_inserted_rows(cx, change, rows, transaction).await
+    write_inserted_rows(cx, change, NewRows::Complete(rows), transaction).await
 }
 
 /// Checks and writes rows that have all the table's columns.
 async fn write_inserted_rows(
     cx: &mut WriteContext,
     change: &Arc<Change>,
-    rows: Vec<RecordBatch>,
+    rows: NewRows,
     transaction: &mut Transaction,
 ) -> Result<ChangeOutcome, SqlError> {
     let table = change.table();
@@ -76,7 +82,7 @@ async fn write_inserted_rows(
     let Upserted { mut rows, origins, old, old_ids } = match (&change.action, &change.target.source) {
         // A view with INSTEAD OF triggers has no conflicts.
         (Action::Insert(_, Some(_)), Source::Table(_)) => {
-            let _working_memory = cx.engine.held_rows.reserve(upserted_rows::working_bytes(&rows))?;
+            let _working_memory = cx.engine.held_rows.reserve(upserted_rows::working_bytes(rows.at_hand()))?;
             let upserted = match table.is_partitioned() {
                 true => Box::pin(insert_on_conflict_in_parts(cx, change, rows, transaction)).await?,
                 false => Box::pin(insert_on_conflict(cx, change, rows, None, transaction)).await?,

@@ -11,6 +11,7 @@ use quire_types::TableDef;
 use crate::SqlError;
 use crate::dml::batches::change_start::{StartedChange, WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_views::insert_instead;
+use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of, route_to_partitions};
 use crate::dml::batches::table_change::{before_insert, end_change, table_change, write_new};
 use crate::dml::batches::upserted_rows::sort_by_numbers;
@@ -26,20 +27,20 @@ use crate::transaction::state::Transaction;
 pub(crate) async fn insert_batches(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    batches: Vec<RecordBatch>,
+    new: NewRows,
     what: &'static str,
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
     if transaction.catalog().views.contains_key(&table.id) {
-        return Box::pin(insert_instead(cx, table, batches, transaction)).await;
+        return Box::pin(insert_instead(cx, table, new, transaction)).await;
     }
     if table.is_partitioned() {
-        return Box::pin(insert_partitioned(cx, table, batches, what, checked, transaction)).await;
+        return Box::pin(insert_partitioned(cx, table, new, what, checked, transaction)).await;
     }
-    let intent = WriteIntent::to_insert(what, table);
+    let intent = WriteIntent { is_staged: new.is_staged(), ..WriteIntent::to_insert(what, table) };
     let begun = begin_change(cx, &intent, None, transaction).await?;
-    insert_rows(cx, &intent, begun, batches, checked, transaction).await
+    insert_rows(cx, &intent, begun, new, checked, transaction).await
 }
 
 /// Inserts rows into a table that stores them itself, and returns them as modified by triggers.
@@ -47,14 +48,15 @@ pub(crate) async fn insert_rows(
     cx: &mut WriteContext,
     intent: &WriteIntent<'_>,
     begun: StartedChange,
-    batches: Vec<RecordBatch>,
+    mut new: NewRows,
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
     let mut change = table_change(cx, intent, begun, transaction).await?;
     let mut written = vec![];
-    for batch in batches {
-        for rows in slices(batch, change.rows_at_once()) {
+    let rows_at_once = change.rows_at_once();
+    while let Some(batches) = new.next(cx, transaction).await? {
+        for rows in batches.into_iter().flat_map(|batch| slices(batch, rows_at_once)) {
             let (rows, _) = before_insert(cx, &change, rows, transaction).await?;
             if let Some(statement) = checked {
                 let of_target = as_rows_of(&rows, intent.table, &statement.table())?;
@@ -75,17 +77,20 @@ type WrittenPart = (RecordBatch, UInt32Array);
 pub(crate) async fn insert_partitioned(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    batches: Vec<RecordBatch>,
+    new: NewRows,
     what: &'static str,
     checked: Option<&Change>,
     transaction: &mut Transaction,
 ) -> Result<Vec<RecordBatch>, SqlError> {
-    let spread = route_batches(cx, table, batches, transaction)?;
-    let parts: Vec<_> = spread.iter().map(|spread| spread.table.clone()).collect();
-    let intent = WriteIntent { parts: &parts, ..WriteIntent::to_insert(what, table) };
+    let is_staged = new.is_staged();
+    let (mut input, parts) = RoutedInput::of(cx, table, new, transaction)?;
+    let intent = WriteIntent { parts: &parts, is_staged, ..WriteIntent::to_insert(what, table) };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let statement = begin_parts(cx);
-    let written = insert_routed(cx, table, spread, (what, &mode), checked, transaction).await?;
+    let mut written = vec![];
+    while let Some(spread) = input.next(cx, table, transaction).await? {
+        written.extend(insert_routed(cx, table, spread, (what, &mode), checked, transaction).await?);
+    }
     end_triggers(cx, triggers, intent.operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
     Ok(written)
@@ -116,13 +121,54 @@ async fn insert_routed(
     for RoutedRows { table: part, rows, places } in in_write_order(spread, mode) {
         let intent = WriteIntent::to_insert(what, &part);
         let begun = begin_change(cx, &intent, Some(mode.clone()), transaction).await?;
-        let rows = Box::pin(insert_rows(cx, &intent, begun, vec![rows], checked, transaction)).await?;
+        let rows = Box::pin(insert_rows(cx, &intent, begun, NewRows::Complete(vec![rows]), checked, transaction)).await?;
         written.push((as_parent_rows(&rows, &part, table)?, places));
     }
     in_input_order(table, written)
 }
 
-pub(super) fn route_batches(
+/// The new rows of a partitioned table, on their way to its partitions.
+pub(super) struct RoutedInput {
+    /// The rows that were at hand when the statement began, until they are taken.
+    routed: Option<Vec<RoutedRows>>,
+    rest: NewRows,
+    /// The number of rows that have been taken from `rest`.
+    taken: u32,
+}
+
+impl RoutedInput {
+    /// Routes the rows that are at hand. Also returns the partitions that may get rows.
+    pub(super) fn of(
+        cx: &StatementContext,
+        table: &Arc<TableDef>,
+        new: NewRows,
+        transaction: &Transaction,
+    ) -> Result<(RoutedInput, Vec<Arc<TableDef>>), SqlError> {
+        let NewRows::Complete(batches) = new else {
+            return Ok((RoutedInput { routed: None, rest: new, taken: 0 }, transaction.catalog().with_rows(table)));
+        };
+        let spread = route_batches(cx, table, batches, transaction)?;
+        let parts = spread.iter().map(|spread| spread.table.clone()).collect();
+        Ok((RoutedInput { routed: Some(spread), rest: NewRows::Complete(vec![]), taken: 0 }, parts))
+    }
+
+    /// Takes the next rows that may be written together.
+    pub(super) async fn next(
+        &mut self,
+        cx: &mut StatementContext,
+        table: &Arc<TableDef>,
+        transaction: &mut Transaction,
+    ) -> Result<Option<Vec<RoutedRows>>, SqlError> {
+        let Some(batches) = self.rest.next(cx, transaction).await? else { return Ok(self.routed.take()) };
+        let first = self.taken;
+        self.taken += batches.iter().map(|rows| rows.num_rows() as u32).sum::<u32>();
+        let mut spread = route_batches(cx, table, batches, transaction)?;
+        spread.iter_mut().for_each(|rows| rows.places = rows.places.unary(|place| first + place));
+        Ok(Some(spread))
+    }
+}
+
+fn route_batches(
     cx: &StatementContext,
     table: &Arc<TableDef>,
     batches: Vec<RecordBatch>,

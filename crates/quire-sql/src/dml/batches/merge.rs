@@ -7,9 +7,7 @@ use arrow::array::{AsArray, BooleanArray, UInt64Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
-use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, MergeAction, MergeClause, Source};
-use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::TableDef;
 
@@ -56,19 +54,19 @@ pub(crate) async fn merge(
 ) -> Result<ChangeOutcome, SqlError> {
     let Action::Merge(clauses) = &statement.action else { return Err(SqlError::internal("a MERGE has no clauses")) };
     let (table, (operations, set)) = (statement.table(), merge_operations(clauses));
-    let steps = merge_steps(cx, &table, clauses)?;
+    let steps = merge_steps(cx, &table, clauses);
     let mut found = Box::pin(find_rows(cx, statement, found, transaction)).await?;
     if steps.is_empty() {
         // Every clause says DO NOTHING, which needs no privilege to write.
         transaction.check_writable("MERGE")?;
-        while found.next().await.transpose().map_err(datafusion_error)?.is_some() {}
+        while found.next(cx, transaction).await?.is_some() {}
         return Ok(ChangeOutcome::rows("MERGE", 0));
     }
     if let Source::View(..) = statement.target.source {
         return Box::pin(merge_instead(cx, statement, &steps, (&operations, &set), found, transaction)).await;
     }
     let parts = std::slice::from_ref(&table);
-    let intent = WriteIntent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true };
+    let intent = WriteIntent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true, is_staged: found.is_staged() };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let change = table_change(cx, &intent, begun, transaction).await?;
     // Triggers must see the rows in source order, whichever clause applies to each.
@@ -82,9 +80,12 @@ pub(crate) async fn merge(
         for_partitions: vec![],
         outcome: ChangeOutcome::rows("MERGE", 0),
     };
-    while let Some(batch) = found.next().await {
-        for batch in slices(batch.map_err(datafusion_error)?, rows_at_once) {
+    while let Some(batch) = found.next(cx, transaction).await? {
+        for batch in slices(batch, rows_at_once) {
             merge_batch(cx, &mut merging, &steps, &batch, transaction).await?;
+        }
+        if found.is_staged() {
+            Box::pin(insert_into_partitions(cx, &mut merging, transaction)).await?;
         }
     }
     Box::pin(insert_into_partitions(cx, &mut merging, transaction)).await?;
@@ -92,12 +93,12 @@ pub(crate) async fn merge(
     Ok(merging.outcome)
 }
 
-fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeClause]) -> Result<Vec<PreparedClause>, SqlError> {
+fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeClause]) -> Vec<PreparedClause> {
     let (mut steps, mut first) = (vec![], 2 + table.columns.len());
     for (place, clause) in (0..).zip(clauses) {
         let step = match &clause.action {
             MergeAction::Insert(insert) => Step::Insert(insert.columns.clone()),
-            MergeAction::Update(set) => Step::Update(changed_columns(cx, table, &set.columns)?),
+            MergeAction::Update(set) => Step::Update(changed_columns(cx, table, &set.columns)),
             MergeAction::Delete => Step::Delete,
             MergeAction::Nothing => continue,
         };
@@ -105,7 +106,7 @@ fn merge_steps(cx: &StatementContext, table: &Arc<TableDef>, clauses: &[MergeCla
         steps.push((place, step, first..end));
         first = end;
     }
-    Ok(steps)
+    steps
 }
 
 /// Returns a mask of the query's rows to which the clause with this index applies.
@@ -237,8 +238,8 @@ async fn merge_instead(
     let (schema, width) = (view.arrow_schema_nullable(), view.columns.len());
     let triggers = triggers(cx, &view, set, transaction)?;
     begin_triggers(cx, triggers.as_ref(), operations, transaction).await?;
-    while let Some(batch) = found.next().await {
-        for row in slices(batch.map_err(datafusion_error)?, 1) {
+    while let Some(batch) = found.next(cx, transaction).await? {
+        for row in slices(batch, 1) {
             let clause = steps.iter().find(|(place, ..)| rows_of_clause(&row, &view, *place).true_count() > 0);
             let (Some((_, step, values)), Some(triggers)) = (clause, &triggers) else { continue };
             let old = table_rows(&schema, row.columns()[1..=width].to_vec())?;

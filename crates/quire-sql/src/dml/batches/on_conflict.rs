@@ -25,6 +25,7 @@ use crate::dml::batches::change_start::{WriteIntent, WriteMode, begin_change};
 use crate::dml::batches::changed_rows;
 use crate::dml::batches::changed_rows::{ChangedColumns, ChangedRows, changed_columns, filter_numbers, row_ids};
 use crate::dml::batches::conflicting_rows::{ConflictColumns, find_conflicting_rows};
+use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::table_change::{TableChange, before_change, before_insert, end_change, table_change, write_changed, write_new};
 use crate::dml::batches::upsert_locks::{UpsertLocks, lock_arbiters};
 use crate::dml::batches::upserted_rows::Upserted;
@@ -84,23 +85,22 @@ struct ConflictUpdate {
 pub(super) async fn insert_on_conflict(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
-    rows: Vec<RecordBatch>,
+    mut new: NewRows,
     whole: Option<WriteMode>,
     transaction: &mut Transaction,
 ) -> Result<Upserted, SqlError> {
     let Action::Insert(_, Some(conflict)) = &statement.action else { return Err(SqlError::internal("an upsert has no ON CONFLICT")) };
     let (table, (operations, set)) = (statement.table(), conflict_operations(statement));
-    let rows = concat_batches(&table.arrow_schema_nullable(), &rows).map_err(|e| SqlError::internal(e.to_string()))?;
     let keys = unique_keys(cx, &table)?;
     let arbiters = Arbiters::of(&table, keys.iter(), conflict.arbiter)?;
     let keys: Vec<_> = keys.into_iter().filter(|key| arbiters.contains(key)).map(Arc::new).collect();
     let excluding = arbiters.exclusions;
     let update = match (&conflict.update, keys.first()) {
         (None, _) => None,
-        (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set)? }),
+        (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set) }),
         (Some(_), None) => return Err(SqlError::internal("ON CONFLICT DO UPDATE has no key")),
     };
-    let intent = WriteIntent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true };
+    let intent = WriteIntent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true, is_staged: new.is_staged() };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     (change.locks_as_found, transaction.has_upserted) = (true, true);
@@ -109,6 +109,8 @@ pub(super) async fn insert_on_conflict(
     let mut upsert =
         Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::new(statement) };
     let mut next = 0;
+    while let Some(batches) = new.next(cx, transaction).await? {
+    let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(|e| SqlError::internal(e.to_string()))?;
     for rows in slices(rows, upsert.change.rows_at_once()) {
         // The rows' positions in the statement's input.
         let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
@@ -121,6 +123,7 @@ pub(super) async fn insert_on_conflict(
             let done = Box::pin(upsert_rows(cx, &mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
             done.map_err(|error| upsert.late.explain(error, transaction))?;
         }
+    }
     }
     let done = end_change(cx, upsert.change, operations, transaction).await;
     done.map_err(|error| upsert.late.explain(error, transaction))?;

@@ -15,6 +15,7 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::dml::generated_columns::{stored_columns, stored_expression};
+use crate::dml::triggers::firing::has_triggers;
 use crate::lower::definitions::compile_stored;
 use crate::planner::statement_context::StatementContext;
 
@@ -145,7 +146,8 @@ pub(crate) fn route_to_partitions(
         let places = UInt32Array::from(places);
         let own = take_record_batch(rows, &places).map_err(arrow_error)?;
         let mut own = as_rows_of(&own, table, partition)?;
-        if generates_other_values(partition, table) {
+        // With triggers, the partition's own change computes the columns after them.
+        if generates_other_values(partition, table) && !has_triggers(partition, catalog) {
             own = stored_columns(cx, partition)?.fill(own)?;
         }
         if !partition.is_partitioned() {

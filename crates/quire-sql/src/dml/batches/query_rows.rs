@@ -1,4 +1,4 @@
-//! Runs a change's query and returns its rows as batches: by a row program if possible, otherwise by a plan.
+//! Runs a query and returns its rows as batches: by a row program if possible, otherwise by a plan.
 
 use std::sync::Arc;
 
@@ -6,13 +6,12 @@ use arrow::record_batch::RecordBatch;
 use datafusion::error::DataFusionError;
 use futures::stream::{self, BoxStream, StreamExt};
 use quire_binder::Type;
-use quire_binder::tree::{Change, Column, Query};
+use quire_binder::tree::{Column, Query};
 use quire_types::{Catalog, SqlType};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
-use crate::dml::batches::change_queries::change_query;
 use crate::dml::own_queries::batch_of;
 use crate::planner::parameters::is_anonymous;
 use crate::planner::query;
@@ -20,17 +19,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::{Inputs, PreparedQuery};
 use crate::transaction::state::Transaction;
 
-pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
-
-/// How far the query that finds a DML statement's rows has run, when the statement switches from writing single rows to writing Arrow
-/// batches.
-pub(crate) enum QueryProgress {
-    NotRun,
-    /// The rows of a DML statement cannot be computed one by one, so its query needs a DataFusion plan.
-    NeedsPlan,
-    /// The DML statement's query has already run and returned these rows.
-    Rows(RecordBatch),
-}
+pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
 
 /// Returns the storage type of each column, or `None` if a column's type is known only after planning.
 pub(crate) fn stored_types(columns: &[Column], catalog: &Catalog) -> Option<Vec<SqlType>> {
@@ -46,7 +35,7 @@ pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType
 
 /// Runs a query without parameters in the interpreter for small queries, as a row program. Returns `None` if the query needs a DataFusion
 /// plan.
-pub(super) async fn program_rows(
+pub(crate) async fn program_rows(
     cx: &mut StatementContext,
     query: Query,
     transaction: &mut Transaction,
@@ -57,33 +46,18 @@ pub(super) async fn program_rows(
     rows.map(|rows| as_batch(&rows, types)).transpose()
 }
 
-/// Returns the input rows of a DML statement, running its query without DataFusion if it has not run yet. Returns `None` if the query needs
-/// a DataFusion plan.
-pub(super) async fn unplanned_rows(
-    cx: &mut StatementContext,
-    change: &Change,
-    found: QueryProgress,
-    transaction: &mut Transaction,
-) -> Result<Option<RecordBatch>, SqlError> {
-    match found {
-        QueryProgress::NotRun => Box::pin(program_rows(cx, change_query(cx, change)?, transaction)).await,
-        QueryProgress::NeedsPlan => Ok(None),
-        QueryProgress::Rows(rows) => Ok(Some(rows)),
-    }
-}
-
-/// Starts the query of an UPDATE, a DELETE or a MERGE.
-pub(super) async fn find_rows(
-    cx: &mut StatementContext,
-    change: &Change,
-    found: QueryProgress,
-    transaction: &mut Transaction,
-) -> Result<Batches, SqlError> {
-    if let Some(rows) = unplanned_rows(cx, change, found, transaction).await? {
-        return Ok(stream::iter((rows.num_rows() > 0).then_some(Ok(rows))).boxed());
-    }
-    let planned = query::plan(&cx.context, &cx.cell, change_query(cx, change)?).await?;
+/// Starts a query without parameters as a DataFusion plan.
+pub(super) async fn planned_rows(cx: &mut StatementContext, query: Query, transaction: &mut Transaction) -> Result<BatchStream, SqlError> {
+    let planned = query::plan(&cx.context, &cx.cell, query).await?;
     let (plan, rows) = cx.start(&planned, transaction).await?;
     cx.work.plan = Some(plan);
     Ok(rows.boxed())
+}
+
+/// Starts a query without parameters, as a row program if possible.
+pub(super) async fn start_query(cx: &mut StatementContext, query: Query, transaction: &mut Transaction) -> Result<BatchStream, SqlError> {
+    match Box::pin(program_rows(cx, query.clone(), transaction)).await? {
+        Some(rows) => Ok(stream::iter([Ok(rows)]).boxed()),
+        None => Box::pin(planned_rows(cx, query, transaction)).await,
+    }
 }

@@ -23,7 +23,7 @@ use crate::dml::batches::partition_rows::as_rows_of;
 use crate::dml::batches::table_writer::{TableWriter, WriteTarget};
 use crate::dml::batches::writer_setup::open_writer;
 use crate::dml::change_errors::{in_use, modified_by_trigger};
-use crate::dml::generated_columns::stored_positions;
+use crate::dml::generated_columns::{StoredColumns, stored_columns, stored_positions};
 use crate::dml::rules::unique_key::allows_early_check;
 use crate::dml::statement_end::{end_foreign_keys, end_triggers, end_unique_keys, finish_write};
 use crate::dml::triggers::firing::{Triggers, before_rows, filter_rows};
@@ -38,6 +38,8 @@ pub(crate) struct TableChange {
     what: &'static str,
     triggers: Option<Triggers>,
     mode: WriteMode,
+    /// The table's generated columns; `None` for a DELETE.
+    generated: Option<StoredColumns>,
     /// The table's writer. If the statement writes row by row, the writer receives no rows: it only provides the constraint checks and
     /// collects the keys for foreign keys.
     writer: TableWriter,
@@ -80,6 +82,9 @@ impl TableChange {
         if self.replaced.contains(id) || row_by_row.start.own().has_deleted(self.table.id, id) {
             return Ok(false);
         }
+        if row_by_row.skips_changed_rows {
+            return Ok(!transaction.own().has_deleted(self.table.id, id));
+        }
         // PostgreSQL fetches the row for a BEFORE trigger with one message, whatever the operation.
         let verb = if self.comes_before(operation) { "updated" } else { self.verb(operation) };
         if transaction.own().has_deleted(self.table.id, id) { Err(modified_by_trigger(verb)) } else { Ok(true) }
@@ -90,6 +95,14 @@ impl TableChange {
             _ if self.what == "MERGE" => "updated or deleted",
             Operation::Delete => "deleted",
             _ => "updated",
+        }
+    }
+
+    /// Computes the generated columns of rows that have passed their BEFORE triggers.
+    fn generate(&self, rows: RecordBatch) -> Result<RecordBatch, SqlError> {
+        match &self.generated {
+            Some(generated) if rows.num_rows() > 0 => generated.fill(rows),
+            _ => Ok(rows),
         }
     }
 
@@ -184,7 +197,8 @@ pub(crate) async fn table_change(
         _ => writer.deferring(),
     };
     let (replaced, unchecked_keys) = Default::default();
-    Ok(TableChange { table: table.clone(), what, triggers, mode, writer, replaced, unchecked_keys, locks_as_found: false })
+    let generated = (operations != [Operation::Delete]).then(|| stored_columns(cx, table)).transpose()?;
+    Ok(TableChange { table: table.clone(), what, triggers, mode, generated, writer, replaced, unchecked_keys, locks_as_found: false })
 }
 
 /// Fires the BEFORE ROW triggers. Returns a mask of the rows that were not skipped and their new versions, or `None` if no trigger applies.
@@ -210,7 +224,8 @@ async fn fire_before(
     Ok(Some(fired))
 }
 
-/// Fires the BEFORE INSERT row triggers. Returns the resulting rows and, if triggers ran, a mask of the input rows that were not skipped.
+/// Fires the BEFORE INSERT row triggers and computes the generated columns. Returns the resulting rows and, if triggers ran, a mask of the
+/// input rows that were not skipped.
 pub(crate) async fn before_insert(
     cx: &mut WriteContext,
     change: &TableChange,
@@ -218,8 +233,8 @@ pub(crate) async fn before_insert(
     transaction: &mut Transaction,
 ) -> Result<(RecordBatch, Option<BooleanArray>), SqlError> {
     Ok(match fire_before(cx, change, Operation::Insert, (None, Some(&rows)), transaction).await? {
-        Some((stays, made)) => (made.unwrap_or(rows), Some(stays)),
-        None => (rows, None),
+        Some((stays, made)) => (change.generate(made.unwrap_or(rows))?, Some(stays)),
+        None => (change.generate(rows)?, None),
     })
 }
 
@@ -241,8 +256,8 @@ pub(crate) async fn write_new(
     }
 }
 
-/// Locks rows that are [marked](TableChange::take) for update or deletion and fires their BEFORE ROW triggers. Returns the resulting rows
-/// and, if the table has triggers, a mask of the input rows that were not skipped.
+/// Locks rows that are [marked](TableChange::take) for update or deletion, fires their BEFORE ROW triggers and computes their generated
+/// columns. Returns the resulting rows and, if the table has triggers, a mask of the input rows that were not skipped.
 pub(crate) async fn before_change(
     cx: &mut WriteContext,
     change: &mut TableChange,
@@ -254,6 +269,7 @@ pub(crate) async fn before_change(
         lock_found_rows(cx, change.target(), (&rows.ids, &rows.before), mode, transaction).await?;
     }
     if !change.has_triggers() {
+        rows.after = rows.after.map(|after| change.generate(after)).transpose()?;
         return Ok((rows, None));
     }
     let (ids, mut stays) = (rows.ids.clone(), BooleanArray::from(vec![true; rows.ids.len()]));
@@ -262,6 +278,7 @@ pub(crate) async fn before_change(
         rows = ChangedRows { ids: filter_numbers(&ids, &passed), before: filter_rows(&rows.before, &passed)?, after };
         stays = passed;
     }
+    rows.after = rows.after.map(|after| change.generate(after)).transpose()?;
     if let Some(moving) = change.moving(&rows)? {
         let leaving = filter_rows(&rows.before, &moving)?;
         if let Some((passed, _)) = fire_before(cx, change, Operation::Delete, (Some(&leaving), None), transaction).await? {

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::BooleanArray;
 use arrow::record_batch::RecordBatch;
-use futures::StreamExt;
 use quire_binder::tree::{Change, CheckKind, Source};
-use quire_table::execution::errors::datafusion_error;
 use quire_types::LockMode;
 
 use crate::SqlError;
@@ -59,10 +57,10 @@ async fn change_found(
     let mut newer = follows_rows.then(|| NewerVersions::new(queried, cx.cell.get()));
     let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
     let (parts, operations) = (std::slice::from_ref(table), [operation]);
-    let intent = WriteIntent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true };
+    let intent = WriteIntent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true, is_staged: found.is_staged() };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
-    let changed = set.map(|set| changed_columns(cx, table, set)).transpose()?;
+    let changed = set.map(|set| changed_columns(cx, table, set));
     let schema = table.arrow_schema_nullable();
     let (mut count, mut shown) = (0, vec![]);
     change.locks_as_found = true;
@@ -70,13 +68,12 @@ async fn change_found(
     let is_followed = is_positioned(statement) && !(change.has_triggers() && change.mode().moves_within.is_some());
     let (new_ids, mut under_cursor) = (NewIds::from_now(table.id, transaction), None);
     loop {
-        let Some(batch) = found.next().await else {
+        let Some(batch) = found.next(cx, transaction).await? else {
             let Some(newer) = &mut newer else { break };
             let Some(again) = Box::pin(find_newer_versions(cx, change.target(), newer, transaction)).await? else { break };
             found = again;
             continue;
         };
-        let batch = batch.map_err(datafusion_error)?;
         let mode = changed.as_ref().map_or(LockMode::Delete, |changed| changed.lock_mode(&batch));
         let batch = lock_batch(cx, change.target(), (batch, mode), newer.as_mut(), transaction).await?;
         for batch in slices(batch, change.rows_at_once()) {

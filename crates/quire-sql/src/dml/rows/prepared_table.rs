@@ -146,6 +146,19 @@ impl PreparedTable {
         given: &[usize],
         values: &[RowValue],
     ) -> Result<Vec<RowValue>, SqlError> {
+        let mut row = self.with_defaults(cx, transaction, given, values).await?;
+        self.generate(cx, transaction, &mut row).await?;
+        Ok(row)
+    }
+
+    /// Builds a new row like [`PreparedTable::complete`], but leaves its generated columns NULL.
+    pub(super) async fn with_defaults(
+        &self,
+        cx: &mut StatementContext,
+        transaction: &mut Transaction,
+        given: &[usize],
+        values: &[RowValue],
+    ) -> Result<Vec<RowValue>, SqlError> {
         let mut row = vec![RowValue::Null; self.all_columns.len()];
         assign(&mut row, given, values);
         for (position, default) in &self.defaults {
@@ -153,8 +166,12 @@ impl PreparedTable {
                 row[*position] = value_of(default, cx, transaction, &[], &[]).await?;
             }
         }
-        self.generate(cx, transaction, &mut row).await?;
         Ok(row)
+    }
+
+    /// Sets a row's generated columns to NULL, which is what a BEFORE trigger sees.
+    pub(super) fn clear_generated(&self, row: &mut [RowValue]) {
+        self.generated.iter().for_each(|(position, _)| row[*position] = RowValue::Null);
     }
 
     /// Computes a row's generated columns.

@@ -10,7 +10,8 @@ use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, I
 use quire_types::Deferrable;
 
 use crate::dml::batches::change_queries::{change_query, change_query_with_tables, joined_columns, merged_values};
-use crate::dml::batches::found_rows::stored_types;
+use crate::dml::batches::query_rows::stored_types;
+use crate::dml::batches::staged_rows::staged_queries;
 use crate::dml::change_kinds::{has_parts, operations_of};
 use crate::dml::new_ids::{is_positioned, returns_new_places};
 use crate::dml::own_queries::{unnamed_column, whole_row_expansion};
@@ -122,6 +123,10 @@ impl RowChange {
         let searches_partitions = def.is_partitioned() && !matches!(change.action, Action::Insert(_, None));
         let partitions = if searches_partitions { Some(PreparedPartitions::new(cx, change, &set)?) } else { None };
         let (source, table) = (RowSource::new(cx, change, partitions.as_ref())?, prepared_table(cx, def)?);
+        // Only the batch writer lets the functions of a row see the rows before it.
+        if !source.is_single() && staged_queries(cx, change).ok()?.is_some() {
+            return None;
+        }
         let before = triggers.as_ref().map(|triggers| triggers.before_row(&operations)).filter(|before| !before.is_empty());
         let (drawn, upsert) = match &change.action {
             Action::Insert(insert, conflict) => (
@@ -220,6 +225,14 @@ impl RowChange {
 }
 
 impl RowSource {
+    /// Whether the source is known to have at most one row.
+    fn is_single(&self) -> bool {
+        match self {
+            RowSource::Values(rows) => rows.len() == 1,
+            RowSource::Query(query) => query.is_single(),
+        }
+    }
+
     fn new(cx: &StatementContext, change: &Change, partitions: Option<&PreparedPartitions>) -> Option<RowSource> {
         if let Action::Insert(Insert { rows, query: None, .. }, _) = &change.action {
             let has_parameters = rows[0].iter().any(|value| value.any(&mut |expr| matches!(expr.kind, ExprKind::Parameter(_))));

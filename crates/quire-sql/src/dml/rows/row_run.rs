@@ -14,7 +14,8 @@ use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
-use crate::dml::batches::found_rows::{QueryProgress, as_batch, stored_types};
+use crate::dml::batches::found_rows::QueryProgress;
+use crate::dml::batches::query_rows::{as_batch, stored_types};
 use crate::dml::batches::table_writer::PILED_STATEMENT_BYTES_MAX;
 use crate::dml::change_errors::{merged_twice, modified_by_trigger};
 use crate::dml::constraints::row_checks::check_failed;
@@ -295,12 +296,13 @@ impl<'a> RowExecution<'a> {
 
     /// Builds a new row with its defaults, fires its BEFORE triggers and checks it. Returns `None` if a trigger skips the row.
     pub(super) async fn new_row(&mut self, given: &[usize], values: &[RowValue]) -> Result<Option<Vec<RowValue>>, SqlError> {
-        let mut row = self.plan.table.complete(self.cx, self.transaction, given, values).await?;
+        let mut row = self.plan.table.with_defaults(self.cx, self.transaction, given, values).await?;
         if self.writer.has_before_triggers(Operation::Insert)
             && !Box::pin(self.writer.fire_before(self.cx, self.transaction, None, Some(&mut row))).await?
         {
             return Ok(None);
         }
+        self.plan.table.generate(self.cx, self.transaction, &mut row).await?;
         self.check_new(&row).await?;
         Ok(Some(row))
     }
@@ -330,17 +332,16 @@ impl<'a> RowExecution<'a> {
         joined: &[RowValue],
     ) -> Result<bool, SqlError> {
         let (table, operation) = (self.writer.table, operation_of(true, new.is_some()));
-        if let Some(new) = &mut new {
-            table.generate(self.cx, self.transaction, new).await?;
-        }
         if self.writer.has_before_triggers(operation) {
+            new.iter_mut().for_each(|new| table.clear_generated(new));
             // PostgreSQL fetches the row for a BEFORE trigger with one message, whatever the operation.
             self.check_unmodified(id, "updated")?;
             if !Box::pin(self.writer.fire_before(self.cx, self.transaction, Some(old), new.as_mut())).await? {
                 return Ok(false);
             }
         }
-        if let Some(new) = &new {
+        if let Some(new) = &mut new {
+            table.generate(self.cx, self.transaction, new).await?;
             self.enforce(CheckKind::Updated, new).await?;
             table.check(self.cx, self.transaction, new).await?;
             self.enforce(CheckKind::View, new).await?;

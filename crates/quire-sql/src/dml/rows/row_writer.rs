@@ -134,7 +134,6 @@ impl<'a> RowWriter<'a> {
             if differs(Some(&given), Some(new), self.drawn) {
                 self.drawn = &[];
             }
-            table.generate(cx, transaction, new).await?;
         }
         Ok(true)
     }

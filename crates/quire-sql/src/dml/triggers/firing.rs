@@ -18,7 +18,6 @@ use quire_table::execution::held_rows::HeldRows;
 use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;
-use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::compose;
 use crate::dml::row_expressions::stored_values;
 use crate::dml::write_context::WriteContext;
@@ -239,8 +238,7 @@ pub(crate) async fn begin_triggers(
     Ok(())
 }
 
-/// Fires the BEFORE ROW or INSTEAD OF triggers. Returns a mask of the rows that were not skipped, and their new versions with generated
-/// columns recomputed.
+/// Fires the BEFORE ROW or INSTEAD OF triggers. Returns a mask of the rows that were not skipped, and their new versions.
 pub(crate) async fn before_rows(
     cx: &mut WriteContext,
     triggers: &Triggers,
@@ -249,9 +247,9 @@ pub(crate) async fn before_rows(
     transaction: &mut Transaction,
 ) -> Result<(BooleanArray, Option<RecordBatch>), SqlError> {
     let events = RowEvents { operation, old, new };
-    let (stays, made) = if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
-        before_each(cx, triggers, events, transaction).await?
-    } else {
+    if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
+        return before_each(cx, triggers, events, transaction).await;
+    }
         // Each row passes all triggers before the next row passes any.
         let (mut stay, mut made) = (vec![], vec![]);
         for row in 0..events.rows() {
@@ -259,14 +257,11 @@ pub(crate) async fn before_rows(
             stay.push(stays.true_count() > 0);
             made.extend(row);
         }
-        (BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?)
-    };
-    // Generated columns are recomputed from the values that the triggers have set.
-    Ok((stays, made.map(|rows| stored_columns(cx, &triggers.table)?.fill(rows)).transpose()?))
+    Ok((BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?))
 }
 
 /// Fires each BEFORE ROW or INSTEAD OF trigger in turn for all the rows. Returns a mask of the rows that were not skipped, and their new
-/// versions. The caller recomputes generated columns.
+/// versions. The caller computes generated columns.
 pub(crate) async fn before_each(
     cx: &mut WriteContext,
     triggers: &Triggers,
