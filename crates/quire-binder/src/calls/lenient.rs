@@ -37,7 +37,7 @@ impl Binder<'_> {
         let Some(types) = self.lenient_types(&args.values, &overloads).filter(|types| means_function(self, types)) else {
             return Ok(false);
         };
-        self.convert_leniently(&mut args.values, &types).map(|()| true)
+        self.convert_leniently(&mut args.values, &types, Usage::BuiltinFunction.compares(&name.name)).map(|()| true)
     }
 
     /// Applies conversions that PostgreSQL lacks to operands that no operator accepts, and returns the operator that accepts the result.
@@ -48,7 +48,7 @@ impl Binder<'_> {
         let overloads: Vec<Overload<'_>> = candidates.map(|operator| Overload { taken: &operator.operands, usage }).collect();
         let Some(types) = self.lenient_types(operands, &overloads) else { return Ok(None) };
         let Ok(operator) = self.find_operator(name, &types, at) else { return Ok(None) };
-        self.convert_leniently(operands, &types).map(|()| Some(operator))
+        self.convert_leniently(operands, &types, usage.compares(name)).map(|()| Some(operator))
     }
 
     /// Turns a call of `first_value`, `last_value` or `nth_value` without OVER into DataFusion's aggregate of that name. Returns whether it

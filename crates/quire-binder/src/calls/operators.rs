@@ -48,6 +48,8 @@ impl Binder<'_> {
         let mut pair = [value, Expr::null(element)];
         let found = self.find_operator(name, &[pair[0].ty, element], at);
         let operator = found.or_else(|error| self.other_operator(name, &mut pair, at, error))?;
+        let is_respelled = matches!(pair[1].kind, ExprKind::Call(_) | ExprKind::Case(_));
+        let array = if is_respelled { self.canonical_uuid_text(array)? } else { array };
         let (given, [value, _]) = ([pair[0].ty, pair[1].ty], pair);
         let actual = |declared| self.actual_type(declared, &given, &operator.operands);
         let (left, right) = (actual(operator.operands[0])?, actual(operator.operands[1])?);

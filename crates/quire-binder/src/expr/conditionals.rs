@@ -36,7 +36,11 @@ impl Binder<'_> {
         if values.is_empty() {
             return Err(syntax_error(&")"));
         }
-        let (values, ty) = self.unify(values, construct)?;
+        let given: Vec<Type> = values.iter().map(|value| value.ty).collect();
+        let (mut values, ty) = self.unify(values, construct)?;
+        if choice != Choice::Coalesce {
+            self.respell_beside_uuid(&mut values, &given)?;
+        }
         let chosen = Expr::new(ExprKind::Choice(choice, values), ty);
         match choice {
             Choice::Coalesce => self.refuse_set_call(&chosen, &|| "set-returning functions are not allowed in COALESCE".into())?,

@@ -17,6 +17,18 @@ fn only_type(query: &Query, at: Position) -> Result<Type> {
     }
 }
 
+/// Returns the value that an expression converts, if the expression has the form of a lenient conversion.
+fn converted_value(expr: &Expr) -> Option<&Expr> {
+    let value = match &expr.kind {
+        ExprKind::Cast(value, CastContext::Explicit) => value,
+        ExprKind::Call(call) => call.args.first()?,
+        ExprKind::Case(case) => &case.otherwise,
+        _ => return None,
+    };
+    let value = value.without_implicit_casts();
+    Some(converted_value(value).unwrap_or(value))
+}
+
 impl Binder<'_> {
     fn query_in_expression(&mut self, written: &ast::Query) -> Result<(Box<Query>, Position)> {
         let at = of_subquery(written);
@@ -59,16 +71,21 @@ impl Binder<'_> {
             ));
         }
         let mut comparison = self.compare_rows(symbol, [values, query.columns.iter().map(Column::expr).collect()], at)?;
-        // SQL has no place for an explicit cast of the subquery's column except within the subquery.
-        let mut casts = vec![];
+        // SQL has no place for a conversion of the subquery's column except within the subquery.
+        let mut conversions = vec![];
         comparison.walk_mut(&mut replacing(|part| {
-            let ExprKind::Cast(value, CastContext::Explicit) = &part.kind else { return None };
+            let value = converted_value(part)?;
             let place = query.columns.iter().position(|column| value.as_column() == Some(column.id))?;
-            casts.push((place, part.ty));
+            conversions.push((place, part.clone()));
             Some(Expr::column(query.columns[place].id, part.ty))
         }));
-        for (place, ty) in casts {
-            self.cast_column(&mut query, place, ty)?;
+        for (place, conversion) in conversions {
+            let id = query.columns[place].id;
+            let copies = if matches!(conversion.kind, ExprKind::Case(_)) { 2 } else { 0 };
+            self.convert_column(&mut query, place, &|binder, value| {
+                binder.allow_copies(&value, copies)?;
+                Ok(conversion.with_columns(&[(id, value)].into()))
+            })?;
         }
         Ok(Expr::new(ExprKind::Subquery(query, SubqueryKind::Compared(quantifier, Box::new(comparison))), Type::BOOL).at(start))
     }

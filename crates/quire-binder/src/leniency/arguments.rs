@@ -24,6 +24,12 @@ pub(crate) enum Usage {
 }
 
 impl Usage {
+    /// Whether a function or operator with this usage and name compares its arguments, or their elements, with each other.
+    pub(crate) fn compares(self, name: &str) -> bool {
+        matches!(self, Usage::Equality | Usage::Order)
+            || matches!(name, "@>" | "<@" | "&&" | "array_position" | "array_positions" | "array_remove" | "array_replace")
+    }
+
     pub(crate) fn of_operator(symbol: &str) -> Usage {
         match symbol {
             "=" | "<>" => Usage::Equality,
@@ -59,17 +65,23 @@ impl Binder<'_> {
         (!is_ambiguous).then(|| best.clone())
     }
 
-    /// Casts arguments to the types that [`Self::lenient_types`] chose.
-    pub(crate) fn convert_leniently(&mut self, values: &mut [Expr], types: &[Type]) -> Result<()> {
+    /// Casts arguments to the types that [`Self::lenient_types`] chose. `are_compared` says whether the call compares its arguments.
+    pub(crate) fn convert_leniently(&mut self, values: &mut [Expr], types: &[Type], are_compared: bool) -> Result<()> {
+        let given: Vec<Type> = values.iter().map(|value| value.ty).collect();
         for (value, ty) in values.iter_mut().zip(types).filter(|(value, ty)| value.ty != **ty) {
             *value = match *ty {
                 Type::UNKNOWN => {
                     Expr { at: value.at, ty: Type::UNKNOWN, kind: ExprKind::Cast(Box::new(value.take()), CastContext::Explicit) }
                 }
+                // The direct cast would keep only 6 or 15 digits.
+                Type::NUMERIC if self.is_float(value) && !self.options.is_stored => {
+                    let digits = self.cast(value.take(), Type::TEXT)?;
+                    self.cast(digits, Type::NUMERIC)?
+                }
                 other => self.cast(value.take(), other)?,
             };
         }
-        Ok(())
+        if are_compared { self.respell_beside_uuid(values, &given) } else { Ok(()) }
     }
 
     /// Returns the total cost of the implicit conversions that one overload needs and that PostgreSQL does not allow, and the argument

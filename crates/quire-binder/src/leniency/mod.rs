@@ -5,6 +5,7 @@
 //! `tests/slt/lenient_sql.slt` tests each rule.
 
 mod arguments;
+mod uuid_texts;
 mod values;
 
 pub(crate) use arguments::{Overload, Usage};
@@ -22,7 +23,8 @@ pub(crate) enum Leniency {
     TextParameter,
     /// Accepts a `bigint` where an `integer` is required: `lpad(s, a_bigint)`, `a_date + a_bigint`.
     NarrowedInteger,
-    /// Accepts a float where a `numeric` is required, and casts the result back to a float: `round(a_float, 2)`, `a_float % 2`.
+    /// Accepts a float where a `numeric` is required, with all its digits, and casts the result back to a float:
+    /// `round(a_float, 2)`, `a_float % 2`.
     FloatAsNumeric,
     /// Accepts a value where a string is required, by casting it to text: `a_uuid = a_text`, `an_enum LIKE 'o%'`, `string_agg(id, ',')`,
     /// `coalesce(an_enum, a_text)`.

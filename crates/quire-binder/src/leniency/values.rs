@@ -1,12 +1,8 @@
 //! The lenient conversions outside of calls: in assignments, and when choosing a common type.
 
 use super::Leniency;
-use crate::scope::ValueKind;
-use crate::tree::{Case, CastContext, Expr, ExprKind};
-use crate::{Binder, Clause, Result, Type};
-
-/// A regular expression that matches the canonical text of a `uuid`.
-const UUID_TEXT: &str = "^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$";
+use crate::tree::{CastContext, Expr, ExprKind};
+use crate::{Binder, Result, Type};
 
 impl Binder<'_> {
     /// Whether a value of type `from` can be assigned to type `to`, including by Quire's rule that assigns a string to another type, which
@@ -50,24 +46,6 @@ impl Binder<'_> {
     /// not count.
     pub(crate) fn is_text_parameter(&self, value: &Expr) -> bool {
         is_string_parameter(value) && self.options.variables.is_none() && self.allows(Leniency::TextParameter)
-    }
-
-    /// Builds an extra condition for `a_uuid = a_variable`, which compares texts. The condition is true for the same rows, and can use an
-    /// index on the column.
-    pub(crate) fn uuid_lookup(&mut self, symbol: &str, operands: &[Expr]) -> Result<Option<Expr>> {
-        let ("=", [left, right]) = (symbol, operands) else { return Ok(None) };
-        let (column, text) = if left.ty == Type::UUID { (left, right) } else { (right, left) };
-        let is_lookup = column.ty == Type::UUID
-            && is_string_parameter(text)
-            && matches!(self.scope.value_of(column), Some((ValueKind::Column, _)))
-            && matches!(self.clause(), Clause::Where | Clause::JoinOn);
-        if !is_lookup || !self.options.expands || self.options.variables.is_none() || !self.allows(Leniency::ValueAsText) {
-            return Ok(None);
-        }
-        let is_uuid = self.operator("~", vec![text.clone(), Expr::text(UUID_TEXT, Type::TEXT)], text.at)?;
-        let case =
-            Case { operand: None, branches: vec![[is_uuid, self.cast(text.clone(), Type::UUID)?]], otherwise: Expr::null(Type::UUID) };
-        self.operator("=", vec![column.clone(), Expr::new(ExprKind::Case(Box::new(case)), Type::UUID)], text.at).map(Some)
     }
 
     /// Whether a type is `uuid` or an enum. Released versions treated the values of both as text.

@@ -116,6 +116,16 @@ impl Binder<'_> {
 
     /// Casts one result column of a query to a type. The query's columns keep their ids.
     pub(crate) fn cast_column(&mut self, query: &mut Query, place: usize, ty: Type) -> Result<()> {
+        self.convert_column(query, place, &|binder, value| binder.cast(value, ty))
+    }
+
+    /// Replaces one result column of a query by an expression over its value. The query's columns keep their ids.
+    pub(crate) fn convert_column(
+        &mut self,
+        query: &mut Query,
+        place: usize,
+        convert: &dyn Fn(&mut Self, Expr) -> Result<Expr>,
+    ) -> Result<()> {
         let is_plain = matches!(&query.body, Body::Select(select) if select.distinct.is_none());
         if !is_plain || query.order.iter().any(|key| key.key == place) {
             let mut inner = std::mem::replace(query, Query::new(Body::Values(vec![]), vec![]));
@@ -127,7 +137,7 @@ impl Binder<'_> {
             query.columns.iter_mut().zip(ids).for_each(|(column, id)| column.id = id);
         }
         if let Body::Select(select) = &mut query.body {
-            select.targets[place] = self.cast(select.targets[place].take(), ty)?;
+            select.targets[place] = convert(self, select.targets[place].take())?;
             (query.columns[place].ty, query.columns[place].origin) = (select.targets[place].ty, None);
         }
         Ok(())

@@ -31,6 +31,10 @@ impl Binder<'_> {
             if matches!(quantifier, SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName) {
                 [left, right] = self.align_by_name([left, right])?;
             }
+            if (operator != SetOperator::Union || !all) && !may_recurse {
+                self.respell_uuid_columns(&mut left, &right)?;
+                self.respell_uuid_columns(&mut right, &left)?;
+            }
             let columns = self.common_columns(&mut left, &mut right, what)?;
             if operator != SetOperator::Union || !all {
                 columns.iter().try_for_each(|column| self.require_equality(&column.expr()))?;
@@ -57,6 +61,16 @@ impl Binder<'_> {
             )),
             None => Ok(query),
         }
+    }
+
+    /// Gives the canonical spelling to the text columns of a query that are compared with `uuid` columns of the `other` query.
+    fn respell_uuid_columns(&mut self, query: &mut Query, other: &Query) -> Result<()> {
+        for (place, other) in other.columns.iter().enumerate().take(query.columns.len()) {
+            if self.is_beside_uuid(query.columns[place].ty, other.ty) {
+                self.convert_column(query, place, &Self::canonical_uuid_text)?;
+            }
+        }
+        Ok(())
     }
 
     fn common_columns(&mut self, left: &mut Query, right: &mut Query, what: &str) -> Result<Vec<Column>> {

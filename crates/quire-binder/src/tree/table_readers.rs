@@ -126,7 +126,8 @@ fn is_reader(function: FunctionId, table: &TableDef, catalog: &Catalog) -> bool 
             Some(FunctionBody::Text(text)) => {
                 let text = text.to_lowercase();
                 let words: HashSet<&str> = text.split(|c| !is_in_word(c)).collect();
-                let is_named = |name: &str| name.to_lowercase().split(|c| !is_in_word(c)).all(|word| word.is_empty() || words.contains(word));
+                let is_named =
+                    |name: &str| name.to_lowercase().split(|c| !is_in_word(c)).all(|word| word.is_empty() || words.contains(word));
                 if words.contains("execute") || relatives.iter().any(|relative| is_named(&relative.name)) {
                     return true;
                 }

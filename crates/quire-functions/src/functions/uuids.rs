@@ -1,16 +1,21 @@
 //! UUIDs: `gen_random_uuid`, `uuidv7`, the fields of a UUID, and the functions of uuid-ossp.
 
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, AsArray};
+use arrow::compute::cast;
+use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use md5::{Digest, Md5};
 use quire_error::{SqlError, sqlstate};
 use quire_values::datetime::Offsets;
+use quire_values::map_elements;
 use sha1::Sha1;
 use uuid::{Builder, Bytes, Uuid, Variant};
 
+use crate::functions::base::array_arguments::list_of;
 use crate::functions::base::column_builders::{Row, int2s, timestamptzs};
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
@@ -52,6 +57,13 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
             vec![form(&[Kind::Uuid], ResultType::Is(Kind::Timestamptz), |call| {
                 timestamptzs(each1(call.text(0), |text| Ok(standard(text)?.and_then(micros_of))))
             })],
+        ),
+        Function::udf(
+            "quire_uuid_text",
+            vec![
+                form(&[Kind::Text], ResultType::Is(Kind::Text), |call| call.texts(each1(call.text(0), |text| Ok(Some(canonical(text)))))),
+                form(&[Kind::Array], ResultType::List(Kind::Text), canonical_items),
+            ],
         ),
         function("uuid_generate_v1", Volatility::Volatile, |call| each(call, of_now)),
         function("uuid_generate_v1mc", Volatility::Volatile, |call| each(call, of_now)),
@@ -110,6 +122,26 @@ fn shifted(call: &Call) -> Result<ArrayRef> {
         }
         Ok(Some(of_tick(tick).hyphenated().to_string()))
     }))
+}
+
+/// Returns the canonical spelling of a text that is a UUID, and any other text as it is.
+fn canonical(text: &str) -> Cow<'_, str> {
+    let is_canonical_or_none = text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
+    if is_canonical_or_none && !text.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        return Cow::Borrowed(text);
+    }
+    let bare = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+    // A hyphen may follow any group of four digits.
+    let is_run = |run: &str| !run.is_empty() && run.len().is_multiple_of(4) && run.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !bare.split('-').all(is_run) {
+        return Cow::Borrowed(text);
+    }
+    Uuid::try_parse(&bare.replace('-', "")).map_or(Cow::Borrowed(text), |uuid| Cow::Owned(uuid.hyphenated().to_string()))
+}
+
+fn canonical_items(call: &Call) -> Result<ArrayRef> {
+    let lists = cast(&call.arrays[0], &list_of(DataType::Utf8View))?;
+    map_elements(lists.as_list::<i32>(), &|items| call.texts(each1(items.as_string_view(), |text| Ok(Some(canonical(text))))))
 }
 
 fn parsed(text: &str) -> Result<Uuid, SqlError> {

@@ -106,7 +106,12 @@ pub(crate) async fn complete_rows(
     stored_columns(cx, table)?.fill(rows)
 }
 
-async fn with_omitted_columns(cx: &StatementContext, table: &TableDef, targets: &[usize], batch: &RecordBatch) -> Result<RecordBatch, SqlError> {
+async fn with_omitted_columns(
+    cx: &StatementContext,
+    table: &TableDef,
+    targets: &[usize],
+    batch: &RecordBatch,
+) -> Result<RecordBatch, SqlError> {
     if batch.num_rows() < 2 || !defaults_read_sequences(table, targets) {
         return complete_by_columns(cx, table, targets, batch).await;
     }

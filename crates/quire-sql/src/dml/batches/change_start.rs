@@ -39,7 +39,15 @@ pub(crate) struct WriteIntent<'a> {
 impl<'a> WriteIntent<'a> {
     /// Describes a plain INSERT or a COPY into a table that stores the rows itself.
     pub(crate) fn to_insert(what: &'static str, table: &'a Arc<TableDef>) -> WriteIntent<'a> {
-        WriteIntent { what, table, parts: std::slice::from_ref(table), operations: &[Operation::Insert], set: &[], finds_rows: false, is_staged: false }
+        WriteIntent {
+            what,
+            table,
+            parts: std::slice::from_ref(table),
+            operations: &[Operation::Insert],
+            set: &[],
+            finds_rows: false,
+            is_staged: false,
+        }
     }
 }
 
@@ -95,7 +103,9 @@ pub(crate) async fn begin_change(
     let triggers = triggers(cx, intent.table, intent.set, transaction)?;
     match whole {
         Some(mode) => Ok(StartedChange { triggers: triggers.map(Triggers::of_rows), mode }),
-        None if !intent.is_staged && (triggers.is_none() && intent.table.has_only_own_rows() || transaction.catalog().triggers.is_empty()) => {
+        None if !intent.is_staged
+            && (triggers.is_none() && intent.table.has_only_own_rows() || transaction.catalog().triggers.is_empty()) =>
+        {
             Ok(StartedChange::default())
         }
         None => Box::pin(begin_with_triggers(cx, intent, triggers, transaction)).await,

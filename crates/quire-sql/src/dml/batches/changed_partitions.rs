@@ -24,13 +24,13 @@ use crate::dml::batches::change_start::{StartedChange, WriteIntent, WriteMode, b
 use crate::dml::batches::changed_rows::row_ids;
 use crate::dml::batches::found_partitions::{find_in_partitions, lock_ahead};
 use crate::dml::batches::found_rows::QueryProgress;
-use crate::dml::batches::query_rows::program_rows;
 use crate::dml::batches::insert_batches::{RoutedInput, as_parent_rows, in_write_order, insert_in_parts};
 use crate::dml::batches::merge::merge;
 use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::part_changes::change_for_part;
 use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of};
+use crate::dml::batches::query_rows::program_rows;
 use crate::dml::batches::update_delete::change_rows;
 use crate::dml::batches::upserted_rows::Upserted;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
@@ -63,18 +63,18 @@ pub(super) async fn insert_on_conflict_in_parts(
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let statement = begin_parts(cx);
     while let Some(spread) = input.next(cx, table, transaction).await? {
-    for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
-        let own = change_for_part(&change, &part, transaction.catalog())?;
-        let Upserted { rows, origins, old, .. } =
-            Box::pin(insert_on_conflict(cx, &own, NewRows::Complete(vec![rows]), Some(mode.clone()), transaction)).await?;
-        written.rows.push(as_parent_rows(&rows, &part, table)?);
-        if let (Some(all), Some(old)) = (&mut written.old, old) {
-            all.push(as_parent_rows(&old, &part, table)?);
+        for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
+            let own = change_for_part(&change, &part, transaction.catalog())?;
+            let Upserted { rows, origins, old, .. } =
+                Box::pin(insert_on_conflict(cx, &own, NewRows::Complete(vec![rows]), Some(mode.clone()), transaction)).await?;
+            written.rows.push(as_parent_rows(&rows, &part, table)?);
+            if let (Some(all), Some(old)) = (&mut written.old, old) {
+                all.push(as_parent_rows(&old, &part, table)?);
+            }
+            written
+                .origins
+                .extend(origins.into_iter().map(|(number, has_conflicted)| (u64::from(places.value(number as usize)), has_conflicted)));
         }
-        written
-            .origins
-            .extend(origins.into_iter().map(|(number, has_conflicted)| (u64::from(places.value(number as usize)), has_conflicted)));
-    }
     }
     end_triggers(cx, triggers, operations, transaction).await?;
     end_parts(cx, statement, transaction).await?;
@@ -104,7 +104,15 @@ pub(crate) async fn change_parts(
             transaction.check_replica_identity(part, &operations)?;
         }
     }
-    let intent = WriteIntent { what, table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true, is_staged: progress.is_staged() };
+    let intent = WriteIntent {
+        what,
+        table: &table,
+        parts: &parts,
+        operations: &operations,
+        set: &set,
+        finds_rows: true,
+        is_staged: progress.is_staged(),
+    };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
@@ -174,7 +182,8 @@ pub(crate) async fn merge_parts(
     let (parts, of_met) = (catalog.with_rows(&table), of_clauses(&met));
     let found = if met.is_empty() { Some(vec![]) } else { Box::pin(find_in_partitions(cx, &of_met, &progress, transaction)).await? };
     let is_staged = progress.is_staged();
-    let intent = WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true, is_staged };
+    let intent =
+        WriteIntent { what: "MERGE", table: &table, parts: &parts, operations: &operations, set: &set, finds_rows: true, is_staged };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);

@@ -44,12 +44,7 @@ pub(crate) fn filter_numbers(numbers: &[u64], wanted: &BooleanArray) -> Vec<u64>
 /// Prepares the computation of new row versions for an UPDATE that assigns the columns at the positions `set`.
 pub(crate) fn changed_columns(cx: &StatementContext, table: &Arc<TableDef>, set: &[usize]) -> ChangedColumns {
     let schema = table.arrow_schema_nullable();
-    ChangedColumns {
-        table: table.clone(),
-        schema,
-        set: set.to_vec(),
-        time_context: cx.statement_time_context(),
-    }
+    ChangedColumns { table: table.clone(), schema, set: set.to_vec(), time_context: cx.statement_time_context() }
 }
 
 /// Reads a `bigint` column of row ids, or of other non-negative numbers, into a vector.

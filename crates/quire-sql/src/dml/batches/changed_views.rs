@@ -32,11 +32,11 @@ pub(crate) async fn insert_instead(
     begin_triggers(cx, triggers.as_ref(), &INSERTS, transaction).await?;
     let mut done = vec![];
     while let Some(batches) = new.next(cx, transaction).await? {
-    for rows in batches.into_iter().filter(|rows| rows.num_rows() > 0) {
-        let Some(triggers) = &triggers else { break };
-        let (_, made) = before_rows(cx, triggers, Operation::Insert, (None, Some(rows)), transaction).await?;
-        done.extend(made);
-    }
+        for rows in batches.into_iter().filter(|rows| rows.num_rows() > 0) {
+            let Some(triggers) = &triggers else { break };
+            let (_, made) = before_rows(cx, triggers, Operation::Insert, (None, Some(rows)), transaction).await?;
+            done.extend(made);
+        }
     }
     end_triggers(cx, triggers, &INSERTS, transaction).await?;
     Ok(done)

@@ -66,7 +66,15 @@ pub(crate) async fn merge(
         return Box::pin(merge_instead(cx, statement, &steps, (&operations, &set), found, transaction)).await;
     }
     let parts = std::slice::from_ref(&table);
-    let intent = WriteIntent { what: "MERGE", table: &table, parts, operations: &operations, set: &set, finds_rows: true, is_staged: found.is_staged() };
+    let intent = WriteIntent {
+        what: "MERGE",
+        table: &table,
+        parts,
+        operations: &operations,
+        set: &set,
+        finds_rows: true,
+        is_staged: found.is_staged(),
+    };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let change = table_change(cx, &intent, begun, transaction).await?;
     // Triggers must see the rows in source order, whichever clause applies to each.

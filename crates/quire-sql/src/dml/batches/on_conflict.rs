@@ -100,7 +100,15 @@ pub(super) async fn insert_on_conflict(
         (Some(_), Some(key)) => Some(ConflictUpdate { key: key.clone(), columns: changed_columns(cx, &table, set) }),
         (Some(_), None) => return Err(SqlError::internal("ON CONFLICT DO UPDATE has no key")),
     };
-    let intent = WriteIntent { what: "INSERT", table: &table, parts: std::slice::from_ref(&table), operations, set, finds_rows: true, is_staged: new.is_staged() };
+    let intent = WriteIntent {
+        what: "INSERT",
+        table: &table,
+        parts: std::slice::from_ref(&table),
+        operations,
+        set,
+        finds_rows: true,
+        is_staged: new.is_staged(),
+    };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     (change.locks_as_found, transaction.has_upserted) = (true, true);
@@ -110,20 +118,20 @@ pub(super) async fn insert_on_conflict(
         Upsert { statement: statement.clone(), table: table.clone(), keys, excluding, change, late, written: Upserted::new(statement) };
     let mut next = 0;
     while let Some(batches) = new.next(cx, transaction).await? {
-    let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(|e| SqlError::internal(e.to_string()))?;
-    for rows in slices(rows, upsert.change.rows_at_once()) {
-        // The rows' positions in the statement's input.
-        let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
-        next += rows.num_rows() as u64;
-        let (rows, stays) = before_insert(cx, &upsert.change, rows, transaction).await?;
-        if let Some(stays) = stays {
-            given = filter_numbers(&given, &stays);
+        let rows = concat_batches(&table.arrow_schema_nullable(), &batches).map_err(|e| SqlError::internal(e.to_string()))?;
+        for rows in slices(rows, upsert.change.rows_at_once()) {
+            // The rows' positions in the statement's input.
+            let mut given: Vec<u64> = (next..next + rows.num_rows() as u64).collect();
+            next += rows.num_rows() as u64;
+            let (rows, stays) = before_insert(cx, &upsert.change, rows, transaction).await?;
+            if let Some(stays) = stays {
+                given = filter_numbers(&given, &stays);
+            }
+            if rows.num_rows() > 0 {
+                let done = Box::pin(upsert_rows(cx, &mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
+                done.map_err(|error| upsert.late.explain(error, transaction))?;
+            }
         }
-        if rows.num_rows() > 0 {
-            let done = Box::pin(upsert_rows(cx, &mut upsert, update.as_ref(), (&rows, &given), transaction)).await;
-            done.map_err(|error| upsert.late.explain(error, transaction))?;
-        }
-    }
     }
     let done = end_change(cx, upsert.change, operations, transaction).await;
     done.map_err(|error| upsert.late.explain(error, transaction))?;

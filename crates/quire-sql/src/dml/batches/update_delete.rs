@@ -57,7 +57,15 @@ async fn change_found(
     let mut newer = follows_rows.then(|| NewerVersions::new(queried, cx.cell.get()));
     let (what, operation) = if set.is_some() { ("UPDATE", Operation::Update) } else { ("DELETE", Operation::Delete) };
     let (parts, operations) = (std::slice::from_ref(table), [operation]);
-    let intent = WriteIntent { what, table, parts, operations: &operations, set: set.unwrap_or_default(), finds_rows: true, is_staged: found.is_staged() };
+    let intent = WriteIntent {
+        what,
+        table,
+        parts,
+        operations: &operations,
+        set: set.unwrap_or_default(),
+        finds_rows: true,
+        is_staged: found.is_staged(),
+    };
     let begun = begin_change(cx, &intent, whole, transaction).await?;
     let mut change = table_change(cx, &intent, begun, transaction).await?;
     let changed = set.map(|set| changed_columns(cx, table, set));

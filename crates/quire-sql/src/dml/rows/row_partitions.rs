@@ -13,8 +13,8 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::dml::batches::found_partitions::id_in_partition;
 use crate::dml::batches::found_rows::QueryProgress;
-use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::insert_batches::insert_batches;
+use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::partition_rows::{RoutedRows, route_to_partitions};
 use crate::dml::rows::prepared_partitions::{PreparedPartition, PreparedPartitions};
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};
@@ -199,7 +199,9 @@ impl<'a> RowExecution<'a> {
         for RoutedRows { table, rows, .. } in self.route(&values)? {
             match prepared_table(self.cx, &table) {
                 Some(prepared) => spread.push((prepared, rows)),
-                None => _ = Box::pin(insert_batches(self.cx, &table, NewRows::Complete(vec![rows]), "INSERT", None, self.transaction)).await?,
+                None => {
+                    _ = Box::pin(insert_batches(self.cx, &table, NewRows::Complete(vec![rows]), "INSERT", None, self.transaction)).await?
+                }
             }
         }
         let mut writers = Vec::with_capacity(spread.len());

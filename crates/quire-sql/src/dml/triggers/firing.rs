@@ -250,13 +250,13 @@ pub(crate) async fn before_rows(
     if triggers.of(triggers.first, true, operation).len() < 2 || events.rows() < 2 {
         return before_each(cx, triggers, events, transaction).await;
     }
-        // Each row passes all triggers before the next row passes any.
-        let (mut stay, mut made) = (vec![], vec![]);
-        for row in 0..events.rows() {
-            let (stays, row) = before_each(cx, triggers, events.row(row), transaction).await?;
-            stay.push(stays.true_count() > 0);
-            made.extend(row);
-        }
+    // Each row passes all triggers before the next row passes any.
+    let (mut stay, mut made) = (vec![], vec![]);
+    for row in 0..events.rows() {
+        let (stays, row) = before_each(cx, triggers, events.row(row), transaction).await?;
+        stay.push(stays.true_count() > 0);
+        made.extend(row);
+    }
     Ok((BooleanArray::from(stay), events.new.map(|rows| concat_batches(&rows.schema(), &made)).transpose().map_err(internal)?))
 }
 
