@@ -306,7 +306,7 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
                 || catalog.types.0.of(*id).next().is_some()
                 || catalog.functions.0.of(*id).next().is_some()
                 || catalog.text_objects.values().any(|object| object.schema == *id)
-                || catalog.extensions.values().any(|schema| schema == id);
+                || catalog.extensions.values().any(|extension| extension.schema == *id);
             if used { conflict(format!("schema {id} is not empty")) } else { None }
         }
         CatalogChange::CreateTable(table) => {
@@ -376,11 +376,17 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
         CatalogChange::SetComment { .. } => None,
         CatalogChange::Access(change) => certify_access_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Extension { database, name, was, now } => {
-            if catalog.extensions.get(&(*database, name.clone())) != was.as_ref() {
-                conflict(format!("extension \"{name}\" was changed by another transaction"))
-            } else {
-                let missing = now.filter(|schema| !catalog.schemas.contains_key(schema));
-                missing.and_then(|schema| conflict(format!("schema {schema} does not exist")))
+            let is_current = match (was, catalog.extensions.get(&(*database, name.clone()))) {
+                (Some(was), Some(current)) => was.describes(*current),
+                (was, current) => was.is_none() && current.is_none(),
+            };
+            match now {
+                _ if !is_current => conflict(format!("extension \"{name}\" was changed by another transaction")),
+                Some(now) if !catalog.schemas.contains_key(&now.schema) => conflict(format!("schema {} does not exist", now.schema)),
+                Some(now) if now.owner.is_some_and(|owner| !catalog.access.roles.contains_key(&owner)) => {
+                    conflict(format!("the owner of extension \"{name}\" is gone"))
+                }
+                _ => None,
             }
         }
         CatalogChange::TextObject(change) => certify_text_object_change(catalog, change).map(Outcome::CatalogConflict),
@@ -499,6 +505,7 @@ fn certify_access_change(catalog: &Catalog, change: &AccessChange) -> Option<Str
                 || uses.memberships().next().is_some()
                 || catalog.text_objects.values().any(|object| object.owner == was.id)
                 || catalog.publications.values().any(|publication| publication.owner == was.id)
+                || catalog.extensions.values().any(|extension| extension.owner == Some(was.id))
                 || catalog.tables.values().any(|table| table.row_security.names(was.id));
             was.id != FIRST_ROLE.0 && !is_used
         }),

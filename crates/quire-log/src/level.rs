@@ -165,6 +165,7 @@ impl Level {
                 let values = change.now.as_ref().and_then(|ty| ty.domain()).map(|domain| Level::needed_by_type(domain.ty));
                 Level::THIRD.max(values.unwrap_or_default())
             }
+            CatalogChange::Extension { was, now, .. } if was.iter().chain(now).any(|extension| extension.owner.is_some()) => Level::ELEVENTH,
             CatalogChange::Extension { .. } => Level::THIRD,
             CatalogChange::Database(change) => {
                 let now = change.now.as_deref();

@@ -443,8 +443,10 @@ impl From<&t::CatalogChange> for p::CatalogChange {
             t::CatalogChange::Publication(change) => Change::Publication(change.into()),
             t::CatalogChange::Extension { database, name, was, now } => Change::Extension(p::ExtensionChange {
                 name: name.clone(),
-                was: was.map(|id| id.0),
-                now: now.map(|id| id.0),
+                was: was.map(|extension| extension.schema.0),
+                now: now.map(|extension| extension.schema.0),
+                was_owner: was.and_then(|extension| extension.owner).map(|role| role.0),
+                now_owner: now.and_then(|extension| extension.owner).map(|role| role.0),
                 database: database.0,
             }),
             t::CatalogChange::Database(change) => Change::Database(change.into()),
@@ -493,7 +495,9 @@ impl TryFrom<p::CatalogChange> for t::CatalogChange {
             Change::TextObject(change) => t::CatalogChange::TextObject(change.try_into()?),
             Change::Publication(change) => t::CatalogChange::Publication(change.try_into()?),
             Change::Extension(change) => {
-                let (was, now) = (change.was.map(t::SchemaId), change.now.map(t::SchemaId));
+                let extension = |schema, owner: Option<u32>| t::ExtensionDef { schema: t::SchemaId(schema), owner: owner.map(t::RoleId) };
+                let was = change.was.map(|schema| extension(schema, change.was_owner));
+                let now = change.now.map(|schema| extension(schema, change.now_owner));
                 t::CatalogChange::Extension { database: t::DatabaseId(change.database), name: change.name, was, now }
             }
             Change::Database(change) => t::CatalogChange::Database(change.into()),

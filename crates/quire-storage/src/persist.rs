@@ -345,8 +345,8 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
         // The definition is not in the change: the position has a key of its own, read after the definition's.
         CatalogChange::MoveSequence { id, .. } => out.push(put(key(b'j', &[id.0.into()]), value(catalog.clone()))),
         CatalogChange::DropSequence(id) => out.extend([b'i', b'j'].map(|prefix| clear(prefix, &[id.0.into()]))),
-        CatalogChange::Extension { database, name, now: Some(schema), .. } => {
-            let written = CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*schema) };
+        CatalogChange::Extension { database, name, now: Some(extension), .. } => {
+            let written = CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*extension) };
             out.push(put(extension_key(*database, name), value(written)));
         }
         CatalogChange::Extension { database, name, now: None, .. } => {

@@ -35,8 +35,8 @@ pub struct Catalog {
     pub functions: Arc<UserFunctions>,
     /// Triggers by their table or view and their name; see [`Catalog::triggers_on`].
     pub triggers: GroupedMap<(TableId, String), Arc<TriggerDef>>,
-    /// Extensions that CREATE EXTENSION added to databases, and the schemas that they are in.
-    pub extensions: OrdMap<(DatabaseId, String), SchemaId>,
+    /// Extensions that CREATE EXTENSION added to databases, by database and name.
+    pub extensions: OrdMap<(DatabaseId, String), crate::ExtensionDef>,
     /// Text search objects and collations of all databases, by database and oid.
     pub text_objects: OrdMap<(DatabaseId, u32), Arc<crate::TextObject>>,
     /// The publications of all databases, by database and oid.
@@ -372,12 +372,12 @@ pub enum CatalogChange {
     Trigger(TriggerChange),
     /// Creates, alters or drops a text search object or collation. Rejected unless the recorded old definition is still current.
     TextObject(crate::TextObjectChange),
-    /// Creates or drops an extension. `was` and `now` are the extension's schema before and after the change.
+    /// Creates, alters or drops an extension. `was` and `now` are the extension's definition before and after the change.
     Extension {
         database: DatabaseId,
         name: String,
-        was: Option<SchemaId>,
-        now: Option<SchemaId>,
+        was: Option<crate::ExtensionDef>,
+        now: Option<crate::ExtensionDef>,
     },
     /// Creates, alters or drops a database. Rejected unless the recorded old definition is still current.
     Database(DatabaseChange),
@@ -515,8 +515,8 @@ impl Catalog {
             CatalogChange::Publication(change) => self.change_publication(change),
             CatalogChange::Function(change) => self.change_function(change),
             CatalogChange::Trigger(change) => self.change_trigger(change),
-            CatalogChange::Extension { database, name, now: Some(schema), .. } => {
-                self.extensions.insert((*database, name.clone()), *schema);
+            CatalogChange::Extension { database, name, now: Some(extension), .. } => {
+                self.extensions.insert((*database, name.clone()), *extension);
             }
             CatalogChange::Extension { database, name, now: None, .. } => {
                 self.extensions.remove(&(*database, name.clone()));

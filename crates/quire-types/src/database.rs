@@ -140,11 +140,6 @@ impl Catalog {
         let of_table = self.tables.get(&id).map(|table| table.schema);
         of_table.or_else(|| Some(self.views.get(&id)?.schema)).or_else(|| Some(self.sequences.get(&id)?.schema))
     }
-
-    /// Returns the schema in which an extension is installed in the current database.
-    pub fn extension(&self, name: &str) -> Option<SchemaId> {
-        self.extensions.get(&(self.database, name.to_string())).copied()
-    }
 }
 
 impl SchemaId {

@@ -60,6 +60,9 @@ pub use catalog::{
 mod database;
 pub use database::{DatabaseChange, DatabaseDef, FIRST_DATABASE, ICEBERG_SETTING, TEMPLATE_DATABASE};
 
+mod extension;
+pub use extension::{ExtensionDef, PG_CRON};
+
 mod user_type;
 pub use user_type::{AttributeDef, DomainDef, RangeDef, TypeChange, TypeDef, TypeKind, UserTypes, domain_named, row_types_named_in};
 mod function;

@@ -281,8 +281,8 @@ impl<M: Manifest> View<M> {
         self.catalog.types.0.values().for_each(|ty| catalog(CatalogChange::Type(TypeChange { was: None, now: Some(ty.clone()) })));
         let text_objects = self.catalog.text_objects.values().cloned();
         text_objects.for_each(|object| catalog(CatalogChange::TextObject(crate::TextObjectChange { was: None, now: Some(object) })));
-        self.catalog.extensions.iter().for_each(|((database, name), schema)| {
-            catalog(CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*schema) });
+        self.catalog.extensions.iter().for_each(|((database, name), extension)| {
+            catalog(CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*extension) });
         });
         self.catalog.tables.values().for_each(|t| catalog(CatalogChange::CreateTable(t.as_ref().clone())));
         self.catalog.views.values().for_each(|v| catalog(CatalogChange::CreateView { view: v.as_ref().clone(), replace: false }));

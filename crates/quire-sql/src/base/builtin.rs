@@ -23,7 +23,7 @@ pub(crate) const LTREE: &str = "ltree";
 pub(crate) const MODDATETIME: &str = "moddatetime";
 
 /// The name of the extension for scheduled jobs. The catalog records it in the schema of its objects, and shows it in `pg_catalog`.
-pub(crate) const PG_CRON: &str = "pg_cron";
+pub(crate) const PG_CRON: &str = quire_types::PG_CRON;
 pub(crate) const CRON_SCHEMA: &str = "cron";
 /// The relations of pg_cron whose contents are dumped.
 pub(crate) const CRON_DUMPED: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];

@@ -30,7 +30,7 @@ pub(crate) fn comment_on(
 ) -> Result<Response, SqlError> {
     let done = Response::Complete("COMMENT".into());
     let target = match on {
-        CommentObject::Extension(name) => return comment_on_extension(name, text, transaction.catalog()),
+        CommentObject::Extension(name) => return comment_on_extension(cx, name, text, transaction.catalog()),
         CommentObject::Database(name) => match databases::named(name, transaction.catalog()) {
             Ok(database) => CommentTarget::Database(database.id),
             // A dump may come from a database with another name.

@@ -350,13 +350,7 @@ fn drop_all_changes(catalog: &Catalog) -> Vec<CatalogChange> {
     let functions = catalog.functions.0.values();
     let functions = functions.map(|function| CatalogChange::Function(FunctionChange { was: Some(function.clone()), now: None }));
     let types = catalog.types.0.values().map(|ty| CatalogChange::Type(TypeChange { was: Some(ty.clone()), now: None }));
-    let extensions = catalog.extensions.iter().filter(|((database, _), _)| *database == catalog.database);
-    let extensions = extensions.map(|((database, name), schema)| CatalogChange::Extension {
-        database: *database,
-        name: name.clone(),
-        was: Some(*schema),
-        now: None,
-    });
+    let extensions = catalog.extensions_in(catalog.database).map(|(name, _)| catalog.extension_change(name, None));
     let schemas = catalog.schemas.keys().map(|id| CatalogChange::DropSchema(*id));
     let of_text = catalog.own_text_objects().map(|object| text_objects::change(Some(object.clone()), None));
     let published = catalog.publications_in(catalog.database).map(|was| publications::dependents::change(Some(was.clone()), None));

@@ -3,11 +3,13 @@
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
-use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, SchemaId, TriggerChange, TypeId};
+use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, SchemaId, TriggerChange, TypeId, ExtensionDef, RoleId};
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
 use crate::base::builtin::{EXTENSIONS, Extension, MODDATETIME, PG_CRON, PLPGSQL, VECTOR, extension};
+use crate::base::errors::client_error;
+use crate::ddl::access::role_access::denied;
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::dropping::object_dependents::drop_users_of;
 use crate::ddl::dropping::used_objects::UsedObject;
@@ -19,7 +21,10 @@ use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions::MODDATETIME_OID;
 use crate::transaction::state::Transaction;
 
-pub(crate) fn change_extension(
+/// The feature level of the log from which an extension has a stored owner.
+const OWNER_LEVEL: u32 = 11;
+
+pub(crate) async fn change_extension(
     cx: &mut StatementContext,
     statement: &ExtensionStatement,
     transaction: &mut Transaction,
@@ -28,27 +33,28 @@ pub(crate) fn change_extension(
     let name = &statement.name;
     match &statement.action {
         ExtensionAction::Create { if_not_exists, schema, version } => {
-            let done = create_extension(cx, name.clone(), *if_not_exists, schema.as_ref(), transaction)?;
+            let done = create_extension(cx, name.clone(), *if_not_exists, schema.as_ref(), transaction).await?;
             notice_other_version(cx, name, version.as_deref());
             return Ok(done);
         }
         ExtensionAction::Update { version } => {
             let has = installed(name, transaction.catalog())?.version;
+            check_owner(cx, name, transaction.catalog())?;
             notice_other_version(cx, name, version.as_deref());
             cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("version \"{has}\" of extension \"{name}\" is already installed"));
         }
         ExtensionAction::SetSchema(schema) => {
             installed(name, transaction.catalog())?;
-            let (database, was) = (transaction.catalog().database, transaction.catalog().extension(name));
-            if was.is_none() || name == PG_CRON {
+            check_owner(cx, name, transaction.catalog())?;
+            let (Some(was), false) = (transaction.catalog().extension_def(name), name == PG_CRON) else {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("extension \"{name}\" does not support SET SCHEMA")));
-            }
-            cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+            };
             let path = cx.search_path();
             let schema = cx.resolver(transaction, &path).target_schema(Some(&fold(schema)))?.id;
             cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
             check_type_names(name, schema, transaction.catalog())?;
-            transaction.change(ALTER, CatalogChange::Extension { database, name: name.clone(), was, now: Some(schema) })?;
+            let moved = transaction.catalog().extension_change(name, Some(ExtensionDef { schema, ..was }));
+            transaction.change(ALTER, moved)?;
         }
     }
     Ok(Response::Complete(ALTER.into()))
@@ -65,7 +71,16 @@ pub(crate) fn notice_other_version(cx: &mut StatementContext, name: &str, wanted
     }
 }
 
-fn create_extension(
+/// Fails with 42501 unless the current role has the privileges of a created extension's owner.
+fn check_owner(cx: &StatementContext, name: &str, catalog: &Catalog) -> Result<(), SqlError> {
+    let role = cx.cell.identity()?.current;
+    match catalog.extension_owner(name) {
+        Some(owner) if !catalog.access.has_rights_of(role, owner) => Err(denied(format!("must be owner of extension {name}"))),
+        _ => Ok(()),
+    }
+}
+
+async fn create_extension(
     cx: &mut StatementContext,
     name: String,
     if_not_exists: bool,
@@ -90,7 +105,10 @@ fn create_extension(
     let path = cx.search_path();
     let schema = cx.resolver(transaction, &path).target_schema(schema.map(fold).as_deref())?;
     check_type_names(&name, schema.id, transaction.catalog())?;
-    transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(schema.id) })?;
+    let role = cx.cell.identity()?.current;
+    let level = Box::pin(cx.engine.client.level()).await.map_err(client_error)?;
+    let now = ExtensionDef { schema: schema.id, owner: (level >= OWNER_LEVEL).then_some(role) };
+    transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name, was: None, now: Some(now) })?;
     Ok(done)
 }
 
@@ -113,9 +131,8 @@ pub(crate) async fn drop_extensions(
     drop: &DropExtension,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
-    let database = transaction.catalog().database;
     for name in drop.names.iter().map(fold) {
-        let Some(schema) = transaction.catalog().extension(&name) else {
+        if transaction.catalog().extension(&name).is_none() {
             if name == PLPGSQL {
                 return Err(SqlError::unsupported(format!("DROP EXTENSION {PLPGSQL}")));
             }
@@ -124,19 +141,37 @@ pub(crate) async fn drop_extensions(
             }
             cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, format!("extension \"{name}\" does not exist, skipping"));
             continue;
-        };
-        cx.require(RightsTarget::Database(database), Rights::CREATE, transaction)?;
+        }
+        check_owner(cx, &name, transaction.catalog())?;
         let cascade = matches!(drop.cascade_or_restrict, Some(ReferentialAction::Cascade));
-        let dropped = drop_users_of_extension(cx, &name, cascade, transaction).await?;
+        let dropped = drop_extension(cx, &name, cascade, transaction).await?;
         notice_cascade(cx, &dropped);
-        transaction.change("DROP EXTENSION", CatalogChange::Extension { database, name, was: Some(schema), now: None })?;
     }
     Ok(Response::Complete("DROP EXTENSION".into()))
 }
 
+/// Lists the extensions of the current database that a role owns.
+pub(super) fn owned_by(role: RoleId, catalog: &Catalog) -> Vec<String> {
+    let names = catalog.extensions_in(catalog.database).map(|(name, _)| name.to_string());
+    names.filter(|name| catalog.extension_owner(name) == Some(role)).collect()
+}
+
+/// Drops an extension without checking privileges, and returns the descriptions of the objects that are dropped with it.
+pub(super) async fn drop_extension(
+    cx: &mut StatementContext,
+    name: &str,
+    cascade: bool,
+    transaction: &mut Transaction,
+) -> Result<Vec<String>, SqlError> {
+    let dropped = Box::pin(drop_users_of_extension(cx, name, cascade, transaction)).await?;
+    let gone = transaction.catalog().extension_change(name, None);
+    transaction.change("DROP EXTENSION", gone)?;
+    Ok(dropped)
+}
+
 /// Drops the objects that use an extension's types, functions or other objects, and returns their descriptions. Fails with 2BP01 without
 /// CASCADE.
-pub(super) async fn drop_users_of_extension(
+async fn drop_users_of_extension(
     cx: &mut StatementContext,
     name: &str,
     cascade: bool,
@@ -174,8 +209,10 @@ fn drop_moddatetime_triggers(cx: &StatementContext, cascade: bool, transaction: 
 }
 
 /// Runs COMMENT ON EXTENSION. Only the extension's built-in comment is accepted, which dumps repeat.
-pub(crate) fn comment_on_extension(name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
-    if text != Some(installed(&fold(name), catalog)?.comment) {
+pub(crate) fn comment_on_extension(cx: &StatementContext, name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
+    let extension = installed(&fold(name), catalog)?;
+    check_owner(cx, extension.name, catalog)?;
+    if text != Some(extension.comment) {
         return Err(SqlError::unsupported("another comment on an extension"));
     }
     Ok(Response::Complete("COMMENT".into()))

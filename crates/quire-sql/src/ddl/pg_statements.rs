@@ -87,7 +87,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::Vacuum(vacuum) => Box::pin(run_vacuum(cx, vacuum, transaction)).await,
         PgStatement::TextObject(statement) => Box::pin(change_text_object(cx, statement, transaction)).await,
         PgStatement::Publication(statement) => change_publication(cx, statement, transaction),
-        PgStatement::Extension(extension) => change_extension(cx, extension, transaction),
+        PgStatement::Extension(extension) => Box::pin(change_extension(cx, extension, transaction)).await,
         // Every acknowledged commit is durable, so there is nothing to flush.
         PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),
         PgStatement::Access(_)

@@ -104,7 +104,8 @@ fn what_is_written_of_databases_is_what_is_read_again() {
         Arc::new(DatabaseDef { id, name: "shop".into(), connection_limit: None, settings, is_template: true, origin: None })
     };
     let database = |was, now| CatalogChange::Database(DatabaseChange { was, now });
-    let extension = |was, now| CatalogChange::Extension { database: id, name: "pgcrypto".into(), was, now };
+    let placed = |schema: Option<SchemaId>| schema.map(|schema| quire_types::ExtensionDef { schema, owner: None });
+    let extension = |was, now| CatalogChange::Extension { database: id, name: "pgcrypto".into(), was: placed(was), now: placed(now) };
     let public = SchemaDef { id: S, name: "public".into(), database: id };
     let said = CatalogChange::SetComment { target: CommentTarget::Database(id), text: Some("sales".into()) };
     let commits = [

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{missing_relation, not_a, split};
 use quire_syntax::statements::access::{OwnedObjectKind, RoleName};
-use quire_types::{Catalog, DEFAULT_SCHEMA, FIRST_ROLE, RightsTarget, RoleId};
+use quire_types::{Catalog, DEFAULT_SCHEMA, FIRST_ROLE, RightsTarget, RoleId, ExtensionDef};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
@@ -17,6 +17,8 @@ use crate::ddl::access::role_access::{denied, role_named};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
+use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::extensions::{self, drop_extension};
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
 use crate::ddl::publications;
@@ -138,6 +140,11 @@ pub(super) fn reassign_owned(
         for target in owned {
             set_owner("REASSIGN OWNED", target, to, transaction)?;
         }
+        // An extension without a stored owner has followed its database.
+        let catalog = transaction.catalog().clone();
+        for (name, was) in catalog.extensions_in(catalog.database).filter(|(_, extension)| extension.owner == Some(from)) {
+            transaction.change("REASSIGN OWNED", catalog.extension_change(name, Some(ExtensionDef { owner: Some(to), ..was })))?;
+        }
         text_objects::reassign(from, to, transaction)?;
         publications::dependents::pass_on("REASSIGN OWNED", from, Some(to), transaction)?;
     }
@@ -215,6 +222,10 @@ pub(super) async fn drop_relations_of(
     drop_functions(cx, &functions, cascade, transaction).await?;
     drop_types(cx, &types, true, cascade, transaction).await?;
     drop_text_objects(cx, &|object| object.owner == role, cascade, transaction).await?;
+    for extension in extensions::owned_by(role, &catalog) {
+        let dropped = drop_extension(cx, &extension, cascade, transaction).await?;
+        notice_cascade(cx, &dropped);
+    }
     drop_schemas(cx, &schemas, true, cascade, transaction).await?;
     if has_column_of_dropped_rows(transaction.catalog()) {
         Box::pin(drop_users_of_rows(cx, &catalog, cascade, transaction)).await?;

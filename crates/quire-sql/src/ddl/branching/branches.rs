@@ -10,11 +10,7 @@ use quire_binder::stored::Site;
 use quire_client::View;
 use quire_error::sqlstate;
 use quire_settings::as_of;
-use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef,
-    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId,
-    SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
-};
+use quire_types::{AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead, ExtensionDef};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -152,13 +148,10 @@ pub(crate) async fn branch(
         .values()
         .map(|old| CatalogChange::CreateSchema(SchemaDef { id: schema(old.id), name: old.name.clone(), database }))
         .collect();
-    let extensions = objects.extensions.iter().filter(|((of, _), _)| *of == objects.database);
-    changes.extend(extensions.map(|((_, name), at)| CatalogChange::Extension {
-        database,
-        name: name.clone(),
-        was: None,
-        now: Some(schema(*at)),
-    }));
+    for (name, old) in objects.extensions_in(objects.database) {
+        let now = Some(ExtensionDef { schema: schema(old.schema), ..old });
+        changes.push(CatalogChange::Extension { database, name: name.to_string(), was: None, now });
+    }
     for old in objects.own_text_objects() {
         let owner = if objects.access.roles.contains_key(&old.owner) { old.owner } else { FIRST_ROLE.0 };
         changes.push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
@@ -213,6 +206,7 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
         }
     }
     objects.access = access;
+    objects.follow_extension_owners(now);
     // A trigger would run such a function without any grant.
     for (id, function) in objects.functions.0.clone().iter().filter(|(_, function)| function.security_definer) {
         let on = RightsTarget::Function(*id);

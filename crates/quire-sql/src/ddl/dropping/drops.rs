@@ -12,7 +12,7 @@ use crate::ddl::dropping::dependent_foreign_keys::drop_references;
 use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
-use crate::ddl::extensions::drop_users_of_extension;
+use crate::ddl::extensions::drop_extension;
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
 use crate::ddl::sequences::{drop_defaults, drop_sequences};
@@ -106,7 +106,8 @@ pub(crate) async fn drop_schemas(
         let functions: Vec<_> = catalog.functions.0.values().filter(|function| function.schema == schema.id).collect();
         let functions_there = functions.iter().map(|function| format!("{} {}", function.kind_name(), signature(&catalog, &path, function)));
         let types_there = types.iter().map(|ty| format!("type {}", shown(&catalog, &path, ty)));
-        let extensions: Vec<&String> = catalog.extensions.iter().filter(|(_, at)| **at == schema.id).map(|((_, name), _)| name).collect();
+        let extensions = catalog.extensions_in(schema.database).filter(|(_, extension)| extension.schema == schema.id);
+        let extensions: Vec<&str> = extensions.map(|(name, _)| name).collect();
         let extensions_there = extensions.iter().map(|name| format!("extension {name}"));
         let of_text = catalog
             .own_text_objects()
@@ -147,9 +148,7 @@ pub(crate) async fn drop_schemas(
         drop_together(cx, types, true, transaction).await?;
         dropped.extend(drop_text_objects(cx, &|object| object.schema == schema.id, true, transaction).await?);
         for name in extensions {
-            Box::pin(drop_users_of_extension(cx, name, true, transaction)).await?;
-            let gone = CatalogChange::Extension { database: schema.database, name: name.clone(), was: Some(schema.id), now: None };
-            transaction.change("DROP SCHEMA", gone)?;
+            drop_extension(cx, name, true, transaction).await?;
         }
         transaction.change("DROP SCHEMA", CatalogChange::DropSchema(schema.id))?;
     }

@@ -33,7 +33,7 @@ pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
         let mut row = Row::from([
             ("oid", oid(id)),
             ("extname", text(extension.name)),
-            ("extowner", oid(OWNER)),
+            ("extowner", catalog.extension_owner(extension.name).map_or(oid(OWNER), |owner| oid(owner.0))),
             ("extnamespace", oid(schema)),
             ("extrelocatable", truth(is_relocatable(extension))),
             ("extversion", text(extension.version)),

@@ -6,7 +6,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::parse;
 use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
-use quire_types::{CatalogChange, FIRST_ROLE};
+use quire_types::{FIRST_ROLE, ExtensionDef};
 use sqlparser::ast::{DropExtension, ReferentialAction};
 
 use crate::SqlError;
@@ -26,7 +26,7 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         let (ExtensionAction::Create { schema, version, .. }, None) = (&statement.action, transaction.catalog().extension(PG_CRON)) else {
-            let response = change_extension(&mut self.statement, statement, transaction)?;
+            let response = Box::pin(change_extension(&mut self.statement, statement, transaction)).await?;
             if matches!(statement.action, ExtensionAction::Update { .. }) {
                 self.update_pg_cron(transaction).await?;
             }
@@ -43,8 +43,9 @@ impl Session {
         }
         notice_other_version(&mut self.statement, PG_CRON, version.as_deref());
         self.run_script(concat!(include_str!("install.sql"), include_str!("update.sql")), transaction).await?;
-        let (database, now) = (transaction.catalog().database, transaction.catalog().schema_by_name(CRON_SCHEMA).map(|schema| schema.id));
-        transaction.change("CREATE EXTENSION", CatalogChange::Extension { database, name: PG_CRON.into(), was: None, now })?;
+        let now = transaction.catalog().schema_by_name(CRON_SCHEMA).map(|schema| ExtensionDef { schema: schema.id, owner: None });
+        let created = transaction.catalog().extension_change(PG_CRON, now);
+        transaction.change("CREATE EXTENSION", created)?;
         Ok(Response::Complete("CREATE EXTENSION".into()))
     }
 

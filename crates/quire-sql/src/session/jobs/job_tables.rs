@@ -55,7 +55,7 @@ impl Installation {
             Some(Installation { database, jobs: table("job")?, claims: table("job_claim")? })
         };
         let schemas = catalog.extensions.iter().filter(|((_, name), _)| name == PG_CRON);
-        schemas.filter_map(|((database, _), schema)| installed(*database, *schema)).collect()
+        schemas.filter_map(|((database, _), extension)| installed(*database, extension.schema)).collect()
     }
 }
 
