@@ -17,6 +17,9 @@ pub trait Environment {
     /// Whether `quire.strict_sql` is on, so that the binder rejects SQL that Quire accepts and PostgreSQL does not.
     fn is_strict(&self) -> bool;
 
+    /// Whether `quire.postgres_version` is 18, so that the names of PostgreSQL 16 to 18 rank as they do there.
+    fn is_version_18(&self) -> bool;
+
     /// Returns the session's current role.
     fn role(&self) -> Result<RoleId>;
 

@@ -25,7 +25,7 @@ pub fn schemas(catalog: &Catalog, path: &[String], schema: Option<&str>) -> Vec<
 }
 
 /// Returns the names of the schemas in which a name is looked up, in order, including the system schemas.
-pub(crate) fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterator<Item = &'n str> {
+pub fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterator<Item = &'n str> {
     // A SECURITY DEFINER function names `pg_temp` last, so that its caller's temporary tables hide none of its own.
     let implicit = [TEMP_ALIAS, "pg_catalog"].into_iter().filter(move |own| !path.iter().any(|name| name == own));
     let distinct = path.iter().enumerate().filter(|(place, name)| !path[..*place].contains(name)).map(|(_, name)| name.as_str());

@@ -23,14 +23,19 @@ pub struct TextNames<'a> {
 impl TextNames<'_> {
     /// Looks up the oid of a collation or text search object by name.
     pub fn find(self, kind: TextObjectKind, schema: Option<&str>, name: &str) -> Option<u32> {
-        let of_users = |schema| Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid);
+        let of_users = |schema: &str| Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid);
         // A user's collation comes before a built-in one that PostgreSQL 15 lacks.
         let is_later = kind == TextObjectKind::Collation && Collation::builtin(name).and_then(BuiltinLocale::of_predefined).is_some();
         let first = is_later.then(|| searched(self.path, schema).find_map(of_users)).flatten();
-        let found =
-            first.or_else(|| searched(self.path, schema).find_map(|own| if own == SYSTEM { builtin(kind, name) } else { of_users(own) }));
+        let unaccent = (kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT);
+        let has_unaccent = |own: &str| schema_named(self.catalog, own).is_some_and(|id| self.catalog.extension("unaccent") == Some(id));
+        let in_schema = |own: &str| match own {
+            SYSTEM => builtin(kind, name),
+            _ if unaccent.is_some() && has_unaccent(own) => of_users(own).or(unaccent),
+            _ => of_users(own),
+        };
         // Like the functions of the extension `unaccent`, its dictionary is always available.
-        found.or((kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT))
+        first.or_else(|| searched(self.path, schema).find_map(in_schema)).or(unaccent)
     }
 
     /// Looks up the oid of a collation or text search object by its parsed name. Fails with 42704 if there is none.

@@ -79,7 +79,7 @@ pub struct Signature {
     pub extension: Option<&'static str>,
     /// The function's oid in PostgreSQL, or 0 for the functions of extensions and Quire's own, and for later ones.
     pub oid: u32,
-    /// Whether the function came with PostgreSQL 16 or later. Any function of a user that takes a call's arguments wins over it.
+    /// Whether the function came with PostgreSQL 16 or later. A trusted user's function may win over it.
     pub is_later: bool,
 }
 

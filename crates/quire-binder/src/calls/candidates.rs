@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId};
+use quire_types::{ArgumentDef, ArgumentMode, FunctionDef, FunctionId, SchemaId};
 
 use super::{Arguments, QualifiedName};
 use crate::builtins::{self, Signature, VECTOR};
@@ -32,8 +32,13 @@ pub(super) struct Candidate {
 pub(super) enum FunctionSet {
     /// The functions that PostgreSQL would have in this database. They are tried first, so that a call means what it means in PostgreSQL.
     Defined,
+    /// The defined functions, and in `pg_catalog` also Quire's own and those of PostgreSQL 16 and later. An extension's function hides a
+    /// user's in the same schema.
+    Contested,
     /// All functions, including Quire's own, those of PostgreSQL 16 and later, and those of extensions that the database has not created.
     All,
+    /// All functions but the users'.
+    Builtin,
 }
 
 /// The parameter list of a built-in or user-defined function, in one form for both.
@@ -77,16 +82,23 @@ impl Binder<'_> {
     pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: FunctionSet) -> Vec<Candidate> {
         let overloads = builtins::functions_named(&name.name);
         // The search path of a reader must not change what a stored definition calls.
-        let is_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty() && among == FunctionSet::Defined;
+        let is_stored_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty();
+        let is_builtin = among == FunctionSet::Builtin || is_stored_builtin && among == FunctionSet::Defined;
         let of_users = self.user_functions(name).into_iter().filter(|_| !is_builtin);
         let mut all: Vec<Candidate> = of_users
             .filter_map(|(rank, def)| self.declaration(def, args.is_call).candidate(Function::User(DefinitionRef(def.clone())), rank, args))
             .collect();
         let (is_shared, given) = (overloads.iter().any(|signature| signature.extension.is_none()), args.types());
         for signature in overloads.iter().filter(|signature| self.is_in_schema(signature, name)) {
-            let is_extra = signature.oid == 0 && signature.extension.and_then(|name| self.catalog.extension(name)).is_none();
+            let home = signature.extension.and_then(|name| self.catalog.extension(name));
+            let is_extra = signature.oid == 0 && home.is_none();
+            let is_left_out = match among {
+                FunctionSet::Defined => is_extra,
+                FunctionSet::Contested => is_extra && signature.extension.is_some(),
+                FunctionSet::All | FunctionSet::Builtin => false,
+            };
             let needs_types = is_shared || signature.extension == Some(VECTOR);
-            if is_extra && among == FunctionSet::Defined || needs_types && self.lacks_types(signature, &given) {
+            if is_left_out || needs_types && self.lacks_types(signature, &given) {
                 continue;
             }
             if signature.is_later && self.is_datafusion_form(name, args) {
@@ -102,14 +114,22 @@ impl Binder<'_> {
             }
             let Signature { arguments, names, defaults, variadic, .. } = signature;
             let declaration = Declaration { types: arguments.clone(), names: names.clone(), defaults: defaults.len(), variadic: *variadic };
-            let rank = if signature.oid == 0 { usize::MAX } else { self.rank("pg_catalog") };
+            let rank = match home {
+                Some(schema) if signature.oid == 0 => self.rank_of(schema),
+                None if is_extra && among != FunctionSet::Contested => usize::MAX,
+                _ => self.rank("pg_catalog"),
+            };
             all.extend(declaration.candidate(Function::Builtin(signature), rank, args));
         }
-        all.sort_by_key(|candidate| (candidate.rank, candidate.is_spread));
+        let order = |candidate: &Candidate| {
+            let loses_in_schema = matches!(candidate.function, Function::User(_)) == (among == FunctionSet::Contested);
+            (candidate.rank, candidate.is_spread, loses_in_schema)
+        };
+        all.sort_by_key(order);
         let mut visible: Vec<Candidate> = Vec::with_capacity(all.len());
         for candidate in all {
             match visible.iter_mut().find(|earlier| earlier.taken == candidate.taken) {
-                Some(earlier) => earlier.is_ambiguous |= (earlier.rank, earlier.is_spread) == (candidate.rank, candidate.is_spread),
+                Some(earlier) => earlier.is_ambiguous |= order(earlier) == order(&candidate),
                 None => visible.push(candidate),
             }
         }
@@ -143,6 +163,12 @@ impl Binder<'_> {
         self.env.search_path().iter().position(|name| name == schema).map_or(0, |place| place + 1)
     }
 
+    /// Returns the rank of a user's schema. One that the search path does not name comes after all that it names.
+    fn rank_of(&self, schema: SchemaId) -> usize {
+        let rank = self.catalog.schemas.get(&schema).map(|schema| self.rank(&schema.name));
+        rank.filter(|rank| *rank > 0).unwrap_or(usize::MAX - 1)
+    }
+
     fn user_functions(&self, name: &QualifiedName) -> Vec<(usize, &Arc<FunctionDef>)> {
         let functions = &self.catalog.functions;
         let named = |schema, name: &str| functions.0.values_of(schema).filter(|def| def.name == name).collect::<Vec<_>>();
@@ -154,9 +180,7 @@ impl Binder<'_> {
             return named(stored.schema, &stored.name).into_iter().map(|def| (usize::from(def.id != stored.id), def)).collect();
         }
         let found = schemas(self.catalog, self.env.search_path(), name.schema.as_deref()).into_iter().flat_map(|id| named(id, &name.name));
-        // The temporary schema, which the path does not name, must not hide a function.
-        let rank = |def: &FunctionDef| self.catalog.schemas.get(&def.schema).map(|schema| self.rank(&schema.name)).filter(|rank| *rank > 0);
-        found.map(|def| (rank(def).unwrap_or(usize::MAX - 1), def)).collect()
+        found.map(|def| (self.rank_of(def.schema), def)).collect()
     }
 
     fn declaration<'d>(&self, def: &'d FunctionDef, is_call: bool) -> Declaration<'d> {

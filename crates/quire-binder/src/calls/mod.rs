@@ -9,6 +9,7 @@ mod candidates;
 mod lenient;
 mod name;
 mod operators;
+pub(crate) mod precedence;
 mod selection;
 mod tablefunc;
 
@@ -16,7 +17,7 @@ pub(crate) use arguments::Arguments;
 use candidates::{Candidate, FunctionSet};
 pub(crate) use name::QualifiedName;
 use quire_error::sqlstate;
-use quire_types::ArgumentMode;
+use quire_types::{ArgumentMode, FunctionDef};
 use selection::Mismatch;
 use sqlparser::ast;
 pub use tablefunc::TABLEFUNC;
@@ -139,6 +140,15 @@ impl Binder<'_> {
                 meaning = self.meaning(name, &args);
             }
         }
+        // A stored definition calls a user's function by its id, so a bare name that DataFusion has means DataFusion's function.
+        if self.options.is_stored
+            && name.schema.is_none()
+            && name.function_id().is_none()
+            && matches!(meaning, Ok(CallResolution::Function(Candidate { function: Function::User(_), .. })))
+            && let Some(foreign) = self.foreign_call(name, &args)?
+        {
+            return Ok(foreign);
+        }
         match meaning {
             Ok(CallResolution::Function(candidate)) if candidate.function.is_procedure() => {
                 let error = name.at.error(sqlstate::WRONG_OBJECT_TYPE, format!("{} is a procedure", self.shown_call(name, &args)));
@@ -169,9 +179,21 @@ impl Binder<'_> {
 
     fn meaning(&self, name: &QualifiedName, args: &Arguments) -> std::result::Result<CallResolution, Mismatch> {
         match self.meaning_among(name, args, FunctionSet::Defined) {
+            Err(Mismatch::None) if self.options.is_stored && name.schema.is_none() => {
+                self.meaning_among(name, args, FunctionSet::Builtin).or_else(|_| self.meaning_among(name, args, FunctionSet::All))
+            }
             Err(Mismatch::None) => self.meaning_among(name, args, FunctionSet::All),
+            Ok(CallResolution::Function(Candidate { function: Function::User(def), .. })) if self.is_contested(&def) => {
+                let contested = self.meaning_among(name, args, FunctionSet::Contested);
+                contested.or_else(|mismatch| self.meaning_among(name, args, FunctionSet::Builtin).map_err(|_| mismatch))
+            }
             decided => decided,
         }
+    }
+
+    /// Whether a user's function must compete with built-in functions that PostgreSQL 15 does not have in `pg_catalog`.
+    fn is_contested(&self, def: &FunctionDef) -> bool {
+        builtins::functions_named(&def.name).iter().any(|builtin| builtin.oid == 0 && !precedence::wins_over(self.env, def, builtin))
     }
 
     fn meaning_among(&self, name: &QualifiedName, args: &Arguments, among: FunctionSet) -> std::result::Result<CallResolution, Mismatch> {

@@ -8,6 +8,7 @@ use quire_types::json::sql_json::JsonFunction;
 use super::{Printer, Style, when};
 use crate::Type;
 use crate::builtins::{self, FunctionKind};
+use crate::calls::precedence::wins_over;
 use crate::stored::{FUNCTION, sequence_of};
 use crate::tree::{Aggregate, Call, Constant, Expr, ExprKind, FrameBound, FrameUnits, Function, SortKey, Window};
 
@@ -111,7 +112,14 @@ impl<'a> Printer<'a> {
             .into_iter()
             .find(|schema| self.catalog.functions.with_signature(*schema, &def.name, &signature).is_some());
         let types: Vec<Type> = signature.into_iter().map(Type::of_function).collect();
-        first == Some(def.schema) && builtins::function(&def.name, &types).is_none_or(|builtin| builtin.oid == 0)
+        let Some(builtin) = builtins::function(&def.name, &types) else { return first == Some(def.schema) };
+        let home = builtin.extension.and_then(|name| self.catalog.extension(name));
+        let first_of_both = self.searched_schemas().into_iter().find(|schema| Some(*schema) == home || *schema == def.schema);
+        let wins = match home {
+            Some(home) if home != def.schema => first_of_both == Some(def.schema),
+            _ => wins_over(self.env, def, builtin),
+        };
+        first == Some(def.schema) && wins
     }
 
     pub(super) fn arguments(&mut self, call: &'a Call) -> String {

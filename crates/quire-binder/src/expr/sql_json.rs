@@ -9,6 +9,7 @@ use quire_types::json::sql_json::{FORMATTED, JsonFunction, JsonOption, JsonOptio
 use sqlparser::ast;
 
 use super::{only_word, syntax_error};
+use crate::calls::precedence::wins_over_later;
 use crate::names::{position, schemas};
 use crate::tree::walk::Node;
 use crate::tree::{Expr, ExprKind, Position};
@@ -69,7 +70,8 @@ impl Binder<'_> {
         let is_of_user = !self.options.is_stored
             && schemas(self.catalog, self.env.search_path(), None)
                 .into_iter()
-                .any(|schema| self.catalog.functions.0.values_of(schema).any(|def| def.name == function.name()));
+                .flat_map(|schema| self.catalog.functions.0.values_of(schema))
+                .any(|def| def.name == function.name() && wins_over_later(self.env, def));
         let (Ok(values), true) = (plain_arguments(&list.args), is_construct && !is_of_user) else { return Ok(None) };
         let parts = values.into_iter().map(|value| JsonPart { value: Some(value), ..JsonPart::default() });
         Ok(Some((function, [JsonPart::default()].into_iter().chain(parts).collect())))

@@ -120,6 +120,10 @@ impl Environment for Database {
         true
     }
 
+    fn is_version_18(&self) -> bool {
+        false
+    }
+
     fn role(&self) -> Result<RoleId> {
         Ok(FIRST_ROLE.0)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_binder::names::searched;
 use quire_binder::stored::Site;
 use quire_binder::tree::HiddenColumn;
 use quire_binder::tree::as_table;
@@ -9,21 +10,19 @@ use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::triggers::{CreateTrigger, TriggerStatement};
-use quire_types::{
-    Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
-    TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
-};
+use quire_types::{Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming, RoleId};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
-use crate::base::builtin::MODDATETIME;
+use crate::base::builtin::{MODDATETIME, PG_CATALOG};
 use crate::base::oids::new_oid;
 use crate::ddl::tables::expressions::with_column_renamed;
 use crate::dml::response::Response;
 use crate::lower::environment::SessionEnvironment;
-use crate::names::resolver::Relation;
+use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::builtin_functions;
+use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
@@ -99,7 +98,9 @@ fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Tran
     let resolver = cx.resolver(transaction, &path);
     let found = resolver.functions(name, |function: &FunctionDef| function.given().count() == 0)?.into_iter().next();
     let shown = || split(name).map(|(_, name)| name).unwrap_or_default();
-    match found {
+    let (schema, _) = split(name)?;
+    let role = cx.cell.identity()?.current;
+    match found.filter(|function| !is_hidden_by_builtin(function, schema.as_deref(), role, &resolver)) {
         Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
         Some(_) => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {} must return type trigger", shown()))),
         None => {
@@ -108,6 +109,23 @@ fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Tran
             builtin.ok_or_else(|| SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}() does not exist", shown())))
         }
     }
+}
+
+/// Whether the search path finds a built-in trigger function before a user's function of the same name. In an extension's own schema, a
+/// function that `role` trusts comes first.
+fn is_hidden_by_builtin(function: &FunctionDef, schema: Option<&str>, role: RoleId, resolver: &Resolver<'_>) -> bool {
+    let catalog = resolver.catalog;
+    let home = match function.name.as_str() {
+        MODDATETIME => catalog.extension(MODDATETIME),
+        name => builtin_functions::trigger_function(name).and(Some(PG_CATALOG)),
+    };
+    let Some(home) = home else { return false };
+    if home == function.schema {
+        return !catalog.trusts(role, function.id);
+    }
+    let builtins = if home == PG_CATALOG { "pg_catalog".to_string() } else { schema_name(catalog, home) };
+    let users = schema_name(catalog, function.schema);
+    searched(resolver.search_path, schema).take_while(|name| *name != users).any(|name| name == builtins)
 }
 
 fn create_trigger(cx: &mut StatementContext, create: &CreateTrigger, transaction: &mut Transaction) -> Result<Response, SqlError> {

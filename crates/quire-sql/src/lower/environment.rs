@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quire_binder::tree::{Constant, Expr, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
+use quire_settings::postgres_version::PostgresVersion;
 use quire_settings::settings::PlanSettings;
 use quire_types::{Catalog, FunctionBody, FunctionDef, PolicyDef, RequiredPrivilege, Rights, RightsTarget, RoleId, SqlType, TableDef};
 use quire_values::TimeContext;
@@ -96,6 +97,10 @@ impl Environment for SessionEnvironment<'_> {
 
     fn is_strict(&self) -> bool {
         self.is_strict
+    }
+
+    fn is_version_18(&self) -> bool {
+        self.literals.planning.postgres_version == PostgresVersion::V18
     }
 
     fn role(&self) -> Result<RoleId, SqlError> {

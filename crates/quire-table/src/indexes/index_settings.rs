@@ -82,6 +82,7 @@ impl IndexSettings {
             if is_type || builtins::functions_named(name).iter().any(exists) {
                 having.push(None);
             }
+            having.extend(builtins::functions_named(name).iter().filter_map(|function| catalog.extension(function.extension?)).map(Some));
         }
         schemas
     }

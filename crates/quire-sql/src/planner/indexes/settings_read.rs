@@ -8,10 +8,12 @@ use std::sync::Arc;
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
 use quire_settings::parameters::parameter;
+use quire_settings::postgres_version::POSTGRES_VERSION;
 use quire_syntax::dialect::PgDialect;
 use quire_syntax::parse;
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_types::function_properties::{Properties, Property};
+use quire_types::json::sql_json::JsonFunction;
 use quire_types::{Catalog, FunctionBody, FunctionDef};
 use sqlparser::tokenizer::{Token, Tokenizer};
 
@@ -64,6 +66,9 @@ pub(crate) fn settings_read(
             let optional = TIME_SETTINGS.iter().filter(|_| has_time).chain(TRIGRAM_SETTINGS.iter().filter(|_| words.has_percent));
             read.implicit.extend(OUTPUT_SETTINGS.iter().chain(&[TEXT_SEARCH_CONFIG]).chain(optional).copied().filter(|name| !is_own(name)));
         }
+        if words.names.iter().any(|name| depends_on_version(name, catalog)) {
+            read.implicit.insert(POSTGRES_VERSION);
+        }
         read.explicit.extend(words.settings.into_iter().filter(|name| !is_own(name)));
         read.reads_any |= words.is_dynamic;
         read.reads_session |= words.reads_session;
@@ -74,6 +79,12 @@ pub(crate) fn settings_read(
     }
     read.reads_path |= read.explicit.remove("search_path");
     Some(read)
+}
+
+/// Whether a name may mean a user's function at version 15, and a built-in one at version 18.
+fn depends_on_version(name: &str, catalog: &Catalog) -> bool {
+    let is_later = builtins::functions_named(name).iter().any(|function| function.is_later) || JsonFunction::named(name).is_some();
+    is_later && catalog.functions.0.values().any(|function| function.name == name)
 }
 
 fn has_part(exprs: &[Expr], mut test: impl FnMut(&Expr) -> bool) -> bool {
