@@ -95,7 +95,11 @@ fn create_role(cx: &mut StatementContext, name: &Ident, options: &[RoleOption], 
     let (maker, is_superuser) = may_make_roles(cx, transaction).map_err(|_| denied("permission denied to create role"))?;
     let name = free_name(name, transaction.catalog())?;
     let mut role = RoleDef::new(RoleId(oids::new_oid()), name);
-    apply_options(cx, &mut role, options, is_superuser)?;
+    apply_options(cx, &mut role, options)?;
+    let reserved = [(role.superuser, "superusers"), (role.replicates, "replication users"), (role.bypasses_row_security, "bypassrls users")];
+    if let Some((_, kind)) = reserved.into_iter().find(|(has_attribute, _)| *has_attribute && !is_superuser) {
+        return Err(denied(format!("must be superuser to create {kind}")));
+    }
     let id = role.id;
     record_access_change(transaction, "CREATE ROLE", AccessChange::Role { was: None, now: Some(Arc::new(role)) })?;
     add_option_memberships(cx, id, options, maker, transaction)
@@ -127,16 +131,25 @@ fn add_option_memberships(
     Ok(())
 }
 
-fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleOption], is_superuser: bool) -> Result<(), SqlError> {
+/// Fails with 42501 if only a superuser may give these options to an existing role. A role with REPLICATION reads all changes of a
+/// database, so its password and its other attributes are protected too.
+fn check_open_to_others(role: &RoleDef, options: &[RoleOption]) -> Result<(), SqlError> {
+    let has = |wanted: fn(&RoleOption) -> bool| options.iter().any(wanted);
+    if has(|option| matches!(option, RoleOption::Superuser(_))) {
+        return Err(denied("must be superuser to alter superuser roles or change superuser attribute"));
+    }
+    if role.replicates || has(|option| matches!(option, RoleOption::Replication(_))) {
+        return Err(denied("must be superuser to alter replication roles or change replication attribute"));
+    }
+    if has(|option| matches!(option, RoleOption::BypassRls(_))) {
+        return Err(denied("must be superuser to change bypassrls attribute"));
+    }
+    Ok(())
+}
+
+fn apply_options(cx: &mut StatementContext, role: &mut RoleDef, options: &[RoleOption]) -> Result<(), SqlError> {
     for option in options {
         match option {
-            RoleOption::Superuser(_) | RoleOption::Replication(_) | RoleOption::BypassRls(_) if !is_superuser => {
-                return Err(denied(match option {
-                    RoleOption::Superuser(_) => "must be superuser to alter superuser roles or change superuser attribute",
-                    RoleOption::Replication(_) => "must be superuser to alter replication roles or change replication attribute",
-                    _ => "must be superuser to change bypassrls attribute",
-                }));
-            }
             RoleOption::Superuser(false) if role.id == FIRST_ROLE.0 => {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "permission denied to alter role")
                     .with_detail("The bootstrap user must have the SUPERUSER attribute."));
@@ -201,14 +214,18 @@ fn role_to_alter(cx: &StatementContext, name: &RoleName, transaction: &Transacti
 
 fn alter_role(cx: &mut StatementContext, name: &RoleName, options: &[RoleOption], transaction: &mut Transaction) -> Result<(), SqlError> {
     let (role, allowed) = role_to_alter(cx, name, transaction)?;
-    if allowed.is_none() && !options.iter().all(|option| matches!(option, RoleOption::Password(_))) {
-        return Err(denied("permission denied"));
+    let by = cx.cell.identity()?.current;
+    let sets_own_password = role.id == by && options.iter().all(|option| matches!(option, RoleOption::Password(_)));
+    match allowed {
+        _ if sets_own_password => {}
+        None => return Err(denied("permission denied")),
+        Some(false) => check_open_to_others(&role, options)?,
+        Some(true) => {}
     }
     let mut new = role.as_ref().clone();
-    apply_options(cx, &mut new, options, allowed == Some(true))?;
+    apply_options(cx, &mut new, options)?;
     record_access_change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role.clone()), now: Some(Arc::new(new)) })?;
     // ALTER GROUP … USER
-    let by = cx.cell.identity()?.current;
     add_option_memberships(cx, role.id, options, by, transaction)
 }
 
