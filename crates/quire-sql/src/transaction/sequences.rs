@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quire_client::{IfLocked, StorageClient, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::task;
-use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId};
+use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId, Rights, RightsTarget};
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -305,9 +305,25 @@ impl ScopeCell {
 
     /// Implements `lastval`.
     pub(crate) fn last_value(&self) -> Result<i64, SqlError> {
-        let own = self.own_sequences().lock();
-        let value = own.last.and_then(|id| own.values.get(&id).copied());
-        value.ok_or_else(|| SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session"))
+        let last = {
+            let own = self.own_sequences().lock();
+            own.last.and_then(|sequence| Some((sequence.0, *own.values.get(&sequence)?)))
+        };
+        let Some((id, value)) = last else {
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, "lastval is not yet defined in this session"));
+        };
+        if self.catalog().sequences.contains_key(&id) {
+            self.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::SELECT)?;
+        }
+        Ok(value)
+    }
+
+    /// Returns the last value that a sequence has given to any session, if it has given one. Fails with 42501 unless the current role has
+    /// SELECT or USAGE on the sequence.
+    pub(crate) fn last_issued_value(&self, sequence: &SequenceDef) -> Result<Option<i64>, SqlError> {
+        self.check_right(RightsTarget::Relation(sequence.id), Rights::USAGE | Rights::SELECT)?;
+        let position = self.sequence_position(sequence);
+        Ok(position.called.then_some(position.last))
     }
 
     /// Returns a sequence's position, as `SELECT last_value, is_called FROM s` shows it.

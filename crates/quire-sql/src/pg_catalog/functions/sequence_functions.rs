@@ -9,6 +9,7 @@ use datafusion::prelude::SessionContext;
 use quire_binder::Type;
 use quire_error::{quoted, sqlstate};
 use quire_kit::task;
+use quire_settings::postgres_version::PostgresVersion;
 use quire_syntax::identifiers::{object_name_in, split};
 use quire_types::{Rights, RightsTarget, SqlType, TableId};
 
@@ -56,11 +57,15 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
     add("lastval", DataType::Int64, |cell, _, rows| Ok(Arc::new(Int64Array::from(vec![cell.last_value()?; rows]))));
     add("pg_sequence_last_value", DataType::Int64, |cell, args, _| {
         let catalog = cell.get().catalog;
+        let version = cell.settings().lock().postgres_version();
         let values = sequences(cell, args)?.into_iter().map(|id| {
-            let position = cell.sequence_position(catalog.sequences.get(&id?)?);
-            position.called.then_some(position.last)
+            let sequence = id.and_then(|id| catalog.sequences.get(&id));
+            match sequence.map_or(Ok(None), |sequence| cell.last_issued_value(sequence)) {
+                Err(error) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE && version == PostgresVersion::V18 => Ok(None),
+                value => value,
+            }
         });
-        Ok(Arc::new(values.collect::<Int64Array>()))
+        Ok(Arc::new(values.collect::<Result<Int64Array, SqlError>>()?))
     });
     add("pg_get_serial_sequence", DataType::Utf8, serial_sequence);
 }

@@ -28,7 +28,8 @@ pub(crate) fn pg_sequence(catalog: &Catalog) -> Vec<Row> {
 /// Returns the rows of `pg_sequences`.
 pub(crate) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
     let row = |s: &SequenceDef| {
-        let position = cell.sequence_position(s);
+        // The value is NULL for a role that may not read it.
+        let last_value = cell.last_issued_value(s).unwrap_or(None);
         Row::from([
             ("schemaname", text(schema_name(catalog, s.schema))),
             ("sequencename", text(&s.name)),
@@ -40,7 +41,7 @@ pub(crate) fn pg_sequences(cell: &ScopeCell, catalog: &Catalog) -> Vec<Row> {
             ("increment_by", int(s.increment)),
             ("cycle", truth(s.cycle)),
             ("cache_size", int(s.cache)),
-            ("last_value", ScalarValue::Int64(position.called.then_some(position.last))),
+            ("last_value", ScalarValue::Int64(last_value)),
         ])
     };
     catalog.sequences.values().map(|s| row(s)).collect()
