@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use quire_error::sqlstate;
 use quire_syntax::identifiers::idents;
-use quire_types::{Catalog, FIRST_ROLE, Grant, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef};
+use quire_types::{Catalog, FIRST_ROLE, Grant, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef, RequiredPrivilege};
 use sqlparser::ast::ObjectName;
 
 use crate::tree::Position;
+use crate::{Result, SqlError};
 
 /// The id of the session's temporary schema in its own view of the catalog. It is the last id below those of user objects.
 pub const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
@@ -31,6 +33,23 @@ pub fn searched<'n>(path: &'n [String], schema: Option<&'n str>) -> impl Iterato
     let distinct = path.iter().enumerate().filter(|(place, name)| !path[..*place].contains(name)).map(|(_, name)| name.as_str());
     let unqualified = implicit.chain(distinct);
     schema.into_iter().chain(unqualified.filter(move |_| schema.is_none()))
+}
+
+/// Fails with 42501 unless a role may use a schema. Every role may use the system schemas and the session's temporary one.
+pub fn check_usage(catalog: &Catalog, role: RoleId, schema: SchemaId) -> Result<()> {
+    let need = RequiredPrivilege { role, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
+    if role == FIRST_ROLE.0 || schema == TEMP_SCHEMA || !catalog.schemas.contains_key(&schema) || catalog.allows(&need) {
+        return Ok(());
+    }
+    Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need)))
+}
+
+/// Returns the search path under which a role resolves a name that is given as a value: the schemas of `path` that the role may use. Fails
+/// with 42501 if the name has a `schema` that the role may not use.
+pub fn usable_path(catalog: &Catalog, role: RoleId, path: &[String], schema: Option<&str>) -> Result<Vec<String>> {
+    let check = |name: &str| schema_named(catalog, name).map_or(Ok(()), |id| check_usage(catalog, role, id));
+    schema.map_or(Ok(()), check)?;
+    Ok(path.iter().filter(|name| check(name).is_ok()).cloned().collect())
 }
 
 /// Whether a trigger's transition table has this name. It hides the relations of all schemas, whatever the search path is.

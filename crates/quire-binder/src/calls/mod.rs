@@ -92,7 +92,7 @@ impl Binder<'_> {
                 let error = name.at.error(sqlstate::WRONG_OBJECT_TYPE, format!("{} is not a procedure", self.shown_call(&name, &args)));
                 Err(error.with_hint("To call a function, use SELECT."))
             }
-            Err(mismatch) => name.check_schema(self.catalog).and(Err(self.no_function(&name, &args, mismatch))),
+            Err(mismatch) => self.check_qualifier(&name).and(Err(self.no_function(&name, &args, mismatch))),
         }
     }
 
@@ -117,7 +117,7 @@ impl Binder<'_> {
     }
 
     fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<ResolvedCall> {
-        name.check_schema(self.catalog)?;
+        self.check_qualifier(name)?;
         let (mut meaning, mut has_fitted_float) = (self.meaning(name, &args), false);
         // Earlier releases stored calls of users' functions without the word VARIADIC, and with a `text` for a `uuid`.
         if meaning.is_err()

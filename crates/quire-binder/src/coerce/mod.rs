@@ -5,8 +5,10 @@ mod polymorphic;
 
 pub(crate) use polymorphic::Substitution;
 use quire_error::sqlstate;
+use quire_syntax::identifiers::{object_name_in, split};
 use quire_types::{Catalog, TableId};
 
+use crate::names::{RelationDef, find_relation, schema_named};
 use crate::tree::{CastContext, Constant, Expr, ExprKind, Position};
 use crate::{Binder, Dependency, Result, SqlError, Type, builtins};
 
@@ -226,7 +228,24 @@ impl Binder<'_> {
         {
             return Ok(Expr::integer(oid.into(), ty));
         }
+        if let Some(relation) = self.stored_relation(text, ty) {
+            return Ok(self.constant(Constant::Integer(relation.0.into()), ty));
+        }
         Ok(self.constant(self.env.read_literal(text, ty)?, ty))
+    }
+
+    /// Finds the relation that an earlier release has stored as a `regclass` by its qualified name. The definition's reader needs no
+    /// privilege on the schema, which the input function would ask for.
+    fn stored_relation(&self, text: &str, ty: Type) -> Option<TableId> {
+        if !self.options.is_stored || ty != Type::REGCLASS {
+            return None;
+        }
+        let (schema, name) = split(&object_name_in(text, self.catalog).ok()?).ok()?;
+        Some(match find_relation(self.catalog, schema_named(self.catalog, &schema?)?, &name)? {
+            RelationDef::Table(table) => table.id,
+            RelationDef::View(view) => view.id,
+            RelationDef::Sequence(sequence) => sequence.id,
+        })
     }
 
     /// Builds a constant expression, and records the relation and type that it depends on.

@@ -19,7 +19,7 @@ impl Binder<'_> {
                 if let ([schema, _], false) = (&name[..], self.options.is_stored) {
                     let quoted = schema.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
                     let schema = Some(quoted.map_or_else(|| schema.to_lowercase(), String::from));
-                    QualifiedName { schema, ..QualifiedName::default() }.check_schema(self.catalog)?;
+                    self.check_qualifier(&QualifiedName { schema, ..QualifiedName::default() })?;
                 }
                 Ok(name.last().cloned().unwrap_or_default())
             }

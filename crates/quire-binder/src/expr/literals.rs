@@ -146,6 +146,7 @@ impl Binder<'_> {
             return Err(at.error(sqlstate::DATATYPE_MISMATCH, format!("collations are not supported by type {}", self.shown(value.ty))));
         }
         let collation = self.text_names().collation(name).map_err(|error| at.locate(error))?;
+        self.check_qualifier(&QualifiedName::of(name)?)?;
         self.collations.has_seen_collation = true;
         Ok(Expr { at: value.at, ty: value.ty, kind: ExprKind::Collate(Box::new(value), collation) })
     }

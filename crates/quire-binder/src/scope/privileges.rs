@@ -1,12 +1,12 @@
 //! Records the privileges that a text requires and the objects that it depends on, while its names are resolved.
 
-use quire_error::sqlstate;
-use quire_types::{ColumnId, FIRST_ROLE, RequiredPrivilege, Rights, RightsTarget, SchemaId, TableId};
+use quire_types::{ColumnId, Rights, RightsTarget, SchemaId, TableId};
 
 use super::{IdInfo, StoredPart};
-use crate::names::TEMP_SCHEMA;
+use crate::calls::QualifiedName;
+use crate::names::{self, TEMP_SCHEMA};
 use crate::tree::{Expr, Id, Relation};
-use crate::{Binder, Columns, Dependency, Privilege, Result, SqlError};
+use crate::{Binder, Columns, Dependency, Privilege, Result};
 
 impl Binder<'_> {
     /// Records a required privilege. Within a view or policy, a privilege without a role is required of that definition's role.
@@ -24,15 +24,14 @@ impl Binder<'_> {
 
     /// Fails with 42501 unless the current role may use a schema. A stored text is not checked, since it was checked when it was written.
     pub fn check_usage(&self, schema: SchemaId) -> Result<()> {
-        if self.options.is_stored || schema == TEMP_SCHEMA || !self.catalog.schemas.contains_key(&schema) {
-            return Ok(());
-        }
-        let need = RequiredPrivilege { role: self.env.role()?, on: RightsTarget::Schema(schema), any_of: Rights::USAGE | Rights::CREATE };
-        if need.role == FIRST_ROLE.0 || self.catalog.allows(&need) {
-            Ok(())
-        } else {
-            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, self.catalog.denial(&need)))
-        }
+        if self.options.is_stored { Ok(()) } else { names::check_usage(self.catalog, self.env.role()?, schema) }
+    }
+
+    /// Fails with 3F000 if the schema of a qualified name does not exist, and with 42501 unless the current role may use it.
+    pub(crate) fn check_qualifier(&self, name: &QualifiedName) -> Result<()> {
+        name.check_schema(self.catalog)?;
+        let schema = name.schema.as_deref().and_then(|schema| names::schema_named(self.catalog, schema));
+        schema.map_or(Ok(()), |schema| self.check_usage(schema))
     }
 
     pub fn depend(&mut self, dependency: Dependency) {

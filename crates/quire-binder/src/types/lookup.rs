@@ -3,13 +3,13 @@
 use std::sync::LazyLock;
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, SchemaId, SqlType, TypeId, domain_named};
+use quire_types::{Catalog, SchemaId, SqlType, TypeId, domain_named, RoleId};
 use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
 use super::IntervalField;
 use crate::builtins::type_named;
 use crate::calls::QualifiedName;
-use crate::names::schemas;
+use crate::names::{schemas, usable_path};
 use crate::{Binder, Dependency, Result, SqlError, Type};
 
 /// A parsed type name with its modifiers, in which SQL's keywords are replaced by the name in `pg_type`.
@@ -119,6 +119,12 @@ impl Type {
         name.complete(name.find(catalog, path), catalog)
     }
 
+    /// Resolves a type name that a role has given as a value, as to `to_regtype`, in the schemas that the role may use.
+    pub fn named_by(role: RoleId, written: &DataType, catalog: &Catalog, path: &[String]) -> Result<Type> {
+        let schema = TypeName::of(written)?.name.schema;
+        Type::named(written, catalog, &usable_path(catalog, role, path, schema.as_deref())?)
+    }
+
     /// Returns the storage type for a parsed type name that is built in or refers to a type by its id. Needs no catalog.
     pub fn storage_type_of(written: &DataType) -> Result<SqlType> {
         static EMPTY: LazyLock<Catalog> = LazyLock::new(Catalog::default);
@@ -152,7 +158,7 @@ impl Type {
 impl Binder<'_> {
     pub fn type_name(&mut self, written: &DataType) -> Result<Type> {
         let name = TypeName::of(written)?;
-        name.name.check_schema(self.catalog)?;
+        self.check_qualifier(&name.name)?;
         // A stored definition names the type of an extension without its schema.
         let stored = if self.options.is_stored { name.builtin() } else { None };
         let ty = name.complete(stored.or_else(|| name.find(self.catalog, self.env.search_path())), self.catalog)?;

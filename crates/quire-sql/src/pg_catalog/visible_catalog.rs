@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quire_binder::names::usable_path;
 use quire_binder::text_objects::TextNames;
 use quire_client::View;
 use quire_error::quoted;
@@ -71,11 +72,18 @@ impl<'a> VisibleCatalog<'a> {
         }
     }
 
-    /// Resolves the name of a table, view, sequence or index to its oid.
+    /// Returns the schemas of the search path that the current role may use. Fails with 42501 if the role may not use the schema that a
+    /// name is qualified with.
+    pub(super) fn path_for(&self, name: &ObjectName) -> Result<Vec<String>, SqlError> {
+        usable_path(self.catalog, self.cell.identity()?.current, self.path, split(name)?.0.as_deref())
+    }
+
+    /// Resolves the name of a table, view, sequence or index to its oid, in the schemas that the current role may use.
     pub(crate) fn class_oid(&self, name: &ObjectName) -> Result<Option<i64>, SqlError> {
+        let path = self.path_for(name)?;
         let (schema, name) = split(name)?;
         Ok(match schema.as_deref() {
-            None => self.visible(&name),
+            None => self.found_in(&path, &name),
             Some(schema @ ("pg_catalog" | "information_schema")) => self.system_oid(schema, &name),
             Some(schema) => self.schema_named(schema).and_then(|schema| relation_named(self.catalog, schema, &name)),
         })
@@ -83,8 +91,12 @@ impl<'a> VisibleCatalog<'a> {
 
     /// Resolves an unqualified relation name through the search path.
     fn visible(&self, name: &str) -> Option<i64> {
-        let temporary = (!self.path.iter().any(|schema| schema == TEMP_ALIAS)).then_some(TEMP_SCHEMA);
-        let schemas = temporary.into_iter().chain(self.path.iter().filter_map(|schema| self.schema_named(schema)));
+        self.found_in(self.path, name)
+    }
+
+    fn found_in(&self, path: &[String], name: &str) -> Option<i64> {
+        let temporary = (!path.iter().any(|schema| schema == TEMP_ALIAS)).then_some(TEMP_SCHEMA);
+        let schemas = temporary.into_iter().chain(path.iter().filter_map(|schema| self.schema_named(schema)));
         let mut found = schemas.filter_map(|schema| relation_named(self.catalog, schema, name));
         self.system_oid("pg_catalog", name).or_else(|| found.next())
     }

@@ -69,7 +69,7 @@ pub(crate) fn named_type(cell: &ScopeCell, name: &str) -> Result<Type> {
     if parser.peek_token().token != Token::EOF {
         return Err(invalid());
     }
-    Type::named(&written, &env.catalog, env.search_path())
+    Type::named_by(env.role()?, &written, &env.catalog, env.search_path())
 }
 
 fn texts(args: &[ArrayRef], position: usize) -> Result<&StringViewArray> {
@@ -107,6 +107,7 @@ fn verdict(text: &str, held: SqlType, checks: &DomainChecks, time_context: &Time
     let parsed = parse_text(held, text, time_context);
     quire_kit::cancel::check()?;
     match parsed.map(|value| checks.check(&value)) {
+        Err(error) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE => Err(error.into()),
         Err(error) => Ok(Err(error.into())),
         Ok(Err(error)) if error.code != sqlstate::CHECK_VIOLATION && error.code != sqlstate::NOT_NULL_VIOLATION => Err(error),
         Ok(checked) => Ok(checked),

@@ -7,6 +7,7 @@ use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::prelude::SessionContext;
 use quire_binder::Type;
+use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate::class;
 use quire_error::{quoted, sqlstate};
 use quire_syntax::dialect::PgDialect;
@@ -47,6 +48,7 @@ fn found(of: Reg, cell: &ScopeCell, args: &[ArrayRef]) -> Result<ArrayRef, SqlEr
     let (scope, path) = (cell.get(), cell.settings().lock().search_path());
     let seen = VisibleCatalog::of(cell, &scope, &path);
     let oids = args[0].as_string_view().iter().map(|name| match name.map(|name| oid_of(&seen, of, name)).transpose() {
+        Err(error) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE => Err(error),
         Err(error) if sqlstate::is_in(error.code, &[class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION, class::INVALID_SCHEMA_NAME]) => Ok(None),
         found => found,
     });
@@ -85,13 +87,18 @@ pub(crate) fn oid_of(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i
         (None, name) => Ok(name),
         (Some(_), _) => Err(SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax")),
     };
+    let text_object = |kind: TextObjectKind| -> Result<i64, SqlError> {
+        let name = object_name_in(name, seen.catalog)?;
+        let path = seen.path_for(&name)?;
+        TextNames { catalog: seen.catalog, path: &path }.oid(kind, &name).map(i64::from)
+    };
     match of {
         _ if name == "-" => Ok(0),
         Reg::Class => {
             let name = object_name_in(name, seen.catalog)?;
             seen.class_oid(&name)?.ok_or_else(|| missing_relation(&name))
         }
-        Reg::Type => type_oid(seen, &OwnDatabase::current(seen.catalog).leave_out_of(name)).ok_or_else(|| missing("type", name)),
+        Reg::Type => type_oid(seen, &OwnDatabase::current(seen.catalog).leave_out_of(name))?.ok_or_else(|| missing("type", name)),
         Reg::Namespace => schema_oid(&unqualified()?, seen.catalog),
         Reg::Role => {
             let name = unqualified()?;
@@ -101,8 +108,8 @@ pub(crate) fn oid_of(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i
             seen.catalog.access.role_named(&name).map(|role| i64::from(role.id.0)).ok_or_else(|| missing("role", &name))
         }
         Reg::Proc | Reg::Procedure => function_oid(seen, of, &OwnDatabase::current(seen.catalog).leave_out_of(name)),
-        Reg::Config => seen.text_names().oid(TextObjectKind::Configuration, &object_name_in(name, seen.catalog)?).map(i64::from),
-        Reg::Dictionary => seen.text_names().oid(TextObjectKind::Dictionary, &object_name_in(name, seen.catalog)?).map(i64::from),
+        Reg::Config => text_object(TextObjectKind::Configuration),
+        Reg::Dictionary => text_object(TextObjectKind::Dictionary),
     }
 }
 
@@ -112,12 +119,17 @@ pub(crate) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError>
     oid.ok_or_else(|| SqlError::new(sqlstate::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist")))
 }
 
-fn type_oid(seen: &VisibleCatalog<'_>, name: &str) -> Option<i64> {
+fn type_oid(seen: &VisibleCatalog<'_>, name: &str) -> Result<Option<i64>, SqlError> {
+    let role = seen.cell.identity()?.current;
     let written = Parser::new(&PgDialect).try_with_sql(name).and_then(|mut parser| parser.parse_data_type());
-    let found = written.ok().and_then(|written| Type::named(&written, seen.catalog, seen.path).ok());
+    let found = match written.map(|written| Type::named_by(role, &written, seen.catalog, seen.path)) {
+        Ok(Ok(ty)) => Some(ty),
+        Ok(Err(error)) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE => return Err(error),
+        Ok(Err(_)) | Err(_) => None,
+    };
     // `pg_type` also lists types that no value can have here.
     let listed = || builtin_types::by_name(name.trim().trim_start_matches("pg_catalog.").trim_matches('"')).map(|info| info.oid);
-    found.map(|ty| i64::from(ty.oid)).or_else(listed)
+    Ok(found.map(|ty| i64::from(ty.oid)).or_else(listed))
 }
 
 fn function_oid(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, SqlError> {
@@ -134,12 +146,17 @@ fn function_oid(seen: &VisibleCatalog<'_>, of: Reg, name: &str) -> Result<i64, S
     let built_in = match arguments {
         None => function_oids::function_oid(&bare),
         Some(arguments) => {
-            let types: Vec<_> = arguments.split(',').filter(|ty| !ty.trim().is_empty()).map(|ty| type_oid(seen, ty)).collect();
+            let types = arguments.split(',').filter(|ty| !ty.trim().is_empty()).map(|ty| type_oid(seen, ty));
+            let types: Vec<Option<i64>> = types.collect::<Result<_, SqlError>>()?;
             let is_meant = |oid: &i64| procs::argument_types(*oid).is_some_and(|own| own.into_iter().map(Some).eq(types.iter().copied()));
             function_oids::functions_named(&bare).iter().copied().find(is_meant)
         }
     };
-    let of_user = || Resolver { catalog: seen.catalog, search_path: seen.path }.find_routine(&routine_named(name)?)?.ok_or_else(missing);
+    let of_user = || {
+        let routine = routine_named(name)?;
+        let path = seen.path_for(&routine.name)?;
+        Resolver { catalog: seen.catalog, search_path: &path }.find_routine(&routine)?.ok_or_else(missing)
+    };
     let built_in = built_in.filter(|oid| !function_oids::is_of_vectors(*oid) || seen.catalog.extension(VECTOR).is_some());
     built_in.map_or_else(|| of_user().map(|function| function.id.0.into()), Ok)
 }

@@ -8,12 +8,14 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field};
 use bytes::Bytes;
 use datafusion::prelude::SessionContext;
+use quire_binder::names::check_usage;
 use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{LogicalMessage, Notification};
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};
+use crate::pg_catalog::server::role;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::session_calls::{change_setting, setting, transaction_number};
 
@@ -108,11 +110,13 @@ fn set_config(cell: &ScopeCell, args: &[ArrayRef], _: usize) -> Result<ArrayRef,
     Ok(Arc::new(StringArray::from(out)))
 }
 
-/// Schemas of the search path that exist.
+/// Returns the schemas of the search path that exist and that the current role may use.
 fn existing_path(cell: &ScopeCell) -> Vec<String> {
     let catalog = cell.get().catalog;
     let mut path = cell.settings().lock().search_path().to_vec();
-    path.retain(|s| s == "pg_catalog" || s == "information_schema" || catalog.schema_by_name(s).is_some());
+    let role = role(cell);
+    let is_usable = |name: &str| catalog.schema_by_name(name).is_some_and(|schema| check_usage(&catalog, role, schema.id).is_ok());
+    path.retain(|s| s == "pg_catalog" || s == "information_schema" || is_usable(s));
     path
 }
 
