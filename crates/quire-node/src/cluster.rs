@@ -69,6 +69,8 @@ pub struct SessionSnapshot {
     pub proxy: Option<String>,
     pub pinned_by: Option<String>,
     pub is_replication: bool,
+    /// The roles that the session's temporary objects depend on.
+    pub temporary_roles: Vec<RoleId>,
     pub began: i64,
     pub transaction_began: Option<i64>,
     pub statement_began: Option<i64>,
@@ -101,6 +103,7 @@ impl SessionSnapshot {
             proxy: session.proxy.clone(),
             pinned_by: session.pinned_by().map(str::to_string),
             is_replication: session.is_replication,
+            temporary_roles: session.temporary_roles.lock().clone(),
             began: session.began,
             transaction_began: doing.transaction_began,
             statement_began: doing.statement_began,

@@ -147,6 +147,8 @@ pub struct OpenSession {
     /// Whether the session is that of a replication connection.
     pub is_replication: bool,
     pub costs: Mutex<Costs>,
+    /// The roles that the session's committed temporary objects name as owners, in grants or in policies. DROP ROLE refuses them.
+    pub temporary_roles: Mutex<Vec<RoleId>>,
     /// Signals each cancel of the session, also while no statement runs.
     pub cancels: Notify,
     secret: Vec<u8>,
@@ -298,6 +300,7 @@ impl OpenSession {
             is_background: options.is_background,
             is_replication: asks_for_replication(&options.parameters),
             costs: Mutex::default(),
+            temporary_roles: Mutex::default(),
             cancels: Notify::new(),
             secret: options.cancel_secret.clone(),
             pin: Mutex::default(),

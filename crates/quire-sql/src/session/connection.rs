@@ -177,6 +177,14 @@ impl Session {
         }
     }
 
+    /// Replaces the session's committed temporary objects, and shows other sessions which roles they depend on.
+    pub(crate) fn keep_temporary(&mut self, temp: TempObjects) {
+        if temp.schema.is_some() || self.temp.schema.is_some() {
+            *self.listed.temporary_roles.lock() = temp.roles();
+        }
+        self.temp = temp;
+    }
+
     /// Returns the ParameterStatus messages to send after authentication.
     pub fn parameters(&self) -> Vec<(String, String)> {
         self.statement.settings.lock().reported()

@@ -263,7 +263,7 @@ impl Session {
         let mut catalog = Catalog::initial();
         let definitions = decode_definitions(&BASE64_STANDARD.decode(definitions).map_err(unreadable)?).map_err(unreadable)?;
         definitions.iter().for_each(|change| catalog.apply(change));
-        self.temp = TempObjects::of(&catalog);
+        self.keep_temporary(TempObjects::of(&catalog));
         self.temp.on_commit = emptied.into_iter().map(|table| (TableId(table), OnCommit::DeleteRows)).collect();
         for (table, version, batches) in rows {
             let def = self.temp.tables.get(&TableId(table)).ok_or_else(|| unreadable("rows of no table"))?;

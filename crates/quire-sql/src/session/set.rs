@@ -335,7 +335,7 @@ impl Session {
         if matches!(what, DiscardObject::ALL | DiscardObject::TEMP) {
             match &mut self.block {
                 Block::Open(transaction) => transaction.discard_temp(),
-                Block::None | Block::Failed => self.temp = TempObjects::default(),
+                Block::None | Block::Failed => self.keep_temporary(TempObjects::default()),
             }
         }
         // DISCARD ALL keeps the plans: the cache is shared by the node, and pools send DISCARD ALL whenever they reuse a connection.

@@ -104,6 +104,16 @@ impl TempObjects {
         schema.chain(tables).chain(views).chain(sequences).chain(functions).chain(triggers).chain(comments).chain(access).collect()
     }
 
+    /// Returns the roles that own temporary objects, or that their grants and policies name.
+    pub(crate) fn roles(&self) -> Vec<RoleId> {
+        let mut roles: Vec<RoleId> = self.owners.values().copied().collect();
+        roles.extend(self.grants.values().flat_map(|grants| grants.iter()).flat_map(|grant| [grant.to, grant.by]));
+        roles.extend(self.tables.values().flat_map(|table| table.row_security.roles()));
+        roles.sort_unstable();
+        roles.dedup();
+        roles
+    }
+
     /// Applies ON COMMIT DELETE ROWS and ON COMMIT DROP after the transaction has committed.
     pub(crate) fn committed(mut self) -> TempObjects {
         if self.schema.is_none() {

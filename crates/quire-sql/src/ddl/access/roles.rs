@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use quire_error::sqlstate;
+use quire_node::cluster::ClusterRequest;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::access::{
     AccessStatement, MembershipOptions, MembershipStatement, RoleName, RoleOption, RoleSetting, Secret,
@@ -49,7 +50,7 @@ pub(crate) async fn change_access(
             "ALTER ROLE"
         }
         AccessStatement::DropRoles { roles, if_exists } => {
-            drop_roles(cx, roles, *if_exists, transaction)?;
+            Box::pin(drop_roles(cx, roles, *if_exists, transaction)).await?;
             "DROP ROLE"
         }
         AccessStatement::Membership(statement) => {
@@ -251,8 +252,10 @@ fn set_for_role(cx: &mut StatementContext, name: &RoleName, setting: &RoleSettin
     record_access_change(transaction, "ALTER ROLE", AccessChange::Role { was: Some(role), now: Some(Arc::new(new)) })
 }
 
-fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
+async fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, transaction: &mut Transaction) -> Result<(), SqlError> {
     let (_, is_superuser) = may_make_roles(cx, transaction).map_err(|_| denied("permission denied to drop role"))?;
+    let mut others = cx.cell.ask_all(ClusterRequest::Sessions(None)).await.sessions;
+    others.retain(|session| session.pid != cx.cell.backend_pid());
     for name in names {
         let id = match (role_named(cx, name, transaction.catalog()), name) {
             (Ok(id), _) => id,
@@ -271,7 +274,9 @@ fn drop_roles(cx: &mut StatementContext, names: &[RoleName], if_exists: bool, tr
         if role.superuser && !is_superuser {
             return Err(denied("must be superuser to drop superusers"));
         }
-        let lines = dependents(&catalog, id);
+        let mut lines = dependents(&catalog, id);
+        let holders = others.iter().filter(|session| session.temporary_roles.contains(&id));
+        lines.extend(holders.map(|session| format!("temporary objects of the session with process ID {}", session.pid)));
         if id == FIRST_ROLE.0 || !lines.is_empty() {
             let message = format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
             return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(lines.join("\n")));

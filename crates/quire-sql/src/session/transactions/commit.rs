@@ -32,7 +32,7 @@ impl Session {
         let committed = match transaction.has_changes() {
             true => Box::pin(self.commit_changes(transaction)).await,
             false => {
-                self.temp = transaction.temp();
+                self.keep_temporary(transaction.temp());
                 Ok(())
             }
         };
@@ -80,7 +80,7 @@ impl Session {
             drop(turn);
             self.statement.engine.open_sessions.statements.note_commit(clock::since(began));
             if let Outcome::Committed(lsn) = outcome {
-                self.temp = temp;
+                self.keep_temporary(temp);
                 if !told.is_empty() {
                     Box::pin(self.await_own_notifications(&told, lsn)).await;
                 }
