@@ -102,6 +102,9 @@ impl Level {
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
             _ if has_bpchar(change) => Level::ELEVENTH,
+            CatalogChange::Access(
+                AccessChange::Owner { of: RightsTarget::BuiltinFunction(..), .. } | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..), .. },
+            ) => Level::ELEVENTH,
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::Publication(_) => Level::TENTH,
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table)

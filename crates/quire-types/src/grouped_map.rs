@@ -236,12 +236,16 @@ impl GroupedKey<Arc<SequenceDef>> for TableId {
     }
 }
 
-/// Groups privilege targets: a column is in its relation's group, and any other object is its own group.
+/// Groups privilege targets: a column is in its relation's group, a built-in function in its database's, and any other object in its own.
 impl<V> GroupedKey<V> for RightsTarget {
     type Group = RightsTarget;
 
     fn group(&self, _: &V) -> RightsTarget {
-        if let RightsTarget::Column(id, _) = self { RightsTarget::Relation(*id) } else { *self }
+        match *self {
+            RightsTarget::Column(id, _) => RightsTarget::Relation(id),
+            RightsTarget::BuiltinFunction(database, _) => RightsTarget::Database(database),
+            other => other,
+        }
     }
 }
 

@@ -103,6 +103,9 @@ pub use policies::{PolicyCommand, PolicyDef, PolicyExpr, RowSecurity};
 mod rights;
 pub use rights::{Grant, ObjectKind, RequiredPrivilege, Rights, RightsTarget};
 
+mod builtin_rights;
+pub use builtin_rights::{EMIT_BYTES, EMIT_MESSAGE, EMIT_TEXT};
+
 mod sequence;
 pub use sequence::{SequenceDef, SequencePosition, sequences_of};
 

@@ -23,6 +23,8 @@ pub enum RightsTarget {
     Type(TypeId),
     /// A function, procedure or aggregate.
     Function(FunctionId),
+    /// A built-in function in one database; see [`Catalog::function_target`]. The log knows it from feature level 11 on.
+    BuiltinFunction(DatabaseId, FunctionId),
 }
 
 /// The kind of object that privileges are granted on.
@@ -34,7 +36,7 @@ pub enum ObjectKind {
     Schema,
     Database,
     Column,
-    /// A function, procedure or aggregate. Every role may call the built-in ones.
+    /// A function, procedure or aggregate.
     Function,
     /// A type. Every role may use the built-in types.
     Type,
@@ -229,14 +231,14 @@ impl Catalog {
             RightsTarget::Relation(_) => ObjectKind::Table,
             RightsTarget::Column(..) => ObjectKind::Column,
             RightsTarget::Type(_) => ObjectKind::Type,
-            RightsTarget::Function(_) => ObjectKind::Function,
+            RightsTarget::Function(_) | RightsTarget::BuiltinFunction(..) => ObjectKind::Function,
         }
     }
 
     /// Whether the object of a privilege target exists.
     pub fn has_target(&self, target: RightsTarget) -> bool {
         match target {
-            RightsTarget::Database(id) => self.databases.contains_key(&id),
+            RightsTarget::Database(id) | RightsTarget::BuiltinFunction(id, _) => self.databases.contains_key(&id),
             RightsTarget::Schema(id) => self.schemas.contains_key(&id),
             RightsTarget::Relation(id) => self.id_taken(id),
             RightsTarget::Type(id) => self.types.get(id).is_some(),
@@ -388,6 +390,7 @@ impl Catalog {
             RightsTarget::Database(id) => ("database", self.database_name(id)),
             RightsTarget::Schema(id) => ("schema", self.schemas.get(&id).map_or_else(|| id.to_string(), |schema| schema.name.clone())),
             RightsTarget::Type(id) => ("type", self.types.get(id).map_or_else(|| id.to_string(), |ty| ty.name.clone())),
+            RightsTarget::BuiltinFunction(..) => ("function", crate::EMIT_MESSAGE.to_string()),
             RightsTarget::Function(id) => match self.functions.get(id) {
                 Some(function) => (function.kind_name(), function.name.clone()),
                 None => ("function", id.to_string()),

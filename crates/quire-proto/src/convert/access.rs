@@ -7,7 +7,7 @@ use quire_types as t;
 use super::{Malformed, Result, required};
 use crate::v1 as p;
 use crate::v1::access_change::{Change, Defaults, Kind, Member, Membership, OfTarget, Owner, Role};
-use crate::v1::rights_target::{Column, Target};
+use crate::v1::rights_target::{BuiltinFunction, Column, Target};
 
 impl From<&t::RoleDef> for p::RoleDef {
     fn from(role: &t::RoleDef) -> Self {
@@ -59,6 +59,7 @@ impl From<t::RightsTarget> for p::RightsTarget {
             t::RightsTarget::Relation(id) => Target::Relation(id.0),
             t::RightsTarget::Type(id) => Target::Type(id.0),
             t::RightsTarget::Function(id) => Target::Function(id.0),
+            t::RightsTarget::BuiltinFunction(database, id) => Target::BuiltinFunction(BuiltinFunction { database: database.0, function: id.0 }),
             t::RightsTarget::Column(id, column) => Target::Column(Column { relation: id.0, column: column.0 }),
         };
         p::RightsTarget { target: Some(target) }
@@ -76,6 +77,7 @@ impl TryFrom<p::RightsTarget> for t::RightsTarget {
             Target::Relation(id) => t::RightsTarget::Relation(t::TableId(id)),
             Target::Type(id) => t::RightsTarget::Type(t::TypeId(id)),
             Target::Function(id) => t::RightsTarget::Function(t::FunctionId(id)),
+            Target::BuiltinFunction(of) => t::RightsTarget::BuiltinFunction(t::DatabaseId(of.database), t::FunctionId(of.function)),
             Target::Column(column) => t::RightsTarget::Column(t::TableId(column.relation), t::ColumnId(column.column)),
         })
     }

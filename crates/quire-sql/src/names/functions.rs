@@ -4,12 +4,12 @@ use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field};
 use quire_binder::Type;
-use quire_binder::builtins::{Signature, VECTOR, functions_named, type_info};
+use quire_binder::builtins::{self, Signature, VECTOR, functions_named, type_info};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::statements::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
-use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId};
+use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId, EMIT_BYTES, EMIT_MESSAGE, EMIT_TEXT, FunctionId};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;
@@ -216,6 +216,21 @@ pub(crate) fn signature_of(resolver: &Resolver<'_>, routine: &RoutineName) -> Re
     let given = routine.arguments.iter().flatten().filter(|argument| argument.mode.is_given());
     let types = given.map(|argument| Ok(shown_type(resolver.catalog, resolver.search_path, function_type(&argument.ty, resolver)?)));
     Ok(format!("{name}({})", types.collect::<Result<Vec<_>, SqlError>>()?.join(", ")))
+}
+
+/// Finds the built-in function with privileges that GRANT or REVOKE names. Its signatures in PostgreSQL 15 and 18 mean the same function.
+pub(crate) fn revocable_builtin(resolver: &Resolver<'_>, routine: &RoutineName) -> Result<Option<FunctionId>, SqlError> {
+    let (schema, name) = split(&routine.name)?;
+    let is_function = matches!(routine.kind, RoutineKind::Function | RoutineKind::Routine);
+    if name != EMIT_MESSAGE || !is_function || schema.is_some_and(|schema| schema != "pg_catalog") {
+        return Ok(None);
+    }
+    let Some(arguments) = &routine.arguments else {
+        return Err(SqlError::new(sqlstate::AMBIGUOUS_FUNCTION, format!("{} name \"{name}\" is not unique", routine.kind.name())));
+    };
+    let types = arguments.iter().map(|argument| function_type(&argument.ty, resolver).map(Type::of_function));
+    let found = builtins::function(&name, &types.collect::<Result<Vec<Type>, SqlError>>()?);
+    Ok(found.map(|signature| if signature.arguments.contains(&Type::BYTEA) { EMIT_BYTES } else { EMIT_TEXT }))
 }
 
 /// Builds the error for a routine that was not found: 42883, or 0A000 if it is a built-in one.

@@ -330,7 +330,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                     Name::Text(name) => object_names::oid_of(seen, Reg::Procedure, &name)?,
                 };
                 let id = u32::try_from(oid).ok().map(FunctionId);
-                Ok(id.filter(|id| seen.catalog.functions.get(*id).is_some()).map(RightsTarget::Function))
+                Ok(id.and_then(|id| seen.catalog.function_target(id)))
             })
         }),
         ("pg_has_role", DataType::Boolean, has_role),
@@ -467,7 +467,7 @@ fn on(
         let is_system = [PG_CATALOG, INFORMATION_SCHEMA].map(RightsTarget::Schema).iter().any(|schema| target.as_ref() == Some(schema));
         out.push(match is_system {
             true => Some(wanted.iter().any(|(right, grantable)| *right == Rights::USAGE && !grantable)),
-            // Nor are the built-in functions, and every role may call them.
+            // Nor are most built-in functions, and every role may call them.
             false if kind == ObjectKind::Function && target.is_none() => Some(wanted.iter().any(|(_, grantable)| !grantable)),
             false => target.and_then(|target| holds(seen.catalog, role, target, &wanted)),
         });

@@ -126,6 +126,7 @@ impl SystemRelations for SystemSchema {
         let mut batches = vec![];
         let known = match (name, fixed_rows::batch(relation)?) {
             ("pg_description", Some(rows)) => Some(comments::fixed_descriptions(&self.cell.get().catalog, rows)?),
+            ("pg_proc", Some(rows)) => Some(routines::with_builtin_grants(&self.cell.get().catalog, relation, rows)?),
             (_, rows) => rows,
         };
         batches.extend(known);

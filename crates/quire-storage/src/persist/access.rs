@@ -14,6 +14,8 @@ const OWNER: u64 = 0;
 const GRANTS: u64 = 1;
 /// The part of a storage key that marks the record of a column's grants. The column id follows.
 const COLUMN_GRANTS: u64 = 2;
+/// The part of a storage key that marks the records of a database's built-in functions. The function's id follows.
+const BUILTIN_FUNCTION: u64 = 3;
 
 /// Appends the store writes for a catalog change's effect on roles, owners and grants. `view` is the view after the whole entry.
 pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
@@ -86,6 +88,7 @@ fn target_key(target: RightsTarget, what: u64) -> SmallBytes {
         RightsTarget::Relation(id) => key(b'o', &[id.0.into(), what]),
         RightsTarget::Type(id) => key(b'z', &[id.0.into(), what]),
         RightsTarget::Function(id) => key(b'C', &[id.0.into(), what]),
+        RightsTarget::BuiltinFunction(database, id) => key(b'v', &[database.0.into(), BUILTIN_FUNCTION, id.0.into(), what]),
         RightsTarget::Column(id, column) => key(b'o', &[id.0.into(), COLUMN_GRANTS, column.0.into()]),
     }
 }

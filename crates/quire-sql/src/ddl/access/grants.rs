@@ -18,7 +18,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::access::role_access::{grantee, record_access_change, role_named};
 use crate::ddl::databases;
-use crate::names::functions::missing_routine;
+use crate::names::functions::{missing_routine, revocable_builtin};
 use crate::names::resolver::{Relation, Resolver};
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
@@ -257,7 +257,8 @@ fn granted_on(cx: &StatementContext, on: &GrantObjects, transaction: &Transactio
         GrantObjects::Routines(names) => {
             let routine = |name: &RoutineName| {
                 let found = resolver.find_routine(name)?.map(|function| RightsTarget::Function(function.id));
-                found.ok_or_else(|| missing_routine(&resolver, name))
+                let builtin = revocable_builtin(&resolver, name)?.map(|id| RightsTarget::BuiltinFunction(catalog.database, id));
+                builtin.or(found).ok_or_else(|| missing_routine(&resolver, name))
             };
             names.iter().map(routine).collect()
         }
@@ -349,7 +350,8 @@ pub(crate) fn revoke_all_of_role(role: RoleId, transaction: &mut Transaction) ->
         |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
     // Objects in other databases are not affected.
     let catalog = transaction.catalog().clone();
-    for on in access.uses(role).granted().filter(|on| catalog.has_target(*on)) {
+    let is_elsewhere = |on: &RightsTarget| matches!(on, RightsTarget::BuiltinFunction(database, _) if *database != catalog.database);
+    for on in access.uses(role).granted().filter(|on| catalog.has_target(*on) && !is_elsewhere(on)) {
         let was = access.grants.get(&on).cloned();
         let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
         record_access_change(transaction, "DROP OWNED", AccessChange::Grants { on, was, now })?;

@@ -211,7 +211,7 @@ pub(super) async fn drop_relations_of(
             }
             RightsTarget::Type(id) => types.extend(catalog.types.get(id).map(|ty| name(ty.schema, &ty.name))),
             RightsTarget::Function(id) => functions.extend(catalog.functions.get(id).map(|function| function.id)),
-            RightsTarget::Database(_) | RightsTarget::Column(..) => {}
+            RightsTarget::Database(_) | RightsTarget::Column(..) | RightsTarget::BuiltinFunction(..) => {}
         }
     }
     // Dependent objects are dropped first. With CASCADE, a later object may be gone already.

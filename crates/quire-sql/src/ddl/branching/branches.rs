@@ -55,7 +55,7 @@ pub(crate) async fn branch_source(
     let catalog = then.catalog.of_database(id);
     let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
     let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
-    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id) || catalog.publications_in(id).next().is_some();
+    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id) || catalog.publications_in(id).next().is_some() || catalog.builtin_grants(id).next().is_some();
     if catalog.objects().count() + catalog.own_text_objects().count() <= 1
         && !(may_copy && (has_others || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
     {
@@ -165,6 +165,13 @@ pub(crate) async fn branch(
         changes.push(publications::dependents::change(None, Some(copy)));
     }
     changes.extend(ids.rights(&objects));
+    // A rewound database still has its own grants.
+    if database != objects.database {
+        for (function, grants) in objects.builtin_grants(objects.database) {
+            let on = RightsTarget::BuiltinFunction(database, function);
+            changes.push(CatalogChange::Access(AccessChange::Grants { on, was: None, now: Some(grants.clone()) }));
+        }
+    }
     for (old, grants) in objects.own_defaults().filter(|(of, _)| of.schema.is_some() || of.database.is_some()) {
         let of = DefaultsFor { schema: old.schema.map(schema), database: old.database.map(|_| database), ..*old };
         // A rewound database still has its own default privileges.
@@ -203,6 +210,12 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
     for (of, grants) in objects.own_defaults().filter(|(of, _)| is_role(of.owner)) {
         if of.schema.map(RightsTarget::Schema).or(of.database.map(RightsTarget::Database)).is_some_and(|place| !now.has_target(place)) {
             access.defaults.insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
+        }
+    }
+    if !now.databases.contains_key(&objects.database) {
+        for (function, grants) in then.builtin_grants(objects.database) {
+            let left = grants.iter().filter(|grant| is_role(grant.to) && is_role(grant.by)).copied();
+            access.grants.insert(RightsTarget::BuiltinFunction(objects.database, function), left.collect());
         }
     }
     objects.access = access;

@@ -32,7 +32,7 @@ pub(crate) fn oid_of(object: RightsTarget) -> u32 {
         RightsTarget::Schema(id) => id.0,
         RightsTarget::Relation(id) | RightsTarget::Column(id, _) => id.0,
         RightsTarget::Type(id) => id.0,
-        RightsTarget::Function(id) => id.0,
+        RightsTarget::Function(id) | RightsTarget::BuiltinFunction(_, id) => id.0,
     }
 }
 
@@ -294,7 +294,7 @@ impl Renumbering {
 
     fn target(&self, mut target: RightsTarget) -> RightsTarget {
         match &mut target {
-            RightsTarget::Database(_) => {}
+            RightsTarget::Database(_) | RightsTarget::BuiltinFunction(..) => {}
             RightsTarget::Schema(id) => self.id(&mut id.0),
             RightsTarget::Relation(id) | RightsTarget::Column(id, _) => self.id(&mut id.0),
             RightsTarget::Type(id) => self.id(&mut id.0),

@@ -11,7 +11,7 @@ use datafusion::prelude::SessionContext;
 use quire_binder::names::check_usage;
 use quire_error::sqlstate;
 use quire_settings::as_of;
-use quire_types::{LogicalMessage, Notification};
+use quire_types::{LogicalMessage, Notification, EMIT_BYTES, EMIT_TEXT, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};
@@ -46,6 +46,8 @@ fn notify(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, 
 
 /// Implements `pg_logical_emit_message`. The argument `flush` needs no action, since every commit is durable when it is acknowledged.
 fn emit_message(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
+    let function = if argument(args, 2)?.data_type().is_string() { EMIT_TEXT } else { EMIT_BYTES };
+    cell.check_right(RightsTarget::BuiltinFunction(cell.database(), function), Rights::EXECUTE)?;
     let (is_transactional, prefixes) = (flags(args, 0)?, text_of(argument(args, 1)?)?);
     let contents = cast(argument(args, 2)?, &DataType::Binary).map_err(wrong_argument)?;
     let (position, mut positions) = (cell.with(|scope| scope.view.stream.position).to_string(), vec![None; rows]);

@@ -1,6 +1,8 @@
 //! User-defined functions in the system catalogs: `pg_proc`, `pg_aggregate`, and `pg_get_functiondef` with its related functions.
 
-use datafusion::common::ScalarValue;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::Int64Type;
+use datafusion::common::{DataFusionError, ScalarValue};
 use quire_binder::Type;
 use quire_binder::deparse::Printer;
 use quire_binder::stored::Site;
@@ -13,11 +15,12 @@ use crate::lower::definitions::bound_body;
 use crate::lower::environment::SessionEnvironment;
 use crate::lower::shown_expressions::{self, Node};
 use crate::names::functions::{shown_type, value_type};
-use crate::pg_catalog::rows::{Row, count, int, oid, oids, text, texts, truth};
+use crate::pg_catalog::rows::{self, Row, count, int, oid, oids, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, function_oids};
 use crate::postgres::builtin_types;
 use crate::postgres::oids::schema_name;
+use crate::postgres::relations::Relation;
 
 /// The oid of the language `internal` in `pg_language`.
 const INTERNAL: i64 = 12;
@@ -55,6 +58,25 @@ fn letter(mode: ArgumentMode) -> &'static str {
 /// Returns the `pg_proc` rows of user-defined functions.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     catalog.functions.0.values().map(|function| row(catalog, function)).collect()
+}
+
+/// Adds the database's grants on built-in functions to the fixed rows of `pg_proc`.
+pub(crate) fn with_builtin_grants(catalog: &Catalog, relation: &Relation, fixed: RecordBatch) -> Result<RecordBatch, DataFusionError> {
+    if catalog.builtin_grants(catalog.database).next().is_none() {
+        return Ok(fixed);
+    }
+    let schema = fixed.schema();
+    let row = |id: &i64| {
+        let mut row = Row::from([("oid", oid(*id))]);
+        let target = u32::try_from(*id).ok().and_then(|id| catalog.function_target(FunctionId(id)));
+        target.and_then(|target| access::rights_on(catalog, target)).into_iter().for_each(|rights| row.insert("proacl", rights));
+        row
+    };
+    let granted: Vec<Row> = fixed.column(schema.index_of("oid")?).as_primitive::<Int64Type>().values().iter().map(row).collect();
+    let place = schema.index_of("proacl")?;
+    let mut columns = fixed.columns().to_vec();
+    columns[place] = rows::batch(relation, &schema, &granted)?.column(place).clone();
+    Ok(RecordBatch::try_new(schema, columns)?)
 }
 
 fn row(catalog: &Catalog, function: &FunctionDef) -> Row {
