@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quire_error::sqlstate;
 use quire_syntax::identifiers::idents;
-use quire_types::{Catalog, FIRST_ROLE, Grant, PUBLIC, Rights, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef, RequiredPrivilege};
+use quire_types::{
+    Catalog, FIRST_ROLE, Grant, PUBLIC, RequiredPrivilege, Rights, RightsTarget, RoleId, SchemaId, SequenceDef, TableDef, ViewDef,
+};
 use sqlparser::ast::ObjectName;
 
 use crate::tree::Position;

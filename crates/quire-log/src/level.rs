@@ -103,7 +103,8 @@ impl Level {
         match change {
             _ if has_bpchar(change) => Level::ELEVENTH,
             CatalogChange::Access(
-                AccessChange::Owner { of: RightsTarget::BuiltinFunction(..), .. } | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..), .. },
+                AccessChange::Owner { of: RightsTarget::BuiltinFunction(..), .. }
+                | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..), .. },
             ) => Level::ELEVENTH,
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::Publication(_) => Level::TENTH,
@@ -168,7 +169,9 @@ impl Level {
                 let values = change.now.as_ref().and_then(|ty| ty.domain()).map(|domain| Level::needed_by_type(domain.ty));
                 Level::THIRD.max(values.unwrap_or_default())
             }
-            CatalogChange::Extension { was, now, .. } if was.iter().chain(now).any(|extension| extension.owner.is_some()) => Level::ELEVENTH,
+            CatalogChange::Extension { was, now, .. } if was.iter().chain(now).any(|extension| extension.owner.is_some()) => {
+                Level::ELEVENTH
+            }
             CatalogChange::Extension { .. } => Level::THIRD,
             CatalogChange::Database(change) => {
                 let now = change.now.as_deref();

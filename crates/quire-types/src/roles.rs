@@ -176,7 +176,11 @@ impl AccessChange {
         match self {
             AccessChange::Owner { of: target, .. } | AccessChange::Grants { on: target, .. } => match target {
                 RightsTarget::Relation(id) | RightsTarget::Column(id, _) => Some(*id),
-                RightsTarget::Database(_) | RightsTarget::Schema(_) | RightsTarget::Type(_) | RightsTarget::Function(_) | RightsTarget::BuiltinFunction(..) => None,
+                RightsTarget::Database(_)
+                | RightsTarget::Schema(_)
+                | RightsTarget::Type(_)
+                | RightsTarget::Function(_)
+                | RightsTarget::BuiltinFunction(..) => None,
             },
             AccessChange::Role { .. } | AccessChange::Member { .. } | AccessChange::Defaults { .. } => None,
         }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, SchemaId, SqlType, TypeId, domain_named, RoleId};
+use quire_types::{Catalog, RoleId, SchemaId, SqlType, TypeId, domain_named};
 use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
 use super::IntervalField;

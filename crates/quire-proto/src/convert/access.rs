@@ -59,7 +59,9 @@ impl From<t::RightsTarget> for p::RightsTarget {
             t::RightsTarget::Relation(id) => Target::Relation(id.0),
             t::RightsTarget::Type(id) => Target::Type(id.0),
             t::RightsTarget::Function(id) => Target::Function(id.0),
-            t::RightsTarget::BuiltinFunction(database, id) => Target::BuiltinFunction(BuiltinFunction { database: database.0, function: id.0 }),
+            t::RightsTarget::BuiltinFunction(database, id) => {
+                Target::BuiltinFunction(BuiltinFunction { database: database.0, function: id.0 })
+            }
             t::RightsTarget::Column(id, column) => Target::Column(Column { relation: id.0, column: column.0 }),
         };
         p::RightsTarget { target: Some(target) }

@@ -331,7 +331,12 @@ fn log_entries_round_trip() {
             },
             CatalogChange::DropSchema(SchemaId(2)),
             CatalogChange::Database(DatabaseChange { was: None, now: Some(Arc::new(database())) }),
-            CatalogChange::Extension { database: DatabaseId(20_009), name: "pgcrypto".into(), was: Some(quire_types::ExtensionDef { schema: SchemaId(2), owner: None }), now: None },
+            CatalogChange::Extension {
+                database: DatabaseId(20_009),
+                name: "pgcrypto".into(),
+                was: Some(quire_types::ExtensionDef { schema: SchemaId(2), owner: None }),
+                now: None,
+            },
             CatalogChange::CreateTable(table()),
             CatalogChange::ReplaceTable(table()),
             CatalogChange::DropTable { id: TableId(3), version: 8 },

@@ -3,7 +3,7 @@
 use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
-use quire_types::{Catalog, CatalogChange, Rights, RightsTarget, SchemaId, TriggerChange, TypeId, ExtensionDef, RoleId};
+use quire_types::{Catalog, CatalogChange, ExtensionDef, Rights, RightsTarget, RoleId, SchemaId, TriggerChange, TypeId};
 use sqlparser::ast::{DropExtension, Ident, ReferentialAction};
 
 use crate::SqlError;
@@ -209,7 +209,12 @@ fn drop_moddatetime_triggers(cx: &StatementContext, cascade: bool, transaction: 
 }
 
 /// Runs COMMENT ON EXTENSION. Only the extension's built-in comment is accepted, which dumps repeat.
-pub(crate) fn comment_on_extension(cx: &StatementContext, name: &Ident, text: Option<&str>, catalog: &Catalog) -> Result<Response, SqlError> {
+pub(crate) fn comment_on_extension(
+    cx: &StatementContext,
+    name: &Ident,
+    text: Option<&str>,
+    catalog: &Catalog,
+) -> Result<Response, SqlError> {
     let extension = installed(&fold(name), catalog)?;
     check_owner(cx, extension.name, catalog)?;
     if text != Some(extension.comment) {

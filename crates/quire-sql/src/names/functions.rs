@@ -9,7 +9,10 @@ use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::statements::routines::{NamedType, RoutineKind, RoutineName, TypeSyntax};
-use quire_types::{Catalog, FunctionBody, FunctionDef, FunctionKind, FunctionType, SchemaDef, SqlType, TypeId, EMIT_BYTES, EMIT_MESSAGE, EMIT_TEXT, FunctionId};
+use quire_types::{
+    Catalog, EMIT_BYTES, EMIT_MESSAGE, EMIT_TEXT, FunctionBody, FunctionDef, FunctionId, FunctionKind, FunctionType, SchemaDef, SqlType,
+    TypeId,
+};
 use sqlparser::ast::ObjectName;
 
 use crate::SqlError;

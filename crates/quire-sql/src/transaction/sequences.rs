@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quire_client::{IfLocked, StorageClient, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::task;
-use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, SequenceDef, SequencePosition, TableId, Rights, RightsTarget};
+use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, Rights, RightsTarget, SequenceDef, SequencePosition, TableId};
 use tokio::sync::oneshot;
 
 use crate::SqlError;

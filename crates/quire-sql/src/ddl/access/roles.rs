@@ -97,7 +97,8 @@ fn create_role(cx: &mut StatementContext, name: &Ident, options: &[RoleOption], 
     let name = free_name(name, transaction.catalog())?;
     let mut role = RoleDef::new(RoleId(oids::new_oid()), name);
     apply_options(cx, &mut role, options)?;
-    let reserved = [(role.superuser, "superusers"), (role.replicates, "replication users"), (role.bypasses_row_security, "bypassrls users")];
+    let reserved =
+        [(role.superuser, "superusers"), (role.replicates, "replication users"), (role.bypasses_row_security, "bypassrls users")];
     if let Some((_, kind)) = reserved.into_iter().find(|(has_attribute, _)| *has_attribute && !is_superuser) {
         return Err(denied(format!("must be superuser to create {kind}")));
     }

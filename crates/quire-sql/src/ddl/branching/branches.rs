@@ -10,7 +10,11 @@ use quire_binder::stored::Site;
 use quire_client::View;
 use quire_error::sqlstate;
 use quire_settings::as_of;
-use quire_types::{AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, FIRST_ROLE, FunctionDef, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead, ExtensionDef};
+use quire_types::{
+    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, ExtensionDef, FIRST_ROLE,
+    FunctionDef, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef,
+    SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
+};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -55,7 +59,9 @@ pub(crate) async fn branch_source(
     let catalog = then.catalog.of_database(id);
     let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
     let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
-    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id) || catalog.publications_in(id).next().is_some() || catalog.builtin_grants(id).next().is_some();
+    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id)
+        || catalog.publications_in(id).next().is_some()
+        || catalog.builtin_grants(id).next().is_some();
     if catalog.objects().count() + catalog.own_text_objects().count() <= 1
         && !(may_copy && (has_others || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
     {

@@ -11,7 +11,7 @@ use datafusion::prelude::SessionContext;
 use quire_binder::names::check_usage;
 use quire_error::sqlstate;
 use quire_settings::as_of;
-use quire_types::{LogicalMessage, Notification, EMIT_BYTES, EMIT_TEXT, Rights, RightsTarget};
+use quire_types::{EMIT_BYTES, EMIT_TEXT, LogicalMessage, Notification, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};

@@ -6,7 +6,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::fold;
 use quire_syntax::parse;
 use quire_syntax::statements::extensions::{ExtensionAction, ExtensionStatement};
-use quire_types::{FIRST_ROLE, ExtensionDef};
+use quire_types::{ExtensionDef, FIRST_ROLE};
 use sqlparser::ast::{DropExtension, ReferentialAction};
 
 use crate::SqlError;
