@@ -176,6 +176,9 @@ chaos: setup build ## kill, stop, cut off and replace nodes, and damage their di
 failover: setup build ## kill and stop the storage leader under load, and time the pauses; TIMES=30
 	@QUIRE_FAILOVERS=$(or $(TIMES),30) cargo test $(BUILD) --test e2e a_failover_fails_nobody -- --nocapture
 
+pauses: setup build ## stop compute nodes under load and let them go on: nothing commits twice; TIMES=100
+	@QUIRE_PAUSES=$(or $(TIMES),100) QUIRE_SEED=$(SEED) cargo test $(BUILD) --test e2e fencing::load -- --nocapture
+
 sim: checkout rocksdb ## run the storage group in a deterministic simulation; SEEDS= repeats one
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
 		cargo test $(BUILD) --test simulation no_seed_finds_anything -- --nocapture

@@ -35,6 +35,7 @@ mod extension_owners;
 mod failover;
 mod fairness;
 mod faults;
+mod fencing;
 mod first_lookups;
 mod fresh_views;
 mod functions;

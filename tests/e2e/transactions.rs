@@ -33,7 +33,7 @@ async fn a_client_can_ask_what_became_of_its_transaction() -> Result<()> {
     one.batch_execute("ROLLBACK TO s").await?;
     ensure!(text(&one, "SELECT quire_txn_id()").await? == committed, "also when it has gone back");
     ensure!(text(&one, &status(&committed)).await? == "in progress");
-    ensure!(text(&two, &status(&committed)).await? == "unknown");
+    ensure!(text(&two, &status(&committed)).await? == "in progress");
 
     // Only the log refuses a transaction whose reads are outdated.
     two.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;

@@ -1,10 +1,11 @@
 //! `StorageClient`: a compute node's handle to the storage service, and its timeouts.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quire_link::Trust;
+use quire_types::Incarnation;
 
 use crate::commit::Commits;
 use crate::earlier_points::PastViewCache;
@@ -73,6 +74,9 @@ pub(crate) struct Inner {
     pub(crate) past: PastViewCache,
     /// The highest feature level of the log that a leader has reported; 0 before the first report.
     pub(crate) known_level: AtomicU32,
+    /// This node's id in the list of compute nodes, and its incarnation. Each is 0 while the node has none.
+    pub(crate) peer: AtomicU64,
+    pub(crate) incarnation: AtomicU64,
 }
 
 /// Returns this machine's host name, or an empty string if the system does not provide it.
@@ -112,9 +116,17 @@ impl StorageClient {
             reader_name: format!("{}:{}", host_name(), std::process::id()),
             past: PastViewCache::default(),
             known_level: AtomicU32::new(0),
+            peer: AtomicU64::new(0),
+            incarnation: AtomicU64::new(0),
             nodes,
         };
         StorageClient { inner: Arc::new(inner) }
+    }
+
+    /// Returns the incarnation that a transaction which begins now names in its commit. A node that does not
+    /// [report](crate::Peers::keep_reporting) has none, and neither has any node below feature level 11.
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        Incarnation::from_wire(self.inner.incarnation.load(Ordering::Relaxed))
     }
 
     /// Returns the storage addresses that the client was configured with.

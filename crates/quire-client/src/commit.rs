@@ -412,8 +412,18 @@ impl StorageClient {
 
     /// Looks up a transaction's outcome in the log. Returns `None` if the log has not seen the transaction or no longer remembers it.
     pub async fn transaction_outcome(&self, txn_id: TxnId) -> Result<Option<Outcome>, ClientError> {
+        self.look_up(txn_id, false).await
+    }
+
+    /// Looks up a transaction's outcome, and has the log abandon a transaction that has none: after `None` it never commits. Below feature
+    /// level 11 it still may.
+    pub async fn final_outcome(&self, txn_id: TxnId) -> Result<Option<Outcome>, ClientError> {
+        self.look_up(txn_id, true).await
+    }
+
+    async fn look_up(&self, txn_id: TxnId, abandons: bool) -> Result<Option<Outcome>, ClientError> {
         let txn_id = Bytes::copy_from_slice(&txn_id.0.to_be_bytes());
-        let request = v1::TransactionOutcomeRequest { log_id: self.known_log_id().await?, txn_id };
+        let request = v1::TransactionOutcomeRequest { log_id: self.known_log_id().await?, txn_id, abandons };
         let attempt = |node: Arc<Node>| {
             let request = request.clone();
             async move {

@@ -51,7 +51,7 @@ pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
 mod advisory_stream;
 
 mod session_locks;
-pub use session_locks::SessionLocks;
+pub use session_locks::{LockHolder, SessionLocks};
 
 mod delegated_keys;
 mod lock_attachment;

@@ -58,7 +58,7 @@ pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
     if not_before.is_some_and(|time| clock::now() < time) {
         return Ok(false);
     }
-    let retry = match inner.leader.call(deadline, open).await {
+    let retry = match inner.leader.call(deadline, |node| open(inner, node)).await {
         Ok(None) => LEVEL_RETRY,
         Ok(Some(events)) => {
             *locks.current.lock() = Some(Connection::new(events.attachment.0, events.leadership.is_some()));
@@ -88,8 +88,9 @@ pub(crate) async fn is_attached(inner: &Inner) -> bool {
     }
 }
 
-async fn attach(node: &Node, reclaim: Option<v1::Reclaim>) -> Result<(Event, Streaming<v1::LockEvent>), Status> {
-    let mut stream = node.locks()?.attach(v1::AttachRequest { can_reclaim: true, reclaim }).await?.into_inner();
+async fn attach(inner: &Inner, node: &Node, reclaim: Option<v1::Reclaim>) -> Result<(Event, Streaming<v1::LockEvent>), Status> {
+    let request = v1::AttachRequest { can_reclaim: true, reclaim, node: inner.peer.load(Ordering::Relaxed) };
+    let mut stream = node.locks()?.attach(request).await?.into_inner();
     Ok((stream.message().await?.and_then(|first| first.event).ok_or_else(ended_at_once)?, stream))
 }
 
@@ -98,8 +99,8 @@ fn ended_at_once() -> Status {
 }
 
 /// Opens a new connection. Returns `None` if the log's level has no transaction locks.
-async fn open(node: Arc<Node>) -> Result<Option<Events>, Status> {
-    let (first, stream) = attach(&node, None).await?;
+async fn open(inner: &Inner, node: Arc<Node>) -> Result<Option<Events>, Status> {
+    let (first, stream) = attach(inner, &node, None).await?;
     let (id, leadership) = match first {
         Event::Connected(0) => return Ok(None),
         Event::Connected(id) => (id, None),
@@ -116,7 +117,7 @@ async fn resume(inner: &Inner, id: u64, node: Arc<Node>) -> Result<Option<Events
         let reclaim = with(inner, id, |connection| connection.reclaim(&inner.locks.numbers, leadership.into()));
         let Some(reclaim) = reclaim else { return Ok(None) };
         let attachment = (id, reclaim.epoch);
-        match attach(&node, Some(reclaim)).await? {
+        match attach(inner, &node, Some(reclaim)).await? {
             (Event::OtherLeadership(other), _) => {
                 leadership = other.into();
                 inner.leader.announce(&node, leadership);

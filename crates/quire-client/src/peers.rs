@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use quire_kit::{Shutdown, clock, random};
 use quire_link::{Duplex, Trust};
 use quire_proto::v1;
 use quire_proto::v1::peers_client::PeersClient;
+use quire_types::Incarnation;
 use tokio::sync::{Notify, watch};
 use tonic::transport::{Channel, Endpoint};
 
@@ -65,16 +67,21 @@ pub struct Peer {
     pub is_draining: bool,
     /// The node's load as of its last report.
     pub load: PeerLoad,
+    /// The incarnation under which the log lists the compute node.
+    pub incarnation: Option<Incarnation>,
 }
 
 impl From<v1::Peer> for Peer {
-    fn from(v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, reader: _ }: v1::Peer) -> Peer {
-        Peer { id, name, group, address, token, version, processors, started_us, is_draining, load: load.unwrap_or_default().into() }
+    fn from(peer: v1::Peer) -> Peer {
+        let v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, reader: _, incarnation } = peer;
+        let load = load.unwrap_or_default().into();
+        let incarnation = Incarnation::from_wire(incarnation);
+        Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, incarnation }
     }
 }
 
 impl From<Peer> for v1::Peer {
-    fn from(Peer { id, name, group, address, token, version, processors, started_us, is_draining, load }: Peer) -> v1::Peer {
+    fn from(Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, incarnation }: Peer) -> v1::Peer {
         v1::Peer {
             id,
             name,
@@ -87,6 +94,7 @@ impl From<Peer> for v1::Peer {
             is_draining,
             load: Some(load.into()),
             reader: String::new(),
+            incarnation: incarnation.unwrap_or_default().0,
         }
     }
 }
@@ -172,6 +180,7 @@ impl Peers {
     /// Creates the peer list. Other nodes learn of this node only once [`Peers::keep_reporting`] runs.
     pub fn new(client: StorageClient, trust: Option<Arc<Trust>>, own: Peer) -> Peers {
         let (known, has_reported) = (watch::Sender::new(Arc::from([])), Shutdown::new());
+        client.inner.peer.store(own.id, Ordering::Relaxed);
         let mut drawn = [0; 32];
         random::fill(&mut drawn);
         let secret = Mutex::new(Bytes::from([own.started_us.to_be_bytes().as_slice(), &drawn].concat()));
@@ -229,10 +238,12 @@ impl Peers {
             let load = load();
             self.own.lock().load = load;
             let secret = self.secret.lock().clone();
+            // A proxy commits nothing.
+            let wants_incarnation = !self.own.lock().group.is_empty();
             let node = Some(v1::Peer { reader: self.client.inner.reader_name.clone(), ..v1::Peer::from(self.own()) });
             let [statement_times, commit_times] =
                 take_times().map(|counts| counts.into_iter().map(|(us, count)| v1::DurationCount { us, count }).collect::<Vec<_>>());
-            let request = v1::ReportRequest { node, known: known.take(), secret, statement_times, commit_times, ..Default::default() };
+            let request = v1::ReportRequest { node, known: known.take(), secret, statement_times, commit_times, wants_incarnation, ..Default::default() };
             let reply = tokio::select! {
                 biased;
                 reply = self.report(request) => reply,
@@ -241,6 +252,7 @@ impl Peers {
             match reply {
                 Ok(reply) => {
                     (known, is_refused) = (Some(reply.digest), false);
+                    Incarnation::from_wire(reply.incarnation).into_iter().for_each(|incarnation| self.adopt(incarnation));
                     // A leader of an earlier version sends none.
                     if !reply.secret.is_empty() {
                         *self.secret.lock() = Bytes::copy_from_slice(&reply.secret);
@@ -264,6 +276,22 @@ impl Peers {
                 }
             }
         }
+    }
+
+    fn adopt(&self, incarnation: Incarnation) {
+        self.client.inner.incarnation.store(incarnation.0, Ordering::Relaxed);
+        if self.own.lock().incarnation.replace(incarnation).is_some_and(|before| before != incarnation) {
+            tracing::info!("the log had expelled this node: the transactions that were open cannot commit");
+            metrics::counter!("quire_client_expulsions_total").increment(1);
+        }
+    }
+
+    /// Has the log expel an incarnation of a compute node. Afterwards each of its transactions has committed, or never will.
+    pub async fn expel(&self, incarnation: Incarnation) -> Result<(), ClientError> {
+        let request = v1::ExpelRequest { incarnation: incarnation.0 };
+        let attempt = |node: Arc<Node>| async move { node.directory()?.expel(request).await.map(drop) };
+        let inner = &self.client.inner;
+        inner.leader.call(inner.deadlines.snapshot, attempt).await.map_err(|failed| ClientError::Unavailable { reason: failed.reason })
     }
 
     /// Removes this node from the node list, and hands its statistics totals to another node.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quire_proto::v1;
 use quire_types::{LockMode, LockName};
 
 use crate::advisory_stream::AdvisoryStream;
@@ -14,6 +15,10 @@ use crate::transaction_locks::{IfLocked, LockError, LockWaitOptions, Transaction
 /// The advisory locks of one session, which holds each at most once. Dropping this value releases them.
 #[derive(Debug)]
 pub struct SessionLocks(Carrier);
+
+/// Names a session's advisory locks, for a commit that [relies on them](TransactionLocks::rely_on).
+#[derive(Clone, Copy, Debug)]
+pub struct LockHolder(pub(crate) v1::LockHolder);
 
 #[derive(Debug)]
 enum Carrier {
@@ -86,6 +91,14 @@ impl ConnectionLocks {
 }
 
 impl SessionLocks {
+    /// Returns the name of these locks for commits; `None` below feature level 10, where a commit cannot name them.
+    pub fn holder(&self) -> Option<LockHolder> {
+        match &self.0 {
+            Carrier::Connection(held) => Some(LockHolder(held.locks.holder())),
+            Carrier::Stream(_) => None,
+        }
+    }
+
     /// Acquires an advisory lock, waiting while other sessions hold it. If the future is dropped early, nothing is acquired.
     pub async fn take(&mut self, lock: AdvisoryLock, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
         match &mut self.0 {

@@ -16,6 +16,7 @@ use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::lock_connection::{Attachment, Connection, Grant, Owner, REQUEST_LOCKS_MAX};
 use crate::locks::{ListedLock, LockSession, milliseconds};
+use crate::session_locks::LockHolder;
 use crate::{delegated_keys, lock_attachment, snapshot};
 
 /// The most attempts in a row of a lock request that no leader answers.
@@ -125,6 +126,8 @@ pub struct TransactionLocks {
     first_connection: AtomicU64,
     needed_connection: AtomicU64,
     locks_keys_at_commit: AtomicBool,
+    /// The holders of the advisory locks that the commit relies on.
+    relies_on: parking_lot::Mutex<Vec<v1::LockHolder>>,
     has_ended: AtomicBool,
     /// Serializes the transaction's lock requests. Parts of a query may run in parallel, and the leader lets an owner wait for only one
     /// lock at a time.
@@ -172,6 +175,7 @@ impl StorageClient {
             first_connection: AtomicU64::new(0),
             needed_connection: AtomicU64::new(0),
             locks_keys_at_commit: AtomicBool::new(false),
+            relies_on: parking_lot::Mutex::default(),
             has_ended: AtomicBool::new(false),
             asking: tokio::sync::Mutex::new(()),
         }
@@ -585,6 +589,16 @@ impl TransactionLocks {
         let _needed_before = self.needed_connection.compare_exchange(0, id, Ordering::Relaxed, Ordering::Relaxed);
     }
 
+    /// Makes the commit fail if a session has lost its advisory locks. The leader gives those locks to nobody else until the commit is
+    /// decided.
+    pub fn rely_on(&self, holder: LockHolder) {
+        self.relies_on.lock().push(holder.0);
+    }
+
+    pub(crate) fn holder(&self) -> v1::LockHolder {
+        v1::LockHolder { connection: self.first_connection.load(Ordering::Relaxed), owner: self.wire.number }
+    }
+
     /// Asks the leader to lock the commit's unique keys at commit time, which saves the statement a round trip. The commit fails if a key
     /// is locked. Returns false, and changes nothing, if this node has granted keys of which the leader does not know.
     pub fn lock_keys_at_commit(&self) -> bool {
@@ -614,7 +628,8 @@ impl TransactionLocks {
             connection.id
         });
         let connection = if needed == 0 { current.unwrap_or_default() } else { needed };
-        v1::CommitLocks { connection, owner: Some(self.wire), are_needed: needed != 0, locks_keys, has_unreported_keys, epoch, sequence }
+        let relies_on = self.relies_on.lock().clone();
+        v1::CommitLocks { connection, owner: Some(self.wire), are_needed: needed != 0, locks_keys, has_unreported_keys, epoch, sequence, relies_on }
     }
 
     /// Records the outcome of the transaction's commit. If it has committed, the leader has released its locks.

@@ -159,6 +159,8 @@ pub struct Process(Arc<Mutex<Tasks>>);
 #[derive(Debug, Default)]
 struct Tasks {
     is_killed: bool,
+    /// While the process is paused, the wakers of its tasks that would have run.
+    paused: Option<Vec<Waker>>,
     running: Vec<AbortHandle>,
     /// The length of a simulated process's task list at which finished tasks are removed from it.
     forget_at: usize,
@@ -177,6 +179,17 @@ impl Process {
         tasks.running.drain(..).for_each(|task| task.abort());
     }
 
+    /// Keeps the tasks of the simulated process from running, like SIGSTOP.
+    pub fn pause(&self) {
+        self.0.lock().paused.get_or_insert_default();
+    }
+
+    /// Lets the tasks of a paused process go on, like SIGCONT.
+    pub fn resume(&self) {
+        let paused = self.0.lock().paused.take();
+        paused.into_iter().flatten().for_each(Waker::wake);
+    }
+
     /// Wraps a future so that the tasks it spawns belong to this simulated process.
     pub fn during<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         thread_value::during(&RUNNING, self.clone(), future)
@@ -188,7 +201,15 @@ impl Process {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let task = tokio::spawn(self.during(future));
+        let process = self.clone();
+        let mut future = Box::pin(self.during(future));
+        let task = tokio::spawn(std::future::poll_fn(move |context| {
+            if let Some(paused) = &mut process.0.lock().paused {
+                paused.push(context.waker().clone());
+                return Poll::Pending;
+            }
+            future.as_mut().poll(context)
+        }));
         let mut tasks = self.0.lock();
         if tasks.is_killed {
             task.abort();

@@ -66,6 +66,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Locks/List", NODES),
     ("Directory/Report", COMPUTE),
     ("Directory/History", COMPUTE),
+    ("Directory/Expel", COMPUTE),
     ("Peers/Ask", COMPUTE),
     ("/worker.WorkerService/CoordinatorChannel", COMPUTE),
     ("/worker.WorkerService/ExecuteTask", COMPUTE),

@@ -17,6 +17,9 @@ use crate::window::{Key, claim, read_claim};
 impl State {
     /// Checks a commit for conflicts with earlier commits. Returns `None` if it may commit, otherwise the failure outcome.
     pub(crate) fn certify(&self, commit: &Commit) -> Option<Outcome> {
+        if commit.incarnation.is_some_and(|incarnation| !self.incarnations.contains(&incarnation)) {
+            return Some(Outcome::Expelled);
+        }
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
         }

@@ -73,9 +73,11 @@ impl Level {
                     || commit.reads.iter().any(|read| !read.regions.is_empty());
                 let maintains = commit.needs.iter().any(|need| need.any_of == Rights::MAINTAIN || need.role == MAINTAINER);
                 let is_newest = has_regions || maintains || is_for_replication(commit);
-                commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max)
+                let needed = commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max);
+                if commit.incarnation.is_some() { needed.max(Level::ELEVENTH) } else { needed }
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
+            LogEntry::Abandon(_) => Level::ELEVENTH,
         }
     }
 

@@ -1,11 +1,11 @@
 //! The replicated state machine, which applies entries and retains their outcomes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quire_types::{
-    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, LogEntry, LogTime, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId,
+    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, Incarnation, LogEntry, LogTime, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId,
     TableRead, TableWrite, TxnId, View,
 };
 
@@ -26,6 +26,8 @@ pub struct State {
     pub(crate) horizon: Lsn,
     /// The time of the entry that is applied next, which slots record. The owner of the log persists the time.
     pub(crate) at: LogTime,
+    /// The incarnations of compute nodes that may commit. The owner of the log persists them.
+    pub(crate) incarnations: BTreeSet<Incarnation>,
     pub(crate) view: View,
     lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
@@ -118,6 +120,11 @@ impl State {
         self.horizon = to;
     }
 
+    /// Sets the incarnations of compute nodes whose commits are accepted from now on.
+    pub fn list_incarnations(&mut self, listed: &BTreeSet<Incarnation>) {
+        self.incarnations.clone_from(listed);
+    }
+
     /// Sets the log's time for the next entries.
     pub fn set_time(&mut self, at: LogTime) {
         self.at = at;
@@ -177,19 +184,24 @@ impl State {
             LogEntry::Commit(commit) => self.apply_commit(commit),
             LogEntry::Seal(seal) => self.apply_seal(seal),
             LogEntry::Compact(compact) => self.apply_compact(compact),
+            LogEntry::Abandon(txn_id) => self.decide_once(txn_id, |_| without_effect(Outcome::Abandoned)),
         }
     }
 
     fn apply_commit(&mut self, commit: Commit) -> ApplyResult {
-        if let Some(first) = self.outcomes.get(commit.txn_id) {
+        self.decide_once(commit.txn_id, |state| match state.certify(&commit) {
+            Some(outcome) => without_effect(outcome),
+            None => state.commit(commit),
+        })
+    }
+
+    /// Decides a transaction that has no outcome yet, and remembers the outcome.
+    fn decide_once(&mut self, txn_id: TxnId, decide: impl FnOnce(&mut State) -> ApplyResult) -> ApplyResult {
+        if let Some(first) = self.outcomes.get(txn_id) {
             // A retry gets the first answer, never a second effect.
-            return ApplyResult { outcome: first, changes: vec![], records: vec![], delta: vec![] };
+            return without_effect(first);
         }
-        let txn_id = commit.txn_id;
-        let mut applied = match self.certify(&commit) {
-            Some(outcome) => ApplyResult { outcome, changes: vec![], records: vec![], delta: vec![] },
-            None => self.commit(commit),
-        };
+        let mut applied = decide(self);
         self.remember(txn_id, &applied.outcome, &mut applied.records);
         applied.records.push(self.position());
         applied
@@ -334,6 +346,10 @@ impl State {
         records.push(Record::Outcome { number: self.outcomes.next_number(), txn_id, outcome: outcome.clone() });
         records.extend(self.outcomes.remember(txn_id, outcome.clone()).map(|below| Record::OutcomesTrimmed { below }));
     }
+}
+
+fn without_effect(outcome: Outcome) -> ApplyResult {
+    ApplyResult { outcome, changes: vec![], records: vec![], delta: vec![] }
 }
 
 /// Rebuilds the window of recently written keys or locked rows from its persisted records.

@@ -50,6 +50,7 @@ fn commit(txn: u128, snapshot: u64, catalog: Vec<CatalogChange>, writes: Vec<Tab
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: Default::default(),
     })
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
 use quire_settings::options::Encryption;
-use quire_types::{Access, DatabaseId, RoleId};
+use quire_types::{Access, DatabaseId, RoleId, TxnId};
 use serde::{Deserialize, Serialize};
 
 use crate::freshness::Freshness;
@@ -39,6 +39,8 @@ pub enum ClusterRequest {
     Users(String),
     /// Terminates all sessions in a database, for DROP DATABASE … WITH (FORCE).
     TerminateUsers(String),
+    /// Asks whether a transaction whose client knows its id is open on the node.
+    HasTransaction(TxnId),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ pub struct ClusterReply {
     pub profiles: Vec<Profile>,
     pub freshness: Vec<Freshness>,
     pub users: BTreeSet<i32>,
+    pub has_transaction: bool,
 }
 
 /// A snapshot of a session's activity. Times are microseconds since 1970.
@@ -146,6 +149,7 @@ impl OpenSessions {
                 self.relayed.lock().values().filter(|(of, _)| of == database).for_each(|(_, terminate)| terminate.trigger());
                 self.all().iter().filter(|session| session.database == *database).for_each(|session| session.end());
             }
+            ClusterRequest::HasTransaction(id) => answer.has_transaction = self.shown_transactions.lock().contains(id),
         }
         answer
     }
@@ -170,6 +174,7 @@ impl OpenSessions {
                     all.profiles.extend(answer.profiles);
                     all.freshness.extend(answer.freshness);
                     all.users.extend(answer.users);
+                    all.has_transaction |= answer.has_transaction;
                 }
                 // It has stopped since its last report.
                 Err(_) if peer.is_draining => {}

@@ -2,7 +2,8 @@
 //!
 //! `open_sessions` records each session's activity, `cancel` stops its statements, and `admission` queues large queries. `statement_totals` and
 //! `profiles` collect statistics, `notifications` delivers NOTIFY, and `cluster` asks the other nodes. `statement_events` logs and traces
-//! statements, also those without a client (`background_statement`). This crate knows no SQL beyond the words of a text.
+//! statements, also those without a client (`background_statement`). `outcomes` says whether a transaction has committed.
+//! This crate knows no SQL beyond the words of a text.
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -13,6 +14,7 @@ pub mod freshness;
 pub mod logged_text;
 pub mod notifications;
 pub mod open_sessions;
+pub mod outcomes;
 pub mod profiles;
 pub mod progress;
 mod secrets;

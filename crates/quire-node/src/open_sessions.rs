@@ -3,7 +3,7 @@
 //! Each session records its activity under its own lock, which only observers contend for. The list is locked only to open, close or look
 //! up a session.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -52,6 +52,8 @@ pub struct OpenSessions {
     pub profiles: Profiles,
     /// The materialized views that this node keeps fresh, by their oids.
     pub freshness: Mutex<BTreeMap<u32, Freshness>>,
+    /// The open transactions whose clients know their ids.
+    pub(crate) shown_transactions: Mutex<BTreeSet<quire_types::TxnId>>,
     pub counters: Counters,
     pub background: Background,
     /// The node's name.
@@ -101,8 +103,8 @@ impl Default for OpenSessions {
 impl OpenSessions {
     pub fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
-        let (by_pid, relayed, statements, profiles, freshness, counters, background) = Default::default();
-        OpenSessions { since: now(), by_pid, relayed, statements, profiles, freshness, counters, background, node, peers }
+        let (by_pid, relayed, statements, profiles, freshness, shown_transactions, counters, background) = Default::default();
+        OpenSessions { since: now(), by_pid, relayed, statements, profiles, freshness, shown_transactions, counters, background, node, peers }
     }
 
     /// Registers a session, until the returned guard is dropped.

@@ -107,6 +107,8 @@ pub(crate) struct Hello {
     pub(crate) hands_over: bool,
     /// Whether the role was a superuser at login, so that the session may take a reserved place also after a move.
     pub(crate) is_superuser: bool,
+    /// The incarnation of the node that the proxy expels if it loses the session.
+    pub(crate) incarnation: Option<quire_types::Incarnation>,
 }
 
 impl Hello {
@@ -193,6 +195,7 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         cancel_secret: secret.clone(),
         group,
         proxy: Some(hello.proxy),
+        incarnation: hello.incarnation,
         is_monitor,
         ..SessionOptions::default()
     };

@@ -791,6 +791,7 @@ impl From<&t::Commit> for p::Commit {
             needs: commit.needs.iter().map(Into::into).collect(),
             notifications: commit.notifications.iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            incarnation: commit.incarnation.unwrap_or_default().0,
             slots: commit.stream.slots.iter().map(Into::into).collect(),
             messages: commit.stream.messages.iter().map(Into::into).collect(),
         }
@@ -817,6 +818,7 @@ impl TryFrom<p::Commit> for t::Commit {
             needs: all(commit.needs)?,
             notifications: commit.notifications.into_iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            incarnation: t::Incarnation::from_wire(commit.incarnation),
             stream: t::StreamRequest { slots: all(commit.slots)?, messages: commit.messages.into_iter().map(Into::into).collect() },
         })
     }
@@ -853,6 +855,7 @@ impl From<&t::LogEntry> for p::LogEntry {
                 outputs: compact.outputs.iter().map(Into::into).collect(),
                 dropped: encode_rows(&compact.dropped),
             }),
+            t::LogEntry::Abandon(txn_id) => Entry::Abandon(Bytes::from_owner(txn_id.0.to_be_bytes())),
         };
         p::LogEntry { entry: Some(entry) }
     }
@@ -879,6 +882,10 @@ impl TryFrom<p::LogEntry> for t::LogEntry {
                 outputs: all(compact.outputs)?,
                 dropped: decode_rows(&compact.dropped, "compact.dropped")?,
             }),
+            Entry::Abandon(txn_id) => {
+                let txn_id = <[u8; 16]>::try_from(txn_id.as_ref()).map_err(|_| Malformed("log_entry.abandon"))?;
+                t::LogEntry::Abandon(t::TxnId(u128::from_be_bytes(txn_id)))
+            }
         })
     }
 }
@@ -911,6 +918,8 @@ impl From<&t::Outcome> for p::Outcome {
             t::Outcome::Stale => Outcome::Stale(true),
             t::Outcome::Denied(why) => Outcome::Denied(why.clone()),
             t::Outcome::LacksLocks => Outcome::LacksLocks(true),
+            t::Outcome::Expelled => Outcome::Expelled(true),
+            t::Outcome::Abandoned => Outcome::Abandoned(true),
         };
         p::Outcome { outcome: Some(outcome) }
     }
@@ -934,6 +943,8 @@ impl TryFrom<p::Outcome> for t::Outcome {
             Outcome::Stale(_) => t::Outcome::Stale,
             Outcome::Denied(why) => t::Outcome::Denied(why),
             Outcome::LacksLocks(_) => t::Outcome::LacksLocks,
+            Outcome::Expelled(_) => t::Outcome::Expelled,
+            Outcome::Abandoned(_) => t::Outcome::Abandoned,
         })
     }
 }

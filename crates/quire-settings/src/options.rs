@@ -148,6 +148,8 @@ pub struct SessionOptions {
     pub group: String,
     /// The name of the proxy that relays the session, if any.
     pub proxy: Option<String>,
+    /// The incarnation of this node that the proxy expels if it loses the session. All the session's commits name it.
+    pub incarnation: Option<quire_types::Incarnation>,
     /// When the session began, if it has moved here from another node, in microseconds since 1970.
     pub began: Option<i64>,
     /// Whether the session reads statistics for the web console, and so is not counted in them.

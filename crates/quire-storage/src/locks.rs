@@ -161,6 +161,11 @@ impl LockTable {
         self.owners.get(&owner).is_some_and(|owner| !owner.has_lost_locks)
     }
 
+    /// Whether an owner has its locks, and has them for another reason than its commits in flight.
+    pub(crate) fn keeps_its_locks(&self, owner: OwnerId) -> bool {
+        self.owners.get(&owner).is_some_and(|owner| !owner.has_lost_locks && !owner.has_ended)
+    }
+
     pub(crate) fn waits(&self, owner: OwnerId) -> bool {
         self.owners.get(&owner).is_some_and(|owner| owner.waits_for.is_some())
     }

@@ -175,7 +175,8 @@ impl StorageNode {
         let workers = Arc::new(workers);
         let heard = Arc::new(FollowerLag::default());
 
-        let locks = LockService::new(replica.clone(), promise.clone(), options.forget_locks_percent, without);
+        let directory = Arc::new(DirectoryService::new(replica.clone()));
+        let locks = LockService::new(replica.clone(), directory.clone(), promise.clone(), options.forget_locks_percent, without);
         let shutdown = locks.delayed_for_transactions(shutdown);
         let raft_service = RaftService {
             raft: raft.clone(),
@@ -209,7 +210,7 @@ impl StorageNode {
                 stopping: shutdown.clone(),
             }))
             .add_service(
-                v1::directory_server::DirectoryServer::new(DirectoryService::new(replica.clone()))
+                v1::directory_server::DirectoryServer::from_arc(directory.clone())
                     .max_decoding_message_size(MESSAGE_BYTES_MAX),
             )
             .add_service(IndexService::server(pages.clone(), segments, Some((replica.clone(), compactor.clone()))))
@@ -259,6 +260,7 @@ impl StorageNode {
             connector: connector.clone(),
             changes,
         };
+        let expelling = shutdown.clone();
         let background = [
             task::spawn("watch the members", members::run(watch, shutdown.clone())),
             task::spawn("watch the object store", store_watch::run(store_watch, shutdown.clone())),
@@ -272,6 +274,7 @@ impl StorageNode {
             task::spawn("report", run_reporter(replica.clone(), retired, space.clone(), archived, holds, shutdown.clone())),
             task::spawn("raise the level", level_change::run(replica.clone(), connector.clone(), shutdown.clone())),
             task::spawn("locks", locks.run(has_left)),
+            task::spawn("expel silent compute nodes", async move { directory.expel_silent_nodes(expelling).await }),
             task::spawn("elections", elections::run(promise, gate.clone(), shutdown.clone())),
             task::spawn(
                 "watch the disk",

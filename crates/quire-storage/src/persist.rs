@@ -171,6 +171,7 @@ pub(crate) fn may_retire_segments(entry: &LogEntry) -> bool {
     match entry {
         LogEntry::Commit(commit) => !commit.catalog.is_empty() || commit.writes.iter().any(|write| write.truncate),
         LogEntry::Seal(_) | LogEntry::Compact(_) => true,
+        LogEntry::Abandon(_) => false,
     }
 }
 

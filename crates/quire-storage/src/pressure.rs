@@ -79,6 +79,7 @@ mod tests {
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            incarnation: None,
             stream: Default::default(),
         }
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quire_kit::clock;
 use quire_log::Level;
 use quire_proto::encode_entry;
-use quire_types::{Change, DeltaMeta, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId, View};
+use quire_types::{Change, DeltaMeta, Incarnation, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId, View};
 
 use crate::leader_lease::LeaderLease;
 use crate::persist::delta_key;
@@ -47,6 +47,7 @@ pub(crate) struct PublishedState {
     agreed: SharedLogStatus,
     members: Mutex<Members>,
     lock_connections: Mutex<BTreeSet<u64>>,
+    incarnations: Mutex<BTreeSet<Incarnation>>,
     /// Whether this node has been removed from the group.
     left: AtomicBool,
     /// The reason that the node has stopped for good, if a restart would not help.
@@ -166,6 +167,19 @@ impl PublishedState {
     /// Returns the connections for locks that the log lists, as far as this node has applied the log.
     pub(crate) fn lock_connections(&self) -> BTreeSet<u64> {
         self.lock_connections.lock().clone()
+    }
+
+    /// Publishes the incarnations of compute nodes that the log lists.
+    pub(crate) fn set_incarnations(&self, listed: &BTreeSet<Incarnation>) {
+        let mut shown = self.incarnations.lock();
+        if *shown != *listed {
+            shown.clone_from(listed);
+        }
+    }
+
+    /// Returns the incarnations of compute nodes that the log lists, as far as this node has applied the log.
+    pub(crate) fn incarnations(&self) -> BTreeSet<Incarnation> {
+        self.incarnations.lock().clone()
     }
 
     /// Returns the ids of the voting members.
@@ -435,6 +449,16 @@ impl Replica {
     /// Removes connections for locks from the log's list. Needs feature level 10.
     pub(crate) async fn propose_expel(&self, connections: Vec<u64>) -> Result<(), ProposeError> {
         self.write(Proposal::Expel(connections)).await.map(|_| ())
+    }
+
+    /// Lists an incarnation of a compute node in the log. Needs feature level 11.
+    pub(crate) async fn propose_admit(&self, incarnation: Incarnation) -> Result<(), ProposeError> {
+        self.write(Proposal::Admit(incarnation)).await.map(|_| ())
+    }
+
+    /// Removes incarnations of compute nodes from the log's list. Needs feature level 11.
+    pub(crate) async fn propose_fence(&self, incarnations: Vec<Incarnation>) -> Result<(), ProposeError> {
+        self.write(Proposal::Fence(incarnations)).await.map(|_| ())
     }
 
     async fn write(&self, proposal: Proposal) -> Result<Vec<Outcome>, ProposeError> {

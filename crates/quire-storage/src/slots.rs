@@ -64,6 +64,7 @@ fn entry(snapshot: Lsn, change: SlotChange) -> LogEntry {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: StreamRequest { slots: vec![change], messages: vec![] },
     })
 }

@@ -163,6 +163,7 @@ fn create(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: Default::default(),
     }
 }
@@ -179,6 +180,7 @@ fn insert(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: Default::default(),
     }
 }

@@ -30,6 +30,8 @@ pub enum LogEntry {
     Seal(Seal),
     /// Records that segments were merged into new segments.
     Compact(Compact),
+    /// Makes sure that a transaction without an outcome never commits.
+    Abandon(TxnId),
 }
 
 /// A whole transaction as a log entry: its catalog changes, writes and reads.
@@ -53,6 +55,8 @@ pub struct Commit {
     pub notifications: Vec<Notification>,
     /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.
     pub lacks_locks: bool,
+    /// The incarnation of the compute node in which the transaction ran. The log refuses the commit unless it lists that incarnation.
+    pub incarnation: Option<crate::Incarnation>,
     /// The commit's changes of replication slots, and its logical messages.
     pub stream: StreamRequest,
 }
@@ -268,6 +272,10 @@ pub enum Outcome {
     Denied(String),
     /// The transaction lost a lock that only the leader can verify, or another transaction holds a lock on one of its keys. SQLSTATE 40001.
     LacksLocks,
+    /// The log has expelled the transaction's compute node. SQLSTATE 40001, but only the client may retry: it may have given up already.
+    Expelled,
+    /// Somebody was told that the transaction has not committed. SQLSTATE 40001, but only the client may retry.
+    Abandoned,
 }
 
 impl Outcome {

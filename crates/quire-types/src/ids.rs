@@ -29,6 +29,18 @@ id!(
     TxnId, u128
 );
 id!(
+    /// A random number under which the log lists a compute node until it expels the node. An expelled node that goes on gets a new one.
+    Incarnation, u64
+);
+
+impl Incarnation {
+    /// Reads an incarnation from a message, in which 0 stands for none.
+    pub fn from_wire(number: u64) -> Option<Incarnation> {
+        (number != 0).then_some(Incarnation(number))
+    }
+}
+
+id!(
     /// A storage node's number in its Raft group.
     NodeId, u64
 );

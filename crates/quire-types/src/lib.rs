@@ -9,7 +9,7 @@
 
 mod ids;
 pub use ids::{
-    ColumnId, DatabaseId, FunctionId, LogTime, Lsn, NodeId, PageId, ROW_ID_COLUMN, ROW_ID_FIELD, RoleId, RowId, SchemaId, SegmentId,
+    ColumnId, DatabaseId, FunctionId, Incarnation, LogTime, Lsn, NodeId, PageId, ROW_ID_COLUMN, ROW_ID_FIELD, RoleId, RowId, SchemaId, SegmentId,
     TableId, Term, TxnId, TypeId,
 };
 

@@ -85,6 +85,16 @@ fn a_commit_that_lacks_its_locks_only_gets_its_outcome() {
 }
 
 #[test]
+fn a_fenced_or_abandoned_transaction_never_commits() {
+    let of_unlisted = changed(insert(2, 1, &[2]), |commit| commit.incarnation = Some(quire_types::Incarnation(7)));
+    let abandon = |txn| LogEntry::Abandon(TxnId(txn));
+    check(
+        &[of_unlisted, abandon(3), insert(3, 1, &[3]), insert(4, 1, &[4]), abandon(4)],
+        "Expelled, Abandoned, Abandoned, Committed(Lsn(2)), Committed(Lsn(2))",
+    );
+}
+
+#[test]
 fn a_new_version_says_which_earlier_ones_stay_good() {
     let old = table(T, "t");
     let index = |unique| ConstraintDef::new("i", ConstraintKind::Index { columns: vec![ColumnId(1)], unique, form: None });

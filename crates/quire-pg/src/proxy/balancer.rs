@@ -3,7 +3,7 @@
 //! While statements wait and all nodes of their group are full, idle sessions give up their places and are parked in the proxy.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,6 +11,7 @@ use quire_client::Peer;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_sql::DEFAULT_GROUP;
+use quire_types::Incarnation;
 use tokio::sync::{Notify, watch};
 
 use crate::serve::SUPERUSER_CONNECTIONS;
@@ -70,6 +71,8 @@ struct Node {
     /// The sessions of other proxies and direct ones, as of the node's last report.
     others: usize,
     gone: Shutdown,
+    /// The node's incarnation, which it may get after its first sessions. The balancer takes a node with a later one for another node.
+    incarnation: Arc<OnceLock<Incarnation>>,
     listed: Instant,
     avoided_until: Option<Instant>,
 }
@@ -78,8 +81,9 @@ struct Node {
 pub(crate) struct NodeAssignment {
     balancer: Arc<Balancer>,
     pub(crate) peer: Peer,
-    /// Triggered when the compute node has left the node list.
+    /// Triggered when the compute node has left the node list, or was expelled.
     pub(crate) gone: Shutdown,
+    incarnation: Arc<OnceLock<Incarnation>>,
     is_counted: bool,
     is_making_room: bool,
 }
@@ -140,6 +144,7 @@ impl Node {
             balancer: balancer.clone(),
             peer: self.peer.clone(),
             gone: self.gone.clone(),
+            incarnation: self.incarnation.clone(),
             is_counted: true,
             is_making_room: false,
         }
@@ -158,7 +163,10 @@ impl Balancer {
     pub(super) fn update(&self, peers: &[Peer]) {
         let mut state = self.state.lock();
         let is_kept = |node: &Node| node.peer.is_draining && node.seats > 0 && clock::since(node.listed) < DRAINING_KEPT_FOR;
-        let is_gone = |node: &mut Node| peers.iter().all(|peer| peer.id != node.peer.id) && !is_kept(node);
+        let is_gone = |node: &mut Node| match peers.iter().find(|peer| peer.id == node.peer.id) {
+            Some(peer) => peer.incarnation.is_some_and(|now| now != *node.incarnation.get_or_init(|| now)),
+            None => !is_kept(node),
+        };
         state.nodes.extract_if(.., is_gone).for_each(|node| node.gone.trigger());
         let mut has_new = false;
         for peer in peers.iter().filter(|peer| !peer.group.is_empty()) {
@@ -169,7 +177,8 @@ impl Balancer {
             }
             has_new = true;
             let (others, gone) = (peer.load.sessions as usize, Shutdown::new());
-            state.nodes.push(Node { peer: peer.clone(), seats: 0, leaving: 0, others, gone, listed: clock::now(), avoided_until: None });
+            let incarnation = Arc::new(peer.incarnation.map_or_else(OnceLock::new, OnceLock::from));
+            state.nodes.push(Node { peer: peer.clone(), seats: 0, leaving: 0, others, gone, incarnation, listed: clock::now(), avoided_until: None });
             if state.groups.len() < GROUPS_MAX || state.groups.contains_key(&peer.group) {
                 state.groups.entry(peer.group.clone()).or_default().sessions_max = peer.load.sessions_max as usize;
             }
@@ -230,6 +239,11 @@ impl Drop for WaitingSession<'_> {
 }
 
 impl NodeAssignment {
+    /// Returns the node with the incarnation that the session's commits name.
+    pub(super) fn incarnated(&self) -> Peer {
+        Peer { incarnation: self.incarnation.get().copied(), ..self.peer.clone() }
+    }
+
     pub(super) fn is_draining(&self) -> bool {
         self.balancer.state.lock().node(self.peer.id).is_some_and(|own| own.peer.is_draining)
     }
@@ -328,6 +342,20 @@ mod tests {
         balancer.update(&[]);
         let crowd: Vec<_> = (0..9).map(|_| balancer.wait(DEFAULT_GROUP)).collect();
         assert_eq!(crowd[0].ask_for_room(), Demand { running: 0, wanted: 3 });
+    }
+
+    #[test]
+    fn sessions_leave_a_node_that_was_expelled() {
+        let balancer = Arc::new(Balancer::new(std::iter::empty()));
+        let list = |number| balancer.update(&[Peer { incarnation: Incarnation::from_wire(number), ..peer(1, false) }]);
+        list(0);
+        let seat = balancer.seat(DEFAULT_GROUP, &[], false).expect("there is a node");
+        list(7);
+        assert!(!seat.gone.is_triggered());
+        list(8);
+        assert!(seat.gone.is_triggered());
+        assert_eq!(seat.incarnated().incarnation, Some(Incarnation(7)));
+        assert_eq!(balancer.seat(DEFAULT_GROUP, &[], false).and_then(|seat| seat.peer.incarnation), Some(Incarnation(8)));
     }
 
     #[test]

@@ -231,26 +231,34 @@ impl Relay<'_> {
 
     /// Reopens the session elsewhere after its node was lost, and resends or fails the unanswered requests.
     async fn recover(&mut self, lost: NodeSession) -> Result<NodeSession, End> {
-        // No error can be sent in the middle of a message.
-        if lost.is_ended || lost.upstream.pipe.rest > 0 {
+        if lost.is_ended {
             return Err(End(None));
         }
         let is_certain = lost.requests.are_answered() || lost.is_streaming;
+        // The node may only stand still, and would then run the unanswered requests after the client has looked for their effect.
+        let unknown = unknown_outcome(match &lost.upstream.seat {
+            Some(seat) if !is_certain => self.shared.engine.fence(&seat.incarnated(), !seat.gone.is_triggered()).await,
+            _ => true,
+        });
+        // No error can be sent in the middle of a message.
+        if lost.upstream.pipe.rest > 0 {
+            return Err(End(None));
+        }
         if self.terminate.is_triggered() {
-            return Err(if is_certain { terminated() } else { unknown_outcome() }.into());
+            return Err(if is_certain { terminated() } else { unknown }.into());
         }
         metrics::counter!("quire_proxy_lost_sessions_total").increment(1);
         lost.upstream.seat.iter().for_each(|seat| seat.avoid_node());
         let ended = |reason: String| match is_certain {
             true => SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its compute node is gone").with_detail(reason),
-            false => unknown_outcome().with_detail(reason),
+            false => unknown.clone().with_detail(reason),
         };
         let Some(status) = self.status else { return Err(ended("The session was just being opened.".into()).into()) };
         if let Some(pin) = lost.pin() {
             return Err(ended(format!("The session cannot move to another node because of its {pin}.")).into());
         }
         // Parsing may take long.
-        let loss = task::wait(async { lost.requests.loss(status != IDLE, &self.state) }).filter(|_| !lost.is_copying_in);
+        let loss = task::wait(async { lost.requests.loss(status != IDLE, &self.state, &unknown) }).filter(|_| !lost.is_copying_in);
         let loss = loss.ok_or_else(|| ended("The proxy cannot tell whether the session is in a transaction.".into()))?;
         if loss.errors.is_empty() {
             self.hello.lost_block = (status != IDLE).then_some(status == IN_BLOCK);

@@ -36,10 +36,13 @@ pub(super) struct Loss {
     pub(super) is_harmless: bool,
 }
 
-/// Builds the error 08007 for a statement that may have committed before its node was lost.
-pub(super) fn unknown_outcome() -> SqlError {
-    SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the compute node was lost while it ran the statement")
-        .with_hint("The transaction may or may not have been committed; look before running it again.")
+/// Builds the error 08007 for a statement that may have committed before its node was lost. Unless the node `is_fenced`, it still may.
+pub(super) fn unknown_outcome(is_fenced: bool) -> SqlError {
+    let error = SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the compute node was lost while it ran the statement");
+    error.with_hint(match is_fenced {
+        true => "The transaction may or may not have been committed; look before running it again.",
+        false => "The transaction may have been committed, or may still be; ask quire_txn_status before running it again.",
+    })
 }
 
 impl Requests {
@@ -75,7 +78,7 @@ impl Requests {
 
     /// Decides how the proxy answers the client requests that a lost compute node left unanswered. Returns `None` if a request cannot be
     /// parsed, so that the client's transaction status is unknown.
-    pub(super) fn loss(&self, mut is_in_block: bool, state: &State) -> Option<Loss> {
+    pub(super) fn loss(&self, mut is_in_block: bool, state: &State, unknown: &SqlError) -> Option<Loss> {
         let is_whole = |head: &Bytes| header(head).is_some_and(|(_, length)| length == head.len());
         let mut loss = Loss { errors: vec![], is_unfinished: false, is_harmless: !is_in_block && self.kept.iter().all(is_whole) };
         let (mut reader, mut may_commit) = (Reader::new(state, |text| text.len() <= 2 * HEAD_BYTES), false);
@@ -92,7 +95,7 @@ impl Requests {
             }
             loss.is_unfinished = !ends_request(head[0]);
             if !loss.is_unfinished || place + 1 == self.kept.len() {
-                loss.errors.push((if std::mem::take(&mut may_commit) { unknown_outcome() } else { lost_transaction() }, is_in_block));
+                loss.errors.push((if std::mem::take(&mut may_commit) { unknown.clone() } else { lost_transaction() }, is_in_block));
             }
         }
         // The node may have been waiting for the Flush of an unfinished request, which is not kept.
@@ -227,7 +230,7 @@ mod tests {
     fn lost(is_in_block: bool, messages: Vec<Vec<u8>>) -> Option<(Vec<(&'static str, bool)>, bool)> {
         let mut requests = Requests::default();
         messages.into_iter().for_each(|message| requests.note(message.into()));
-        let loss = requests.loss(is_in_block, &State::default())?;
+        let loss = requests.loss(is_in_block, &State::default(), &unknown_outcome(true))?;
         Some((loss.errors.iter().map(|(error, is_in_block)| (error.code, *is_in_block)).collect(), loss.is_harmless))
     }
 

@@ -107,7 +107,8 @@ async fn open(shared: &ServerState, node: &Peer, hello: &Hello, state: &State) -
     let connected = clock::timeout(CONNECT_TIMEOUT, shared.engine.peers().connect_session(&node.address)).await;
     let io = connected.map_err(|error| unreachable_node(node, error))?.map_err(|error| unreachable_node(node, error))?;
     let mut pipe = Pipe::new(io, BytesMut::new(), BytesMut::new());
-    let hello = Hello { token: node.token.clone(), entries: state.entries().len() + state.pinned.len(), ..hello.clone() };
+    let entries = state.entries().len() + state.pinned.len();
+    let hello = Hello { token: node.token.clone(), incarnation: node.incarnation, entries, ..hello.clone() };
     put_control(&mut pipe.output, HELLO, &[&serde_json::to_vec(&hello).expect("a hello is plain data")]);
     state.entries().iter().chain(&state.pinned).for_each(|(key, value)| put_state(&mut pipe.output, key, value));
     let answer = clock::timeout(shared.options.startup_timeout, async {

@@ -430,6 +430,7 @@ fn log_entries_round_trip() {
         }],
         notifications: vec![Notification { database: DatabaseId(7), channel: "jobs".into(), payload: String::new(), pid: -1 }],
         lacks_locks: true,
+        incarnation: Some(quire_types::Incarnation(7)),
     };
     commit.catalog.extend(comments());
     commit.catalog.extend(access());
@@ -459,6 +460,8 @@ fn outcomes_and_changes_round_trip() {
         Outcome::Refused("why".into()),
         Outcome::Stale,
         Outcome::LacksLocks,
+        Outcome::Expelled,
+        Outcome::Abandoned,
         Outcome::Denied("why".into()),
     ];
     for outcome in outcomes {
@@ -524,6 +527,7 @@ fn slots_and_the_stream_round_trip() {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: StreamRequest { slots, messages },
     });
     assert_eq!(decode_entry(encode_entry(&entry)), Ok(entry));

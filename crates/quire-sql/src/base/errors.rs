@@ -41,6 +41,7 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
             .with_detail(detail)
             .with_hint(retry)
     };
+    let given_up = |detail: &str| SqlError::new(sqlstate::SERIALIZATION_FAILURE, GIVEN_UP).with_detail(detail).with_hint(retry);
     match outcome {
         Outcome::Committed(_) => SqlError::internal("a committed transaction was reported as failed"),
         Outcome::RowConflict { table, row } => {
@@ -57,9 +58,9 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
         }
         Outcome::CatalogConflict(why) => conflict(format!("{why}.")),
         Outcome::SnapshotTooOld => conflict("The transaction's snapshot is older than the log's memory of keys and locks.".to_string()),
-        Outcome::LacksLocks => {
-            conflict("The transaction has lost its locks, because the storage nodes have elected another leader.".to_string())
-        }
+        Outcome::LacksLocks => conflict("The transaction has lost its locks.".to_string()),
+        Outcome::Expelled => given_up("The storage nodes have expelled the compute node, because it did not answer."),
+        Outcome::Abandoned => given_up("quire_txn_status has reported that the transaction did not commit, while its compute node did not answer."),
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
         Outcome::Denied(why) => SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),
@@ -69,5 +70,13 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
 
 /// Whether an error is a serialization failure, so that a retry on a fresh snapshot may succeed.
 pub(crate) fn is_retryable(error: &SqlError) -> bool {
-    error.code == sqlstate::SERIALIZATION_FAILURE
+    error.code == sqlstate::SERIALIZATION_FAILURE && !is_given_up(error)
+}
+
+/// The message for a transaction that the log has fenced.
+const GIVEN_UP: &str = "the transaction was rolled back because its compute node was lost for a while";
+
+/// Whether the log has fenced a transaction. The node must not run it again, because its client may have done so already.
+pub(crate) fn is_given_up(error: &SqlError) -> bool {
+    error.code == sqlstate::SERIALIZATION_FAILURE && error.message == GIVEN_UP
 }

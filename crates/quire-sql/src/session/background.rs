@@ -111,7 +111,9 @@ async fn run_statements(session: &mut Session, sql: &str) -> Result<String, SqlE
         session.begin_implicit(ImplicitTransaction::QueryString);
     }
     let mut ended = Ok(String::new());
-    for request in session.requests(statements, sql.len()) {
+    let count = statements.len();
+    for (place, request) in session.requests(statements, sql.len()).into_iter().enumerate() {
+        session.closing_ids.iter_mut().for_each(|ids| ids.is_due = place + 1 == count);
         let statement = begin(session, text.clone(), Lifetime::default());
         ended = statement.run(async { command_tag(session.execute(request).await?).await }.boxed()).await;
         end_statement(session, statement, ended.as_deref());

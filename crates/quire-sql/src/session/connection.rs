@@ -41,6 +41,7 @@ use crate::session::moving::{RelayState, lost_transaction};
 use crate::session::prepared::{Job, Prepared, Request, Statements};
 use crate::session::procedural::function_cache::Procedural;
 use crate::session::text_cache::StatementCaches;
+use crate::session::transactions::closing_ids::ClosingIds;
 use crate::session::transactions::transaction_block::{Block, ImplicitTransaction, Savepoint, TransactionStatus, leaves_failed_block};
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locker;
@@ -90,6 +91,8 @@ pub struct Session {
     /// The session's temporary objects, as of the last commit.
     pub(crate) temp: TempObjects,
     pub(crate) procedural: Procedural,
+    /// In the session of a job's run: the ids under which the command's last transaction commits.
+    pub(crate) closing_ids: Option<ClosingIds>,
 }
 
 /// Public methods return boxed futures, because a crate that awaits an unboxed future compiles that future again, with everything it calls.
@@ -126,7 +129,7 @@ impl Session {
 
     fn with(statement: StatementContext, cancel: CancelHandle, listed: SessionRegistration) -> Session {
         let mut session = Session {
-            locker: Locker::new(statement.engine.client.clone(), statement.settings.clone(), listed.shared()),
+            locker: Locker::new(statement.engine.client.clone(), statement.options.incarnation, statement.settings.clone(), listed.shared()),
             advisory_locks: statement.cell.advisory_locks.share(),
             statement: WriteContext::new(statement),
             settings_before_block: None,
@@ -151,6 +154,7 @@ impl Session {
             listed,
             temp: TempObjects::default(),
             procedural: Procedural::default(),
+            closing_ids: None,
         };
         session.apply_settings();
         session.attach_read_only_runner();

@@ -55,6 +55,7 @@ impl Transaction {
             needs: self.needs.clone(),
             notifications: self.notifications.iter().cloned().collect(),
             lacks_locks: false,
+            incarnation: self.locks().incarnation(),
             stream: self.stream.clone(),
         };
         commit.stream.messages.extend(self.messages.iter().cloned());
@@ -111,7 +112,7 @@ impl Transaction {
     /// accept checks made after the snapshot, the transaction must be free to take a new id, and its constraints must be unchanged.
     pub(crate) fn can_recheck(&self) -> bool {
         self.locks().owner().is_some()
-            && self.locks().state().is_some_and(|state| !state.has_shown_id)
+            && self.locks().may_change_id()
             && !self.changes.iter().any(|change| matches!(change, CatalogChange::ReplaceTable(_)))
     }
 

@@ -216,7 +216,7 @@ impl ScopeCell {
         ScopeCell { open_sessions, ..self }
     }
 
-    pub(crate) fn open_sessions(&self) -> &OpenSessions {
+    pub(crate) fn open_sessions(&self) -> &Arc<OpenSessions> {
         &self.open_sessions
     }
 

@@ -41,6 +41,7 @@ pub(crate) async fn commit_slot_change(client: &StorageClient, change: SlotChang
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: StreamRequest { slots: vec![change], messages: vec![] },
     };
     Box::pin(client.commit(commit)).await.map_err(client_error)

@@ -11,7 +11,7 @@ use openraft::raft::{
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::{LogId, Membership, Vote};
 use quire_proto::{Malformed, v1};
-use quire_types::{LogTime, Lsn};
+use quire_types::{Incarnation, LogTime, Lsn};
 
 use super::codec::ProtobufCodec;
 use super::node_address::NodeAddress;
@@ -101,6 +101,10 @@ impl ProtobufCodec for EntryOf<Group> {
             EntryPayload::Normal(Proposal::SetTime(at)) => Payload::SetTimeUs(at.0),
             EntryPayload::Normal(Proposal::Attach(connection)) => Payload::Attach(*connection),
             EntryPayload::Normal(Proposal::Expel(connections)) => Payload::Expel(v1::Expel { connections: connections.clone() }),
+            EntryPayload::Normal(Proposal::Admit(incarnation)) => Payload::Admit(incarnation.0),
+            EntryPayload::Normal(Proposal::Fence(fenced)) => {
+                Payload::Fence(v1::Fence { incarnations: fenced.iter().map(|incarnation| incarnation.0).collect() })
+            }
         };
         let v1::RaftLogId { term, node, index } = self.log_id.to_message();
         v1::RaftEntry { term, node, index, payload: Some(payload) }
@@ -122,6 +126,8 @@ impl ProtobufCodec for EntryOf<Group> {
             Payload::SetTimeUs(at) => EntryPayload::Normal(Proposal::SetTime(LogTime(at))),
             Payload::Attach(connection) => EntryPayload::Normal(Proposal::Attach(connection)),
             Payload::Expel(v1::Expel { connections }) => EntryPayload::Normal(Proposal::Expel(connections)),
+            Payload::Admit(incarnation) => EntryPayload::Normal(Proposal::Admit(Incarnation(incarnation))),
+            Payload::Fence(fence) => EntryPayload::Normal(Proposal::Fence(fence.incarnations.into_iter().map(Incarnation).collect())),
         };
         let log_id = LogIdOf::<Group>::from_message(v1::RaftLogId { term: entry.term, node: entry.node, index: entry.index })?;
         Ok(openraft::Entry { log_id, payload })

@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use quire_proto::v1;
-use quire_types::{LogTime, Lsn, Outcome};
+use quire_types::{Incarnation, LogTime, Lsn, Outcome};
 use serde::{Deserialize, Serialize};
 
 pub(crate) mod elections;
@@ -71,6 +71,10 @@ pub(crate) enum Proposal {
     Attach(u64),
     /// Removes connections for locks from the list. Only then may their locks go to others.
     Expel(Vec<u64>),
+    /// Lists an incarnation of a compute node, whose commits are accepted from then on.
+    Admit(Incarnation),
+    /// Removes incarnations from the list, so that their commits are refused.
+    Fence(Vec<Incarnation>),
 }
 
 /// One node's time as the leader. openraft allows several leaders in turn within a term, in the order of their ids.
@@ -118,7 +122,9 @@ impl Proposal {
             | Proposal::Horizon(_)
             | Proposal::SetTime(_)
             | Proposal::Attach(_)
-            | Proposal::Expel(_) => &[],
+            | Proposal::Expel(_)
+            | Proposal::Admit(_)
+            | Proposal::Fence(_) => &[],
         }
     }
 
@@ -133,7 +139,9 @@ impl Proposal {
             | Proposal::Horizon(_)
             | Proposal::SetTime(_)
             | Proposal::Attach(_)
-            | Proposal::Expel(_) => &mut [],
+            | Proposal::Expel(_)
+            | Proposal::Admit(_)
+            | Proposal::Fence(_) => &mut [],
         }
     }
 }
@@ -148,6 +156,8 @@ impl fmt::Display for Proposal {
             Proposal::SetTime(at) => write!(f, "time {}", at.0),
             Proposal::Attach(connection) => write!(f, "attach {connection}"),
             Proposal::Expel(connections) => write!(f, "expel {connections:?}"),
+            Proposal::Admit(incarnation) => write!(f, "admit {incarnation}"),
+            Proposal::Fence(incarnations) => write!(f, "fence {incarnations:?}"),
             Proposal::Entry(_) | Proposal::Entries(_) | Proposal::Timed { .. } => {
                 let entries = self.parts();
                 write!(f, "{} entries of {} bytes", entries.len(), entries.iter().map(Bytes::len).sum::<usize>())

@@ -15,7 +15,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::task;
 use quire_log::{Level, State};
 use quire_proto::{Malformed, decode_entry, v1};
-use quire_types::{LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId};
+use quire_types::{Incarnation, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId};
 use serde::{Deserialize, Serialize};
 
 use super::agreed::LogStatus;
@@ -68,6 +68,9 @@ pub(crate) struct Applied {
     /// The compute nodes' connections that may reclaim their locks from a new leader.
     #[serde(skip)]
     pub(super) lock_connections: BTreeSet<u64>,
+    /// The incarnations of compute nodes whose commits the log accepts.
+    #[serde(skip)]
+    pub(super) incarnations: BTreeSet<Incarnation>,
 }
 
 impl ProtobufCodec for Applied {
@@ -88,6 +91,7 @@ impl ProtobufCodec for Applied {
             removed: self.removed.iter().copied().collect(),
             horizon: (self.horizon != Horizon::default()).then(|| self.horizon.into()),
             lock_connections: self.lock_connections.iter().copied().collect(),
+            incarnations: self.incarnations.iter().map(|incarnation| incarnation.0).collect(),
         }
     }
 
@@ -104,6 +108,7 @@ impl ProtobufCodec for Applied {
             removed: applied.removed.into_iter().collect(),
             horizon: applied.horizon.map(Into::into).unwrap_or_default(),
             lock_connections: applied.lock_connections.into_iter().collect(),
+            incarnations: applied.incarnations.into_iter().map(Incarnation).collect(),
         })
     }
 }
@@ -198,6 +203,7 @@ impl StateMachine {
         let (mut state, mut index) = persist::load(store.as_ref())?;
         state.raise(applied.level);
         state.move_horizon(applied.horizon.lsn);
+        state.list_incarnations(&applied.incarnations);
         index.raise(applied.level);
         published.reset(state.view().clone(), applied.log_name.clone());
         // A node that ended while it installed a snapshot has a part of that snapshot's queue.
@@ -219,6 +225,7 @@ impl StateMachine {
         let (term, leader) = self.applied.last.map_or((Term(0), 0), |last| (Term(last.leader_id.term), last.leader_id.node_id));
         // The connections come first: a leader reads them as soon as its own first entry is published.
         self.published.set_lock_connections(&self.applied.lock_connections);
+        self.published.set_incarnations(&self.applied.incarnations);
         let outcomes_since = self.state.outcomes_since();
         self.published.agreed().set(LogStatus {
             level,
@@ -284,6 +291,16 @@ impl StateMachine {
             }
             EntryPayload::Normal(Proposal::Expel(connections)) => {
                 self.applied.lock_connections.retain(|connection| !connections.contains(connection));
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Admit(incarnation)) => {
+                self.applied.incarnations.insert(incarnation);
+                self.state.list_incarnations(&self.applied.incarnations);
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Fence(fenced)) => {
+                self.applied.incarnations.retain(|incarnation| !fenced.contains(incarnation));
+                self.state.list_incarnations(&self.applied.incarnations);
                 vec![]
             }
             EntryPayload::Normal(Proposal::Entry(bytes)) => self.decide_all(vec![bytes], LogTime(0), batch)?,
@@ -357,7 +374,7 @@ impl StateMachine {
     fn decide_entry(&mut self, bytes: usize, mut entry: LogEntry, batch: &mut ApplyBatch) -> Outcome {
         let notifications = match &mut entry {
             LogEntry::Commit(commit) => std::mem::take(&mut commit.notifications),
-            LogEntry::Seal(_) | LogEntry::Compact(_) => vec![],
+            LogEntry::Seal(_) | LogEntry::Compact(_) | LogEntry::Abandon(_) => vec![],
         };
         let is_small = bytes <= RECENT_ENTRY_BYTES_MAX;
         let lsn_before = self.state.view().lsn;
@@ -559,6 +576,7 @@ impl RaftStateMachine<Group> for StateMachine {
         (self.state, self.index) = persist::load(self.store.as_ref()).map_err(io::Error::other)?;
         self.state.raise(self.applied.level);
         self.state.move_horizon(self.applied.horizon.lsn);
+        self.state.list_incarnations(&self.applied.incarnations);
         self.index.raise(self.applied.level);
         self.queued_bytes = queue::queued_bytes(self.store.as_ref())?;
         let (store, view) = (self.store.clone(), self.state.view().clone());

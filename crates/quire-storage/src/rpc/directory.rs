@@ -11,19 +11,22 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_link::Caller;
 use quire_proto::v1;
+use quire_types::Incarnation;
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use self::history::{DurationCounts, HISTORY, History, oldest_us};
+use self::incarnations::Liveness;
 use super::propose_status;
 use crate::replica::Replica;
 
 mod history;
+mod incarnations;
 
 /// How long the leader holds back its reply to a compute node's report, waiting for a change in the list of compute nodes and proxies. It
 /// is below the 700 ms after which clients look for another leader.
 const WAIT: Duration = Duration::from_millis(500);
-/// The silence after which a compute node or proxy is removed from the leader's list of nodes. It has lost its locks a second earlier.
+/// The silence after which a compute node or proxy is removed from the leader's list of nodes.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The time without any compute node's report after which the leader assumes that it was stalled itself.
 const GAP_MAX: Duration = Duration::from_secs(2);
@@ -41,6 +44,7 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 pub(crate) struct DirectoryService {
     replica: Arc<Replica>,
     directory: Mutex<Directory>,
+    liveness: Mutex<Liveness>,
     changed: Notify,
     /// When this service started, in nanoseconds since 1970. It tells this process's revisions of the load history from those of others.
     started_ns: u64,
@@ -74,7 +78,8 @@ struct Counted {
 
 impl DirectoryService {
     pub(crate) fn new(replica: Arc<Replica>) -> DirectoryService {
-        DirectoryService { replica, directory: Mutex::default(), changed: Notify::new(), started_ns: clock::wall().as_nanos() as u64 }
+        let started_ns = clock::wall().as_nanos() as u64;
+        DirectoryService { replica, directory: Mutex::default(), liveness: Mutex::default(), changed: Notify::new(), started_ns }
     }
 }
 
@@ -83,8 +88,15 @@ impl v1::directory_server::Directory for DirectoryService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
-        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times } = request.into_inner();
-        let node = node.map(|node| checked(node, from)).transpose()?;
+        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times, wants_incarnation } = request.into_inner();
+        let mut node = node.map(|node| checked(node, from)).transpose()?;
+        if let Some(node) = &mut node {
+            self.hear_incarnation(node, wants_incarnation).await.map_err(propose_status)?;
+            if has_left {
+                self.give_up(node.id);
+            }
+        }
+        let incarnation = node.as_ref().map_or(0, |node| node.incarnation);
         let id = node.as_ref().map(|node| node.id);
         let group = node.as_ref().map(|node| node.group.clone()).unwrap_or_default();
         let changed = self.changed.notified();
@@ -115,7 +127,17 @@ impl v1::directory_server::Directory for DirectoryService {
             is_complete: directory.is_complete(),
             totals: id.map(|id| directory.totals_for(id)).unwrap_or_default(),
             secret: directory.secret.clone(),
+            incarnation,
         }))
+    }
+
+    async fn expel(&self, request: Request<v1::ExpelRequest>) -> Result<Response<v1::ExpelReply>, Status> {
+        let incarnation = Incarnation(request.into_inner().incarnation);
+        self.replica.linearize().await.map_err(propose_status)?;
+        if self.replica.published().incarnations().contains(&incarnation) {
+            self.fence(vec![incarnation]).await.map_err(propose_status)?;
+        }
+        Ok(Response::new(v1::ExpelReply {}))
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryReply>, Status> {
@@ -168,7 +190,7 @@ impl Directory {
     }
 
     fn digest(&self) -> u64 {
-        let add = |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ u64::from(node.is_draining);
+        let add = |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ node.incarnation ^ u64::from(node.is_draining);
         self.nodes.values().fold(0, add)
     }
 

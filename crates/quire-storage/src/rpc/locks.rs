@@ -18,6 +18,7 @@ use quire_proto::v1;
 use quire_types::{LockMode, LockName};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::directory::DirectoryService;
 use super::propose_status;
 use crate::environment::Safeguard;
 use crate::locks::{ALL_KEYS, ClientId, Event, ListedLock, LockTable, OwnerId, RequestKey};
@@ -50,6 +51,7 @@ type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[derive(Clone)]
 pub(crate) struct LockService {
     replica: Arc<Replica>,
+    directory: Arc<DirectoryService>,
     promise: Arc<Promise>,
     state: Arc<Mutex<State>>,
     /// For tests: the percentage of lock requests after which the transaction's locks are silently dropped. The log then lists no
@@ -140,8 +142,8 @@ impl State {
 }
 
 impl LockService {
-    pub(crate) fn new(replica: Arc<Replica>, promise: Arc<Promise>, forget_percent: u8, without: Option<Safeguard>) -> LockService {
-        LockService { replica, promise, state: Arc::default(), forget_percent, without, closing: Shutdown::new() }
+    pub(crate) fn new(replica: Arc<Replica>, directory: Arc<DirectoryService>, promise: Arc<Promise>, forget_percent: u8, without: Option<Safeguard>) -> LockService {
+        LockService { replica, directory, promise, state: Arc::default(), forget_percent, without, closing: Shutdown::new() }
     }
 
     /// Returns a shutdown signal that follows `stop` once no transaction of an unlisted connection holds locks other than ACCESS SHARE,
@@ -267,11 +269,11 @@ impl v1::locks_server::Locks for LockService {
     type HoldStream = Replies<v1::LockReply>;
 
     async fn attach(&self, request: Request<v1::AttachRequest>) -> Result<Response<Self::AttachStream>, Status> {
-        let v1::AttachRequest { can_reclaim, reclaim } = request.into_inner();
+        let v1::AttachRequest { can_reclaim, reclaim, node } = request.into_inner();
         self.replica.linearize().await.map_err(propose_status)?;
         let events = match reclaim {
-            Some(reclaim) => self.resume_connection(reclaim).await?,
-            None => self.open_connection(can_reclaim).await?,
+            Some(reclaim) => self.resume_connection(reclaim, node).await?,
+            None => self.open_connection(can_reclaim, node).await?,
         };
         Ok(Response::new(events))
     }

@@ -9,7 +9,7 @@ use quire_kit::{Shutdown, clock, task};
 use quire_log::Level;
 use quire_objects::Objects;
 use quire_proto::v1;
-use quire_types::{COMMIT_BYTES_MAX, Commit, LogTime, Lsn, Outcome, RowId, TableId, TableRead, TxnId};
+use quire_types::{COMMIT_BYTES_MAX, Commit, LogEntry, LogTime, Lsn, Outcome, RowId, TableId, TableRead, TxnId};
 use tokio::sync::{RwLock, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -200,10 +200,16 @@ impl StorageService {
             return Err(Status::invalid_argument("the transaction is of another log"));
         }
         let txn_id = <[u8; 16]>::try_from(request.txn_id.as_ref()).map_err(|_| Status::invalid_argument("txn_id"))?;
+        let txn_id = TxnId(u128::from_be_bytes(txn_id));
         self.replica.linearize().await.map_err(propose_status)?;
-        let outcome = self.replica.outcome(TxnId(u128::from_be_bytes(txn_id))).await.map_err(propose_status)?;
+        let mut outcome = self.replica.outcome(txn_id).await.map_err(propose_status)?;
+        if outcome.is_none() && request.abandons && self.replica.published().agreed().level() >= Level::ELEVENTH {
+            self.guards.space.check().map_err(Status::resource_exhausted)?;
+            outcome = Some(self.replica.propose(LogEntry::Abandon(txn_id)).await.map_err(propose_status)?);
+        }
         self.locks.make_way(ANONYMOUS).await;
-        Ok(outcome)
+        // The log also abandons a transaction whose outcome it has forgotten, so that outcome must not pass for a refusal.
+        Ok(outcome.filter(|outcome| *outcome != Outcome::Abandoned))
     }
 
     async fn certify(&self, request: v1::CommitRequest) -> Result<Vec<Answer>, Status> {

@@ -159,6 +159,7 @@ fn views_read_again(commits: impl IntoIterator<Item = (Vec<CatalogChange>, Strea
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            incarnation: None,
             stream,
         };
         let applied = state.apply(LogEntry::Commit(commit));

@@ -341,6 +341,7 @@ pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit 
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        incarnation: None,
         stream: Default::default(),
     }
 }

@@ -20,6 +20,7 @@ mod late_retries;
 mod leases;
 mod ledger;
 mod network;
+mod pauses;
 mod restarted_voter;
 mod single_writer;
 mod story;
@@ -57,6 +58,8 @@ const CLONES_FROM: u64 = 200_000;
 const WORKERS_FROM: u64 = 300_000;
 /// The seed from which every eighth simulation has replication slots, and followers of the log.
 const FEED_FROM: u64 = 400_000;
+/// The seed from which every sixteenth simulation pauses compute nodes.
+const PAUSES_FROM: u64 = 500_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -91,6 +94,8 @@ fn run(seed: u64) -> Vec<String> {
         run_story(seed, workers::tell())
     } else if seed >= FEED_FROM && seed % 8 == 3 {
         run_story(seed, feed::tell())
+    } else if seed >= PAUSES_FROM && seed % 16 == 7 {
+        run_story(seed, pauses::tell(None))
     } else {
         run_story(seed, story::tell(None, seed >= LOCKS_FROM))
     }
@@ -193,6 +198,18 @@ fn a_retry_that_outlives_its_outcome_runs_once() {
 #[test]
 fn an_expelled_node_reclaims_nothing() {
     is_needed(Safeguard::LoggedExpel, "two hold", |without| failovers::tell(&[failovers::Faults::Resets], without));
+}
+
+#[test]
+fn a_paused_node_commits_nothing_that_was_given_up() {
+    is_needed(pauses::Fence::Incarnation, "an expelled node commits", pauses::tell);
+    is_needed(pauses::Fence::FinalAnswer, "a transaction commits after its status", pauses::tell);
+}
+
+#[test]
+fn a_paused_node_commits_nothing_under_a_lock_that_it_has_lost() {
+    is_needed(pauses::Fence::Lock, "two commits under one lock", pauses::tell);
+    is_needed(pauses::Fence::Claim, "a failed run commits", pauses::tell);
 }
 
 #[test]

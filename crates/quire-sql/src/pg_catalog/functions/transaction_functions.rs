@@ -27,7 +27,7 @@ use crate::transaction::scope::ScopeCell;
 pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>, client: &StorageClient) {
     let id = of_session("quire_txn_id", DataType::Utf8, cell, |cell, _, rows| {
         let scope = cell.get();
-        scope.locks.keep_id();
+        scope.locks.keep_id(|| cell.open_sessions().show_transaction(scope.txn_id));
         Ok(Arc::new(StringArray::from(vec![shown(scope.txn_id); rows])))
     });
     context.register_udf(id);
@@ -113,11 +113,7 @@ impl TransactionStatus {
         if id == self.cell.get().txn_id {
             return Ok("in progress");
         }
-        Ok(match self.client.transaction_outcome(id).await.map_err(client_error)? {
-            Some(outcome) if outcome.committed().is_some() => "committed",
-            Some(_) => "aborted",
-            None => "unknown",
-        })
+        Box::pin(self.cell.open_sessions().transaction_status(&self.client, id)).await.map_err(client_error)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use quire_client::{NodeStatus, PeerLoad, Peers};
+use quire_client::{NodeStatus, Peer, PeerLoad, Peers};
 use quire_kit::Shutdown;
 use quire_node::cluster::ClusterRequest;
 use quire_node::open_sessions::{self, OpenSessions, State, Wait};
@@ -51,6 +51,11 @@ impl Engine {
     /// Returns this node's view of the other compute nodes and proxies.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
+    }
+
+    /// Makes sure that a session which this proxy has lost on `node` commits nothing more. Returns whether that has worked.
+    pub fn fence<'a>(&'a self, node: &'a Peer, is_listed: bool) -> BoxFuture<'a, bool> {
+        self.open_sessions.fence(node, is_listed).boxed()
     }
 
     /// Reports this node's load to the leader of the log until the future is dropped.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
+use quire_client::LockHolder;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, threads};
 use quire_node::open_sessions::{self, OpenSessions};
@@ -17,6 +18,7 @@ use crate::session::background::{background_options, run_text};
 use crate::session::connection::Session;
 use crate::session::engine::startup::open_session;
 use crate::session::jobs::job_tables::RunEnd;
+use crate::session::transactions::closing_ids::ClosingIds;
 use crate::session::transactions::transaction_block::TransactionStatus;
 
 /// The most characters of an error that the details of a run keep. An error may quote a value of any size.
@@ -32,6 +34,14 @@ pub(super) struct Run {
     pub(super) command: String,
     /// Triggered if the job is unscheduled.
     pub(super) cancel: Shutdown,
+    pub(super) claim: RunClaim,
+}
+
+/// What ties the commits of a run to its claim.
+pub(super) struct RunClaim {
+    /// The scheduler's lock, without which the run commits nothing.
+    pub(super) lock: Option<LockHolder>,
+    pub(super) ids: ClosingIds,
 }
 
 /// A guard that counts a run as work of the node, which keeps its group awake.
@@ -66,7 +76,7 @@ impl Run {
         let mut options = background_options(&engine, &self.database, &self.role, "pg_cron");
         options.backend_pid = self.pid;
         options.parameters.push(("cron.due_time".into(), self.due.to_string()));
-        let work = threads::spawn_on_workers("run a job", run_command(engine, options, self.command).boxed());
+        let work = threads::spawn_on_workers("run a job", run_command(engine, options, self.command, self.claim).boxed());
         let end = tokio::select! {
             biased;
             ended = AssertUnwindSafe(work).catch_unwind() => match ended {
@@ -81,8 +91,10 @@ impl Run {
     }
 }
 
-async fn run_command(engine: Arc<Engine>, options: SessionOptions, command: String) -> Result<String, SqlError> {
+async fn run_command(engine: Arc<Engine>, options: SessionOptions, command: String, claim: RunClaim) -> Result<String, SqlError> {
     let mut session = Closing(open_session(&engine, options).await?);
+    claim.lock.into_iter().for_each(|lock| session.0.advisory_locks.depend_on(lock));
+    session.0.closing_ids = Some(claim.ids);
     let tag = run_text(&mut session.0, &command).await?;
     if !matches!(session.0.transaction_status(), TransactionStatus::Idle) {
         return Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, "the command has left a transaction open, which is rolled back"));

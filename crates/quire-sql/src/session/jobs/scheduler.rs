@@ -1,7 +1,8 @@
 //! The scheduler of one database on one compute node.
 //!
 //! A run starts only after the commit of its claim, and only in the scheduler whose key the claim has. That scheduler holds an advisory
-//! lock on the key. If the lock is free, the scheduler is gone, and its runs have failed.
+//! lock on the key. If the lock is free, the scheduler is gone. Each commit of a run names that lock, so the run can then commit nothing
+//! more, and it has failed unless its last transaction has committed.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -22,7 +23,8 @@ use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
 use crate::session::background::new_pid;
 use crate::session::jobs::job_tables::{Claim, Installation, JobTables, NextRun, RunEnd};
-use crate::session::jobs::run::Run;
+use crate::session::jobs::run::{Run, RunClaim};
+use crate::session::transactions::closing_ids::ClosingIds;
 use crate::transaction::locks::advisory_counts::Level;
 use crate::transaction::locks::advisory_locks::Grant;
 
@@ -197,6 +199,12 @@ impl Scheduler {
         if self.ended.is_empty() {
             return Ok(());
         }
+        for end in self.ended.iter_mut().filter(|end| end.status == "failed") {
+            let Some(key) = self.tables.rows.iter().find(|row| row.runid == Some(end.runid)).and_then(|row| row.holder) else { continue };
+            if ClosingIds::of_run(key, end.runid).have_committed(&self.node.engine.client).await.map_err(client_error)? {
+                *end = RunEnd { status: "succeeded", ..RunEnd::failed(end.runid, "COMMIT") };
+            }
+        }
         self.tables.record(&self.ended).await?;
         self.runs_until_trim = self.runs_until_trim.saturating_sub(self.ended.len());
         for end in self.ended.drain(..) {
@@ -237,6 +245,7 @@ impl Scheduler {
         }
         self.tables.read(self.key).await?;
         self.read_at = marks;
+        let lock = self.tables.session.advisory_locks.holder().await;
         for row in self.tables.rows.iter().filter(|row| row.holder == Some(self.key)) {
             let (Some(runid), Some(due)) = (row.runid, row.due) else { continue };
             if let Some(cancel) = self.started.get(&runid) {
@@ -248,7 +257,8 @@ impl Scheduler {
             let cancel = self.started.entry(runid).or_default().clone();
             match (self.asked.remove(&row.jobid), row.username.clone(), row.database.clone(), row.command.clone()) {
                 (Some(pid), Some(role), Some(database), Some(command)) => {
-                    let run = Run { runid, due, pid, role, database, command, cancel };
+                    let claim = RunClaim { lock, ids: ClosingIds::of_run(self.key, runid) };
+                    let run = Run { runid, due, pid, role, database, command, cancel, claim };
                     let run = run.run(self.node.engine.clone(), self.node.places.clone());
                     self.running.push(threads::spawn_on_workers("await a job", run.boxed()));
                 }

@@ -1,6 +1,6 @@
 //! Commits a session's transaction: runs the deferred checks, sends the commit to the log, and retries after rechecking keys.
 
-use quire_client::StorageClient;
+use quire_client::{ClientError, StorageClient};
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
 use quire_kit::clock;
 use quire_node::open_sessions::Wait;
@@ -68,15 +68,32 @@ impl Session {
             // The advisory locks that protected the statement must still be held at the commit.
             Box::pin(self.advisory_locks.confirm()).await?;
         }
+        if self.advisory_locks.guard_commits()
+            && let Some(locks) = transaction.locks().owner()
+        {
+            Box::pin(self.advisory_locks.name_in_commit(locks)).await;
+        }
         transaction.settle_sequences(&self.statement.cell.own_sequences().lock());
         let told = transaction.distinct_notifications();
         let mut rechecks = 0;
         loop {
+            if let Some(ids) = &mut self.closing_ids
+                && ids.is_due
+                && self.procedural.depth == 0
+                && transaction.locks().may_change_id()
+            {
+                transaction.id = ids.take();
+            }
             let (client, commit, listed) = (&self.statement.engine.client, transaction.to_commit()?, &self.listed);
             let began = clock::now();
             let turn = client.admit(&commit, move || listed.shared().waits_for(Wait::StorageAdmission)).await;
             let committing = self.cancel.committing();
-            let outcome = client.commit_holding(commit, transaction.locks().owner()).await.map_err(client_error)?;
+            let outcome = client.commit_holding(commit, transaction.locks().owner()).await;
+            if matches!(outcome, Err(ClientError::Unknown(_))) && self.advisory_locks.are_held() {
+                // The commit may still arrive, and must not pass after its locks were released one by one.
+                Box::pin(self.advisory_locks.give_up()).await;
+            }
+            let outcome = outcome.map_err(client_error)?;
             drop(turn);
             self.statement.engine.open_sessions.statements.note_commit(clock::since(began));
             if let Outcome::Committed(lsn) = outcome {
@@ -87,6 +104,9 @@ impl Session {
                 return Ok(());
             }
             drop(committing);
+            if matches!(outcome, Outcome::LacksLocks | Outcome::Expelled) && self.advisory_locks.are_held() {
+                Box::pin(self.advisory_locks.confirm()).await?;
+            }
             let conflict = outcome_error(&outcome, |id| transaction.catalog().tables.get(&id).cloned());
             let is_of_keys = matches!(outcome, Outcome::KeyConflict { .. } | Outcome::SnapshotTooOld);
             if !is_of_keys || rechecks == RECHECKS_MAX || !transaction.can_recheck() {

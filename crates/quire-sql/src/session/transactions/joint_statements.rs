@@ -12,7 +12,7 @@ use quire_table::phases::{self, Phase};
 use quire_types::Outcome;
 
 use crate::SqlError;
-use crate::base::errors::is_retryable;
+use crate::base::errors::{is_retryable, outcome_error};
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
@@ -38,7 +38,7 @@ impl Session {
         let is_patient = self.statement.in_force().lock_timeout.is_none_or(|limit| limit >= WAIT_MAX);
         // The transaction of another session lacks this session's temporary tables.
         is_patient
-            && !self.advisory_locks.are_held()
+            && !self.advisory_locks.guard_commits()
             && self.temp.schema.is_none()
             && expected.change().is_some_and(PreparedChange::may_join)
     }
@@ -93,9 +93,13 @@ impl Session {
 
     async fn as_guest(&mut self, guest: WaitingStatement, job: Job<'_>) -> Result<Option<Response>, SqlError> {
         TURNS_WAITED.increment(1);
+        let incarnation = self.locker.incarnation();
         let waiting = self.listed.shared().waits_for(Wait::Row);
         let Some(mut offer) = guest.offer().await else { return Ok(None) };
         drop(waiting);
+        if offer.transaction.locks().incarnation() != incarnation {
+            return Ok(None);
+        }
         offer.transaction.begin_at(self.statement.cell.moments.statement());
         self.statement.cell.set(offer.transaction.scope());
         let response = match self.step(job, &mut offer.transaction).await {
@@ -125,5 +129,8 @@ impl Session {
 /// each statement finds its own error by running alone, because the rejection may concern another session's privileges.
 async fn if_committed(verdict: SharedOutcome, response: Response) -> Result<Option<Response>, SqlError> {
     let _phase = phases::enter(Phase::Commit);
-    Ok(verdict.await?.committed().map(|_| response))
+    match verdict.await? {
+        Outcome::Expelled => Err(outcome_error(&Outcome::Expelled, |_| None)),
+        outcome => Ok(outcome.committed().map(|_| response)),
+    }
 }

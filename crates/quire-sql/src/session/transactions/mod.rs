@@ -2,6 +2,7 @@
 
 pub(crate) mod as_of;
 pub(super) mod attempts;
+pub(crate) mod closing_ids;
 pub(super) mod commit;
 pub(super) mod joint_statements;
 pub(crate) mod runner;

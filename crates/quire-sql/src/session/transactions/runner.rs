@@ -11,7 +11,7 @@ use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
-use crate::base::errors::{client_error, is_retryable};
+use crate::base::errors::{client_error, is_given_up, is_retryable};
 use crate::dml::batches::new_segments::{FlushPoint, flush_to_segments, has_rows_to_flush};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
@@ -155,6 +155,7 @@ impl Session {
             match result {
                 Err(error)
                     if is_early
+                        && !is_given_up(&error)
                         && !matches!(
                             error.code,
                             sqlstate::TRANSACTION_RESOLUTION_UNKNOWN

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quire_client::{AdvisoryLock, ClientError, LockOutcome, SessionLocks};
+use quire_client::{AdvisoryLock, ClientError, LockHolder, LockOutcome, SessionLocks, TransactionLocks};
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
 use quire_node::open_sessions::lost_advisory_locks;
@@ -59,6 +59,8 @@ struct Shared {
     /// The signal that wakes the session's calls that are waiting for an advisory lock, so that they stop waiting.
     interrupt: Notify,
     temporary_slots: TemporarySlots,
+    /// The locks of another session without which this session must not commit: for a job's run, those of its scheduler.
+    claim: OnceLock<LockHolder>,
 }
 
 #[derive(Default)]
@@ -112,6 +114,34 @@ impl AdvisoryLocks {
     pub(crate) fn are_held(&self) -> bool {
         let state = self.shared.state.lock();
         !state.counts.is_empty() || state.is_lost
+    }
+
+    /// Returns the name of the session's advisory locks for commits, if it holds any.
+    pub(crate) async fn holder(&self) -> Option<LockHolder> {
+        let stream = self.shared.stream.lock().await;
+        if self.are_held() { stream.as_ref()?.holder() } else { None }
+    }
+
+    /// Makes all commits of the session depend on the advisory locks of another session.
+    pub(crate) fn depend_on(&self, claim: LockHolder) {
+        self.shared.claim.get_or_init(|| claim);
+    }
+
+    /// Whether the session's commits rely on advisory locks, its own or those of another session.
+    pub(crate) fn guard_commits(&self) -> bool {
+        self.shared.claim.get().is_some() || self.are_held()
+    }
+
+    /// Has the leader refuse a transaction's commit unless the advisory locks that the session relies on are still held.
+    pub(crate) async fn name_in_commit(&self, commit: &TransactionLocks) {
+        let own = self.holder().await;
+        own.iter().chain(self.shared.claim.get()).for_each(|holder| commit.rely_on(*holder));
+    }
+
+    /// Releases all advisory locks as soon as no commit relies on them, and ends the session.
+    pub(crate) async fn give_up(&self) {
+        *self.shared.stream.lock().await = None;
+        self.shared.state.lock().is_lost = true;
     }
 
     /// Whether the session holds a session-level advisory lock, which outlasts its transaction.

@@ -17,8 +17,9 @@ use quire_client::{
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
 use quire_node::open_sessions::{OpenSession, Wait, WaitGuard};
+use quire_node::outcomes::OpenTransaction;
 use quire_settings::settings::SharedSettings;
-use quire_types::{LockMode, LockName, Lsn, RowSet, TableId};
+use quire_types::{Incarnation, LockMode, LockName, Lsn, RowSet, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -35,6 +36,8 @@ const RELEASE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Locker {
     pub(crate) client: StorageClient,
     pub(crate) session: LockSession,
+    /// The incarnation of the node to which a proxy has bound the session.
+    bound_to: Option<Incarnation>,
     settings: SharedSettings,
     listed: Arc<OpenSession>,
     /// Whether a lock release has been sent to the leader and not yet awaited.
@@ -43,10 +46,11 @@ pub(crate) struct Locker {
 }
 
 impl Locker {
-    pub(crate) fn new(client: StorageClient, settings: SharedSettings, listed: Arc<OpenSession>) -> Arc<Locker> {
+    pub(crate) fn new(client: StorageClient, bound_to: Option<Incarnation>, settings: SharedSettings, listed: Arc<OpenSession>) -> Arc<Locker> {
         Arc::new(Locker {
             client,
             session: LockSession::new(listed.pid),
+            bound_to,
             settings,
             listed,
             is_releasing: AtomicBool::new(false),
@@ -54,9 +58,15 @@ impl Locker {
         })
     }
 
+    /// Returns the incarnation of the node that a transaction which begins now names in its commit.
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        self.bound_to.or_else(|| self.client.incarnation())
+    }
+
     /// Creates the empty lock set of a new transaction.
     pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
-        let held = LockSet { locker: self.clone(), owner: self.client.transaction_locks(self.session), state: Mutex::default() };
+        let owner = self.client.transaction_locks(self.session);
+        let held = LockSet { locker: self.clone(), owner, incarnation: self.incarnation(), state: Mutex::default() };
         Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
     }
 
@@ -101,6 +111,8 @@ pub(crate) struct Locks(Option<Arc<LockSet>>);
 struct LockSet {
     locker: Arc<Locker>,
     owner: TransactionLocks,
+    /// The incarnation of the node in which the transaction began.
+    incarnation: Option<Incarnation>,
     state: Mutex<State>,
 }
 
@@ -125,8 +137,8 @@ pub(crate) struct State {
     referenced: ReferencedKeys,
     /// Whether the transaction must still hold its locks in order to commit.
     pub(crate) are_needed: bool,
-    /// Whether the client may know the transaction's id, and may ask for the outcome under that id.
-    pub(crate) has_shown_id: bool,
+    /// Set if the client may know the transaction's id, and may ask for the outcome under that id.
+    shown_id: Option<OpenTransaction>,
 }
 
 /// A guard that shows a lock wait in `pg_stat_activity`, and records its duration when dropped.
@@ -226,6 +238,10 @@ impl Locks {
     /// Returns the lock owner that the commit passes to the leader; `None` if the transaction takes no locks.
     pub(crate) fn owner(&self) -> Option<&TransactionLocks> {
         self.0.as_ref().filter(|held| held.locker.client.has_locks()).map(|held| &held.owner)
+    }
+
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        self.0.as_ref()?.incarnation
     }
 
     pub(crate) fn client(&self) -> Option<&StorageClient> {
@@ -463,8 +479,15 @@ impl Locks {
     }
 
     /// Records that the client has been told the transaction's id, so the transaction must not commit under another id.
-    pub(crate) fn keep_id(&self) {
-        self.state().into_iter().for_each(|mut state| state.has_shown_id = true);
+    pub(crate) fn keep_id(&self, show: impl FnOnce() -> OpenTransaction) {
+        if let Some(mut state) = self.state().filter(|state| !state.has_ended) {
+            state.shown_id.get_or_insert_with(show);
+        }
+    }
+
+    /// Whether the transaction may commit under another id, because no client knows the present one.
+    pub(crate) fn may_change_id(&self) -> bool {
+        self.state().is_some_and(|state| state.shown_id.is_none())
     }
 
     /// Whether the transaction must send a commit so that the log validates its locks, even if it has written nothing.

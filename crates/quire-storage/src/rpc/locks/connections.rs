@@ -27,12 +27,15 @@ use crate::environment::Safeguard;
 use crate::locks::{Claim, ClientId, Session};
 use crate::raft::Leadership;
 use crate::replica::PublishedState;
+use crate::rpc::directory::DirectoryService;
 use crate::rpc::{parts, propose_status};
 use crate::writer_lease::Recall;
 
 /// The number of liveness checks without a request, about 3.5 s, after which a compute node loses its locks. Checks are counted instead of
 /// time, so that a stalled leader does not blame the node.
 const SILENT_LOOKS_MAX: u32 = 35;
+/// The number of such checks after which the node is expelled, so that proxies tell its clients before others get their locks.
+const GIVEN_UP_LOOKS: u32 = 30;
 /// The number of liveness checks for which a listed connection whose stream has ended keeps its locks. Usually its node has died.
 const DETACHED_LOOKS_MAX: u32 = 5;
 /// The least time that listed connections get to reclaim their locks from a new leader.
@@ -80,6 +83,8 @@ pub(super) struct Node {
     /// The node's event channel, or `None` after its stream has ended. It is unbounded because there is at most one event per wait and per
     /// cached lock.
     events: Option<mpsc::UnboundedSender<Result<v1::LockEvent, Status>>>,
+    /// The node's id in the list of compute nodes, or 0.
+    peer: u64,
     listing: Listing,
     epoch: u64,
     /// The sequence number of the node's last message with lock operations.
@@ -190,19 +195,22 @@ impl State {
     }
 
     /// Expels the connections whose stream has ended, and those that are silent while others may wait for them.
-    fn expel_lost_nodes(&mut self) {
+    fn expel_lost_nodes(&mut self, directory: &DirectoryService) {
         let mut lost = vec![];
         for (client, node) in self.nodes.iter_mut().filter(|(_, node)| node.listing != Listing::Expelling) {
             let is_attached = node.events.is_some();
             let is_silent = !is_attached || Arc::strong_count(&node.requests) == 1 && self.table.depends_on(*client);
             node.silent_looks = if is_silent { node.silent_looks + 1 } else { 0 };
+            if is_attached && node.silent_looks == GIVEN_UP_LOOKS {
+                let name = directory.give_up(node.peer);
+                tracing::warn!(node = name, connection = client.0, "a compute node is silent and loses its locks");
+            }
             if node.silent_looks > if is_attached { SILENT_LOOKS_MAX } else { DETACHED_LOOKS_MAX } {
                 lost.push((*client, is_attached));
             }
         }
         for (client, is_attached) in lost {
             if is_attached {
-                tracing::info!(connection = client.0, "a compute node is silent and loses its locks");
                 metrics::counter!("quire_storage_silent_lock_holders_total").increment(1);
             }
             self.expel(client, &Status::deadline_exceeded("the compute node was silent for too long"));
@@ -253,7 +261,7 @@ impl LockService {
     }
 
     /// Opens a new connection, and has the log list it if both the node and the log's level allow that.
-    pub(super) async fn open_connection(&self, can_reclaim: bool) -> Result<Replies<v1::LockEvent>, Status> {
+    pub(super) async fn open_connection(&self, can_reclaim: bool, peer: u64) -> Result<Replies<v1::LockEvent>, Status> {
         if self.closing.is_triggered() {
             return Err(Status::unavailable("this node stops"));
         }
@@ -269,7 +277,7 @@ impl LockService {
         };
         let events = {
             let mut state = self.current()?;
-            let events = self.attach_stream(&mut state, client, 0, listing)?;
+            let events = self.attach_stream(&mut state, client, peer, 0, listing)?;
             state
                 .nodes
                 .get(&client)
@@ -297,7 +305,7 @@ impl LockService {
     }
 
     /// Resumes a listed connection with the locks that it claims.
-    pub(super) async fn resume_connection(&self, reclaim: v1::Reclaim) -> Result<Replies<v1::LockEvent>, Status> {
+    pub(super) async fn resume_connection(&self, reclaim: v1::Reclaim, peer: u64) -> Result<Replies<v1::LockEvent>, Status> {
         let (client, leadership) = (ClientId(reclaim.connection), self.current()?.leadership.ok_or_else(not_ready)?);
         if reclaim.leadership != Some(leadership.into()) {
             return Ok(only(Event::OtherLeadership(leadership.into())));
@@ -334,7 +342,7 @@ impl LockService {
             }
             _ => return Ok(only(Event::Expelled(true))),
         }
-        let events = self.attach_stream(state, client, reclaim.epoch, Listing::Listed)?;
+        let events = self.attach_stream(state, client, peer, reclaim.epoch, Listing::Listed)?;
         state.nodes[&client].tell(Event::Listed(Listed { connection: client.0, leadership: Some(leadership.into()) }));
         state.table.reclaim(client, claims);
         state.deliver();
@@ -343,11 +351,12 @@ impl LockService {
     }
 
     /// Gives a connection a new event stream, which replaces an earlier one.
-    fn attach_stream(&self, state: &mut State, client: ClientId, epoch: u64, listing: Listing) -> Result<Replies<v1::LockEvent>, Status> {
+    fn attach_stream(&self, state: &mut State, client: ClientId, peer: u64, epoch: u64, listing: Listing) -> Result<Replies<v1::LockEvent>, Status> {
         let leadership = state.leadership.ok_or_else(not_ready)?;
         let (events, outgoing) = mpsc::unbounded_channel();
         let node = Node {
             events: Some(events),
+            peer,
             listing,
             epoch,
             sequence: 0,
@@ -406,7 +415,7 @@ impl LockService {
         loop {
             clock::sleep(LOOK_INTERVAL).await;
             let Ok(mut state) = self.current() else { continue };
-            state.expel_lost_nodes();
+            state.expel_lost_nodes(&self.directory);
             let State { waits_since, table, .. } = &mut *state;
             waits_since.retain(|owner, _| table.waits(*owner));
         }

@@ -16,10 +16,13 @@ use crate::locks::{ALL_KEYS, Answer, ClientId, LockTable, OwnerId, Policy, Reque
 use crate::raft::Leadership;
 use crate::writer_lease::Recall;
 
-/// A guard that keeps a transaction's locks while its commit is in flight, even if its compute node disconnects.
+/// A guard that keeps the locks of a commit in flight, even if its compute node disconnects.
 pub(crate) struct CommitGuard {
     state: Arc<Mutex<State>>,
-    owner: OwnerId,
+    /// The owner of the transaction's own locks, which end with the commit.
+    owner: Option<OwnerId>,
+    /// The holders of the advisory locks that the commit relies on, which outlast it.
+    relies_on: Vec<OwnerId>,
     is_committed: bool,
 }
 
@@ -32,7 +35,10 @@ impl CommitGuard {
 
 impl Drop for CommitGuard {
     fn drop(&mut self) {
-        changing(&self.state, |table| table.end_commit(self.owner, self.is_committed));
+        changing(&self.state, |table| {
+            self.owner.into_iter().for_each(|owner| table.end_commit(owner, self.is_committed));
+            self.relies_on.iter().for_each(|holder| table.end_commit(*holder, false));
+        });
     }
 }
 
@@ -159,14 +165,18 @@ impl LockService {
         let has_its_locks = is_connected && table.has_its_locks(owner);
         let has_its_keys =
             !locks.locks_keys || is_connected && register_owner(table, client, locks.owner).is_ok() && lock_keys(table, owner, commit);
-        if locks.are_needed && !has_its_locks || !has_its_keys {
+        let holder_id = |holder: &v1::LockHolder| OwnerId { client: ClientId(holder.connection), number: holder.owner };
+        let relies_on: Vec<OwnerId> = locks.relies_on.iter().map(holder_id).filter(|holder| table.keeps_its_locks(*holder)).collect();
+        if locks.are_needed && !has_its_locks || !has_its_keys || relies_on.len() < locks.relies_on.len() {
             let (catalog, writes, reads, needs, notifications, stream) = Default::default();
             *commit = Commit { catalog, writes, reads, needs, notifications, stream, lacks_locks: true, ..*commit };
         }
-        Ok(table.knows(owner).then(|| {
-            table.begin_commit(owner);
-            CommitGuard { state: self.state.clone(), owner, is_committed: false }
-        }))
+        let owner = table.knows(owner).then_some(owner);
+        if owner.is_none() && relies_on.is_empty() {
+            return Ok(None);
+        }
+        owner.iter().chain(&relies_on).for_each(|pinned| table.begin_commit(*pinned));
+        Ok(Some(CommitGuard { state: self.state.clone(), owner, relies_on, is_committed: false }))
     }
 }
 
