@@ -20,7 +20,7 @@ from scaling.team import Team
 
 # A session learns of its node's death at once, or with its next statement.
 EXCUSE_SECONDS = 15.0
-# A COMMIT that was sent is decided within this time (docs/guide/errors.md).
+# A compute node repeats a commit for at most this time (docs/guarantees.md).
 DECIDED_SECONDS = 30.0
 PLACES = "SELECT application_name FROM pg_stat_activity JOIN quire_sessions s USING (pid) WHERE s.node = %s"
 # pgbench prints no SQLSTATE. It goes on after 40001, and ends at 08007.

@@ -243,7 +243,15 @@ impl Peers {
             let node = Some(v1::Peer { reader: self.client.inner.reader_name.clone(), ..v1::Peer::from(self.own()) });
             let [statement_times, commit_times] =
                 take_times().map(|counts| counts.into_iter().map(|(us, count)| v1::DurationCount { us, count }).collect::<Vec<_>>());
-            let request = v1::ReportRequest { node, known: known.take(), secret, statement_times, commit_times, wants_incarnation, ..Default::default() };
+            let request = v1::ReportRequest {
+                node,
+                known: known.take(),
+                secret,
+                statement_times,
+                commit_times,
+                wants_incarnation,
+                ..Default::default()
+            };
             let reply = tokio::select! {
                 biased;
                 reply = self.report(request) => reply,

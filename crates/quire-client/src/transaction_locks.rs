@@ -629,7 +629,16 @@ impl TransactionLocks {
         });
         let connection = if needed == 0 { current.unwrap_or_default() } else { needed };
         let relies_on = self.relies_on.lock().clone();
-        v1::CommitLocks { connection, owner: Some(self.wire), are_needed: needed != 0, locks_keys, has_unreported_keys, epoch, sequence, relies_on }
+        v1::CommitLocks {
+            connection,
+            owner: Some(self.wire),
+            are_needed: needed != 0,
+            locks_keys,
+            has_unreported_keys,
+            epoch,
+            sequence,
+            relies_on,
+        }
     }
 
     /// Records the outcome of the transaction's commit. If it has committed, the leader has released its locks.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quire_types::{
-    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, Incarnation, LogEntry, LogTime, Lsn, Outcome, RowId, RowIds, SegmentMeta, TableId,
-    TableRead, TableWrite, TxnId, View,
+    CatalogChange, Change, Commit, DeltaMeta, EarlierVersions, Incarnation, LogEntry, LogTime, Lsn, Outcome, RowId, RowIds, SegmentMeta,
+    TableId, TableRead, TableWrite, TxnId, View,
 };
 
 use crate::footprints::{Footprint, Footprints};

@@ -104,7 +104,19 @@ impl OpenSessions {
     pub fn among(peers: Option<Arc<Peers>>) -> OpenSessions {
         let node = peers.as_ref().map(|peers| peers.own().name).unwrap_or_default();
         let (by_pid, relayed, statements, profiles, freshness, shown_transactions, counters, background) = Default::default();
-        OpenSessions { since: now(), by_pid, relayed, statements, profiles, freshness, shown_transactions, counters, background, node, peers }
+        OpenSessions {
+            since: now(),
+            by_pid,
+            relayed,
+            statements,
+            profiles,
+            freshness,
+            shown_transactions,
+            counters,
+            background,
+            node,
+            peers,
+        }
     }
 
     /// Registers a session, until the returned guard is dropped.

@@ -209,10 +209,7 @@ impl StorageNode {
                 log: current_log,
                 stopping: shutdown.clone(),
             }))
-            .add_service(
-                v1::directory_server::DirectoryServer::from_arc(directory.clone())
-                    .max_decoding_message_size(MESSAGE_BYTES_MAX),
-            )
+            .add_service(v1::directory_server::DirectoryServer::from_arc(directory.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(IndexService::server(pages.clone(), segments, Some((replica.clone(), compactor.clone()))))
             .add_service(v1::tables_server::TablesServer::new(tables))
             .add_service(v1::locks_server::LocksServer::new(locks.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))

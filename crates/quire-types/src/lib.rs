@@ -9,8 +9,8 @@
 
 mod ids;
 pub use ids::{
-    ColumnId, DatabaseId, FunctionId, Incarnation, LogTime, Lsn, NodeId, PageId, ROW_ID_COLUMN, ROW_ID_FIELD, RoleId, RowId, SchemaId, SegmentId,
-    TableId, Term, TxnId, TypeId,
+    ColumnId, DatabaseId, FunctionId, Incarnation, LogTime, Lsn, NodeId, PageId, ROW_ID_COLUMN, ROW_ID_FIELD, RoleId, RowId, SchemaId,
+    SegmentId, TableId, Term, TxnId, TypeId,
 };
 
 mod datum;

@@ -104,7 +104,9 @@ impl Payer {
             return match self.run(&insert).await? {
                 Ok(_) => Ok(true),
                 Err(Failure::Refused) => Ok(false),
-                Err(Failure::InDoubt) => Ok(self.find_out(&format!("SELECT count(*) FROM payment WHERE invoice = {invoice}")).await? != "0"),
+                Err(Failure::InDoubt) => {
+                    Ok(self.find_out(&format!("SELECT count(*) FROM payment WHERE invoice = {invoice}")).await? != "0")
+                }
             };
         }
         let draw = if self.kind == Kind::Draws { DRAW } else { "" };

@@ -178,7 +178,16 @@ impl Balancer {
             has_new = true;
             let (others, gone) = (peer.load.sessions as usize, Shutdown::new());
             let incarnation = Arc::new(peer.incarnation.map_or_else(OnceLock::new, OnceLock::from));
-            state.nodes.push(Node { peer: peer.clone(), seats: 0, leaving: 0, others, gone, incarnation, listed: clock::now(), avoided_until: None });
+            state.nodes.push(Node {
+                peer: peer.clone(),
+                seats: 0,
+                leaving: 0,
+                others,
+                gone,
+                incarnation,
+                listed: clock::now(),
+                avoided_until: None,
+            });
             if state.groups.len() < GROUPS_MAX || state.groups.contains_key(&peer.group) {
                 state.groups.entry(peer.group.clone()).or_default().sessions_max = peer.load.sessions_max as usize;
             }

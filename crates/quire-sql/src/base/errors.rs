@@ -60,7 +60,9 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
         Outcome::SnapshotTooOld => conflict("The transaction's snapshot is older than the log's memory of keys and locks.".to_string()),
         Outcome::LacksLocks => conflict("The transaction has lost its locks.".to_string()),
         Outcome::Expelled => given_up("The storage nodes have expelled the compute node, because it did not answer."),
-        Outcome::Abandoned => given_up("quire_txn_status has reported that the transaction did not commit, while its compute node did not answer."),
+        Outcome::Abandoned => {
+            given_up("quire_txn_status has reported that the transaction did not commit, while its compute node did not answer.")
+        }
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
         Outcome::Denied(why) => SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),

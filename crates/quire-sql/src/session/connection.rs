@@ -129,7 +129,12 @@ impl Session {
 
     fn with(statement: StatementContext, cancel: CancelHandle, listed: SessionRegistration) -> Session {
         let mut session = Session {
-            locker: Locker::new(statement.engine.client.clone(), statement.options.incarnation, statement.settings.clone(), listed.shared()),
+            locker: Locker::new(
+                statement.engine.client.clone(),
+                statement.options.incarnation,
+                statement.settings.clone(),
+                listed.shared(),
+            ),
             advisory_locks: statement.cell.advisory_locks.share(),
             statement: WriteContext::new(statement),
             settings_before_block: None,

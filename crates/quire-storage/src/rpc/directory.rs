@@ -88,7 +88,8 @@ impl v1::directory_server::Directory for DirectoryService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
-        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times, wants_incarnation } = request.into_inner();
+        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times, wants_incarnation } =
+            request.into_inner();
         let mut node = node.map(|node| checked(node, from)).transpose()?;
         if let Some(node) = &mut node {
             self.hear_incarnation(node, wants_incarnation).await.map_err(propose_status)?;
@@ -190,7 +191,8 @@ impl Directory {
     }
 
     fn digest(&self) -> u64 {
-        let add = |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ node.incarnation ^ u64::from(node.is_draining);
+        let add =
+            |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ node.incarnation ^ u64::from(node.is_draining);
         self.nodes.values().fold(0, add)
     }
 

@@ -142,7 +142,13 @@ impl State {
 }
 
 impl LockService {
-    pub(crate) fn new(replica: Arc<Replica>, directory: Arc<DirectoryService>, promise: Arc<Promise>, forget_percent: u8, without: Option<Safeguard>) -> LockService {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        directory: Arc<DirectoryService>,
+        promise: Arc<Promise>,
+        forget_percent: u8,
+        without: Option<Safeguard>,
+    ) -> LockService {
         LockService { replica, directory, promise, state: Arc::default(), forget_percent, without, closing: Shutdown::new() }
     }
 

@@ -46,7 +46,12 @@ pub(crate) struct Locker {
 }
 
 impl Locker {
-    pub(crate) fn new(client: StorageClient, bound_to: Option<Incarnation>, settings: SharedSettings, listed: Arc<OpenSession>) -> Arc<Locker> {
+    pub(crate) fn new(
+        client: StorageClient,
+        bound_to: Option<Incarnation>,
+        settings: SharedSettings,
+        listed: Arc<OpenSession>,
+    ) -> Arc<Locker> {
         Arc::new(Locker {
             client,
             session: LockSession::new(listed.pid),

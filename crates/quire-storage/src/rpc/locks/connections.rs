@@ -351,7 +351,14 @@ impl LockService {
     }
 
     /// Gives a connection a new event stream, which replaces an earlier one.
-    fn attach_stream(&self, state: &mut State, client: ClientId, peer: u64, epoch: u64, listing: Listing) -> Result<Replies<v1::LockEvent>, Status> {
+    fn attach_stream(
+        &self,
+        state: &mut State,
+        client: ClientId,
+        peer: u64,
+        epoch: u64,
+        listing: Listing,
+    ) -> Result<Replies<v1::LockEvent>, Status> {
         let leadership = state.leadership.ok_or_else(not_ready)?;
         let (events, outgoing) = mpsc::unbounded_channel();
         let node = Node {
