@@ -83,10 +83,10 @@ async fn the_demo_checks_the_answers_writes_a_report_and_removes_its_data() -> R
 #[tokio::test]
 async fn a_scale_without_reference_answers_says_so() -> Result<()> {
     let directories = Directories::new()?;
-    let ran = directories.run(&["--scale", "0.002"]).await?.ok()?;
+    let ran = directories.run(&["--scale", "0.02"]).await?.ok()?;
     let page = fs::read_to_string(directories.working.path().join("quire-demo/report.html"))?;
     for text in [&ran.out, &page] {
-        ensure!(text.contains("Scale 0.002 has no reference answers; the scales 0.01, 0.1 and 1 have them."), "{text}");
+        ensure!(text.contains("Scale 0.02 has no reference answers; the scales 0.01, 0.1 and 1 have them."), "{text}");
         ensure!(text.contains("22 of 22") && text.contains("answers unchecked") && !text.contains("answers right"), "{text}");
     }
     ensure!(!page.contains("class=good"), "an unchecked answer is green:\n{page}");

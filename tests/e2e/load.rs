@@ -249,12 +249,12 @@ async fn no_node_hands_out_a_loaded_id_that_it_had_reserved() -> Result<()> {
 async fn no_control_character_of_a_file_reaches_the_terminal() -> Result<()> {
     let quire = Quire::dev().await?;
     let client = quire.connect().await?;
-    let file = "id,\"a\\\u{1b}[2J\u{9b}\u{7}b\"\n1,2\n".as_bytes();
+    let file = "id,\"a\\\u{1b}[0m\u{9b}\u{7}b\"\n1,2\n".as_bytes();
     let dry = load(&quire, &[("t.csv", file)], &["--dry-run"]).await?.ok()?;
     // The printed statement still makes the file's columns.
     client.batch_execute(&dry.out).await?;
     let loaded = load(&quire, &[("t.csv", file)], &[]).await?.ok()?;
-    assert_eq!(lines(&client, "SELECT \"a\\\u{1b}[2J\u{9b}\u{7}b\" FROM t").await?, ["2"]);
+    assert_eq!(lines(&client, "SELECT \"a\\\u{1b}[0m\u{9b}\u{7}b\" FROM t").await?, ["2"]);
     let created = load(&quire, &[("\u{1b}[2Ju.csv", file)], &["--table", "u"]).await?.ok()?;
 
     client.batch_execute("CREATE TABLE v (id int, address inet)").await?;

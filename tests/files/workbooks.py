@@ -2,12 +2,17 @@
 
 import argparse
 import datetime
+import os
+import zipfile
 
 import openpyxl
 import pandas
 from openpyxl.utils.datetime import CALENDAR_MAC_1904
 
 from .loader import Loader, orders, run_cases
+
+# An item of this many MiB is longer than a row may be.
+LONG_MIB = 80
 
 
 def usual_types(loader: Loader) -> None:
@@ -78,6 +83,26 @@ def empty_sheets(loader: Loader) -> None:
     loader.loads(pandas.read_excel(path, sheet_name="Orders"), path)
 
 
+def long_items(loader: Loader) -> None:
+    """A refusal that names the part comes from the scan before the part is read."""
+    plain, path = loader.folder / "plain.xlsx", loader.folder / "t.xlsx"
+    orders().to_excel(plain, index=False, engine="xlsxwriter")
+    for name, start in [
+        ("xl/sharedStrings.xml", b"<t>"),
+        ("xl/worksheets/sheet1.xml", b"<v>"),
+        ("xl/worksheets/sheet1.xml", b'<row r="'),
+        ("xl/styles.xml", b'<name val="'),
+        ("xl/workbook.xml", b'<sheet name="'),
+    ]:
+        # The random digits keep the part below the limit on its ratio.
+        filling = b"".join(os.urandom(2048).hex().encode().ljust(1 << 20, b"0") for _ in range(LONG_MIB))
+        with zipfile.ZipFile(plain) as source, zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as target:
+            for member in source.namelist():
+                content = source.read(member)
+                target.writestr(member, content.replace(start, start + filling, 1) if member == name else content)
+        loader.refuses([name, "longer than 64 MiB"], path)
+
+
 def workbooks(args: argparse.Namespace) -> str:
     cells = (usual_types, times_and_dates_from_1904, formulas, numbers_beside_texts_with_decimal_commas)
-    return run_cases(args, *cells, table_below_a_title, several_sheets, empty_sheets)
+    return run_cases(args, *cells, table_below_a_title, several_sheets, empty_sheets, long_items)

@@ -18,6 +18,7 @@ CHANGES = [
     "DELETE FROM t WHERE id % 10 = 0; INSERT INTO t VALUES (0, 'new')",
     "ALTER TABLE t ADD added int DEFAULT 5",
     "ALTER TABLE t DROP name; ALTER TABLE t RENAME id TO key",
+    "ALTER TABLE t ALTER added TYPE text, ALTER key TYPE bigint; INSERT INTO t VALUES (-1, 'text')",
 ]
 HISTORY_SECONDS = 12
 EXPIRY_SECONDS_MAX = 120
@@ -45,7 +46,7 @@ def snapshots(args: argparse.Namespace) -> str:
                     wrong = difference(rows, found)
                     require(not wrong, f"{reader}, snapshot {snapshot} after {change}: {wrong}")
     require(len(expected) == len(CHANGES), f"{len(CHANGES)} changes made the snapshots {list(expected)}")
-    return f"{len(expected)} snapshots keep their rows and columns while columns are added, dropped and renamed"
+    return f"{len(expected)} snapshots keep their rows and columns while columns are added, dropped, renamed and given other types"
 
 
 def readable(readers: Readers, second_row_lsn: int) -> set[str]:

@@ -14,6 +14,7 @@ const UNPACKED_BYTES_MAX: u64 = 64 << 30;
 /// The most times its stored size that a member may unpack to, unless it has at most [`SMALL_BYTES`].
 pub(super) const RATIO_MAX: u64 = 1000;
 const SMALL_BYTES: u64 = 16 << 20;
+const SHARED_TEXTS_BYTES_MAX: u64 = 1 << 30;
 const DAMAGED: &str = "the ZIP archive or workbook is damaged or cut short";
 
 pub(super) struct Archive(ZipArchive<BufReader<Seekable>>);
@@ -59,6 +60,16 @@ impl Archive {
         ensure!(!has("xl/workbook.bin"), "this is a binary workbook (.xlsb): save it as .xlsx or CSV");
         ensure!(!(has("mimetype") && has("content.xml")), "this is an OpenDocument file (.ods): save it as .xlsx or CSV");
         Ok(has("xl/workbook.xml") || has("[Content_Types].xml"))
+    }
+
+    /// Fails if a workbook's table of shared texts is too large, because its reader holds that table in memory.
+    pub(super) fn check_shared_texts(&self) -> Result<()> {
+        for index in 0..self.0.len() {
+            let entry = self.0.by_index_data(index)?;
+            let is_too_large = entry.size() > SHARED_TEXTS_BYTES_MAX && entry.name()?.to_lowercase().ends_with("sharedstrings.xml");
+            ensure!(!is_too_large, "the workbook's texts unpack to more than {} GiB: save the sheet as CSV", SHARED_TEXTS_BYTES_MAX >> 30);
+        }
+        Ok(())
     }
 
     /// Returns the members that hold data, sorted by name.

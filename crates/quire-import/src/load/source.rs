@@ -163,6 +163,7 @@ impl Finder<'_> {
         let mut archive = Archive::open(&stored)?;
         if archive.is_workbook()? {
             ensure!(args.format.is_none_or(|format| format == Format::Xlsx), "this is a workbook, which is not what --format says");
+            archive.check_shared_texts()?;
             let csv = self.converted(&source.name, |to, notes| workbook::to_csv(&stored, args.sheet.as_deref(), to, notes))?;
             return Ok(vec![Source { is_sheet: true, ..source.replaced(csv) }]);
         }

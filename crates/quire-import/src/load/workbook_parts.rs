@@ -18,8 +18,8 @@ use super::spool::{Extent, Seekable};
 const ITEM_BYTES_MAX: u64 = ROW_BYTES_MAX as u64;
 /// The most bytes in the names of the elements that are open at once. A real workbook needs some hundreds.
 const OPEN_NAMES_BYTES_MAX: usize = 64 << 10;
-const SHARED_TEXTS_BYTES_MAX: u64 = 1 << 30;
-/// The most memory, by estimate, for each of the other parts that the reader keeps, such as the styles. Excel's 65,490 cell formats fit.
+/// The most memory, by estimate, for a part that the reader keeps, such as the styles. Excel's 65,490 cell formats fit. The shared texts
+/// have a limit of their own.
 const KEPT_BYTES_MAX: u64 = 512 << 20;
 /// The memory that the reader may keep for an element, such as a font or a border.
 const ELEMENT_BYTES: u64 = 128;
@@ -94,16 +94,9 @@ impl Parts {
     fn check(&mut self, index: usize) -> Result<()> {
         let part = self.zip.by_index(index)?;
         let name = part.name()?.into_owned();
-        let bytes = part.size();
-        let is_texts = name.to_lowercase().ends_with("sharedstrings.xml");
-        ensure!(
-            !is_texts || bytes <= SHARED_TEXTS_BYTES_MAX,
-            "the workbook's texts unpack to more than {} GiB: save the sheet as CSV",
-            SHARED_TEXTS_BYTES_MAX >> 30
-        );
-        let has_items = is_texts || self.reads_sheets;
+        let has_items = self.reads_sheets || name.to_lowercase().ends_with("sharedstrings.xml");
         // No item is longer than its part, and the library fails at a part that is longer than it declares.
-        if has_items && bytes <= ITEM_BYTES_MAX {
+        if has_items && part.size() <= ITEM_BYTES_MAX {
             return Ok(());
         }
         let kept_bytes_max = if has_items { u64::MAX } else { KEPT_BYTES_MAX };
