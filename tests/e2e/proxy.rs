@@ -193,7 +193,7 @@ async fn a_database_is_in_use_on_whichever_node_or_proxy_its_session_is() -> Res
     let proxy = cluster.proxy_address(0);
     let client = connect(&proxy).await?;
     until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
-    each(&client, &["CREATE DATABASE shop", "CREATE DATABASE parked"]).await?;
+    each(&client, &["CREATE DATABASE shop", "CREATE DATABASE parked", "CREATE TABLE t (a int)"]).await?;
     let rewind = format!("REWIND DATABASE shop {}", point(&client).await?.replace("AS OF", "TO"));
     let mut users = vec![];
     for address in cluster.addresses() {

@@ -125,7 +125,7 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
         CREATE SEQUENCE dropped; CREATE SEQUENCE renamed; CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY); CREATE TABLE gone (id serial)";
     let first = "SELECT nextval('up'), nextval('down'); INSERT INTO t DEFAULT VALUES";
     each(&quire.connect_in(0, "shop").await?, &[objects, first]).await?;
-    let rewind = recipe(&point(&admin).await?)?;
+    let rewind = recipe(&point(&quire.connect_in(0, "shop").await?).await?)?;
     let mistakes = "ALTER SEQUENCE restarted RESTART; DROP SEQUENCE dropped; ALTER SEQUENCE renamed RENAME TO other;
         TRUNCATE t RESTART IDENTITY; DROP TABLE gone";
     for (node, mistake, drops) in [(0, mistakes, false), (1, "SELECT", false), (1, mistakes, true), (0, "SELECT", true)] {
@@ -141,8 +141,8 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
         }
     }
     // Values that the rewinding node has only reserved are not lost.
-    quire.connect_in(0, "shop").await?.batch_execute("CREATE SEQUENCE small MAXVALUE 5").await?;
-    let rewind = recipe(&point(&admin).await?)?;
+    quire.connect_in(0, "shop").await?.batch_execute("CREATE SEQUENCE small MAXVALUE 5; INSERT INTO t DEFAULT VALUES").await?;
+    let rewind = recipe(&point(&quire.connect_in(0, "shop").await?).await?)?;
     let next = async || lines(&quire.connect_in(0, "shop").await?, "SELECT nextval('small')").await;
     assert_eq!(next().await?, ["1"]);
     left(&admin).await?;
