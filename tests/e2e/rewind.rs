@@ -122,7 +122,8 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
         anyhow::Ok(furthest)
     };
     let objects = "CREATE SEQUENCE up; CREATE SEQUENCE down INCREMENT -1; CREATE SEQUENCE unused; CREATE SEQUENCE restarted;
-        CREATE SEQUENCE dropped; CREATE SEQUENCE renamed; CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY); CREATE TABLE gone (id serial)";
+        CREATE SEQUENCE dropped; CREATE SEQUENCE renamed; CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY);
+        CREATE TABLE gone (id serial)";
     let first = "SELECT nextval('up'), nextval('down'); INSERT INTO t DEFAULT VALUES";
     each(&quire.connect_in(0, "shop").await?, &[objects, first]).await?;
     let rewind = recipe(&point(&quire.connect_in(0, "shop").await?).await?)?;

@@ -19,13 +19,12 @@ const ASK_INTERVAL: Duration = Duration::from_millis(100);
 /// Fails with 55006 if sessions are connected to a database, or ends them with `force`.
 pub(super) async fn check_no_users(cx: &mut StatementContext, database: &str, force: bool) -> Result<(), SqlError> {
     let is_relayed = cx.cell.own_session().is_some_and(|session| session.proxy.is_some());
-    match if is_relayed { users_of_all_nodes(cx, database, force).await } else { users_of_this_node(cx, database, force).await } {
-        0 => Ok(()),
-        count => {
-            let error = SqlError::new(sqlstate::OBJECT_IN_USE, format!("database \"{database}\" is being accessed by other users"));
-            Err(error.with_detail(described(count)))
-        }
+    let count = if is_relayed { users_of_all_nodes(cx, database, force).await } else { users_of_this_node(cx, database, force).await };
+    if count == 0 {
+        return Ok(());
     }
+    let message = format!("database \"{database}\" is being accessed by other users");
+    Err(SqlError::new(sqlstate::OBJECT_IN_USE, message).with_detail(described(count)))
 }
 
 /// Returns the number of sessions that keep the statement from running, once they have had time to end.

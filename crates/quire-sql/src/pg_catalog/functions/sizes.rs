@@ -31,8 +31,8 @@ fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
 }
 
-/// Returns a number of blocks that contains the `ctid` of each committed row. A client that copies a table in ranges of `ctid` ends its last
-/// range at the table's size, so no size may be smaller.
+/// Returns a number of blocks that contains the `ctid` of each committed row. A client that copies a table in ranges of `ctid` ends its
+/// last range at the table's size, so no size may be smaller.
 fn ctid_blocks(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).filter(|rows| rows.row_count() > 0).map_or(0, |rows| rows.next_row_id.0.div_ceil(BLOCK_ROWS))
 }
