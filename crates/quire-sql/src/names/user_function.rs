@@ -4,6 +4,7 @@
 //! separate read-only session runs them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_null_array};
 use arrow::buffer::NullBuffer;
@@ -12,11 +13,14 @@ use arrow::datatypes::FieldRef;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_error::sqlstate;
-use quire_kit::threads;
+use quire_kit::{cancel, clock, threads};
 use quire_types::{FunctionDef, FunctionVolatility};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::SqlError;
+
+/// How often a call that waits or loops looks whether its statement is cancelled.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// A call of a user-defined function for a batch of rows.
 pub(crate) struct FunctionCall {
@@ -86,8 +90,23 @@ impl Calls {
             return threads::wait(answered).unwrap_or_else(|_| Err(gone()));
         }
         let runner = self.read_only.lock().clone().ok_or_else(|| SqlError::unsupported("a call of this function here"))?;
-        threads::wait(runner.call(call))
+        // No one can drop a call that blocks its thread, so the call has to notice a cancellation itself.
+        threads::wait(async {
+            tokio::select! {
+                biased;
+                result = runner.call(call) => result,
+                error = cancelled() => Err(error),
+            }
+        })
     }
+}
+
+/// Completes when the statement of the polling thread is cancelled.
+async fn cancelled() -> SqlError {
+    while cancel::check().is_ok() {
+        clock::sleep(LOOK_EVERY).await;
+    }
+    SqlError::cancelled()
 }
 
 /// The queue of user-defined function calls that the running statement executes. Dropping it restores the previous queue.
