@@ -117,9 +117,9 @@ impl Shown<'_> {
     }
 }
 
-/// Returns a whole query string that has been parsed, without its constants if one of them may be a secret.
+/// Returns a whole query string that has been parsed, without its constants if one of its strings may be a secret.
 pub fn without_secrets(sql: &str) -> String {
-    if mentions_secret(sql) { without_constants(sql) } else { sql.to_string() }
+    if sql.contains(['\'', '$']) && mentions_secret(sql) { without_constants(sql) } else { sql.to_string() }
 }
 
 /// Whether all that a message has in quotes is also in the text that is shown with it.
