@@ -10,7 +10,8 @@
 //! other, `every_type` has fixed statements for all types, and `awkward_values` sorts, groups and joins what is hard to compare.
 //! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables. `other_settings`, `function_indexes`,
 //! `create_index` and `aggregate_order` draw their statements from `templates`. `serializable` runs concurrent transactions, and counts
-//! their commits. `vectors` compares with pgvector, which it installs, and is left out of the short run.
+//! their commits. `vectors` compares with pgvector, which it installs, and is left out of the short run. `grammar` has two fixed lists:
+//! keywords as names, and pairs of operators.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
@@ -27,6 +28,7 @@ mod every_type;
 mod expressions;
 mod findings;
 mod forms;
+mod grammar;
 mod indexed_functions;
 mod known;
 mod mend;
@@ -145,6 +147,16 @@ async fn create_index() -> Result<()> {
 #[tokio::test]
 async fn aggregate_order() -> Result<()> {
     aggregate_order::run(Length::of(60)?).await
+}
+
+#[tokio::test]
+async fn keywords() -> Result<()> {
+    grammar::keywords().await
+}
+
+#[tokio::test]
+async fn operator_pairs() -> Result<()> {
+    grammar::operator_pairs().await
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod documents;
+mod keywords;
 mod modules;
 mod repository;
 mod source;

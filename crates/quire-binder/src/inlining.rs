@@ -65,7 +65,10 @@ impl Binder<'_> {
 
     /// Binds a statement of a function's body. Names in a BEGIN ATOMIC body keep the meaning that they had at CREATE FUNCTION.
     pub fn body_statement(&mut self, function: &FunctionDef, statement: &ast::Statement) -> Result<Statement> {
-        let FunctionBody::Parsed { reads, .. } = &function.body else { return self.statement(statement) };
+        let FunctionBody::Parsed { reads, .. } = &function.body else {
+            let with_cast = self.with_boolean_result(function, statement);
+            return self.statement(with_cast.as_ref().unwrap_or(statement));
+        };
         let mut statement = statement.clone();
         stored::rewrite_legacy(&mut statement, self.catalog);
         self.stored_statement(&statement, reads)
@@ -109,8 +112,11 @@ impl Binder<'_> {
     /// Binds a function's body if it is one expression over the arguments and built-in functions. An invalid body yields `None`, and the
     /// call reports the error when it runs.
     fn simple_body(&self, function: &FunctionDef) -> Option<Expr> {
-        let (FunctionBody::Text(sql) | FunctionBody::Parsed { sql, .. }) = &function.body;
-        let [statement @ ast::Statement::Query(query)] = &parse::parse(sql).ok()?[..] else { return None };
+        let statements = match &function.body {
+            FunctionBody::Text(sql) => parse::parse(sql),
+            FunctionBody::Parsed { sql, .. } => parse::parse_from(sql, parse::TextSource::Definition),
+        };
+        let [statement @ ast::Statement::Query(query)] = &statements.ok()?[..] else { return None };
         query.body.as_select().filter(|select| select.from.is_empty())?;
         let (statement, _) = FunctionArguments(function).bind(self.env, statement, false).ok()?;
         let body = statement.simple_expression()?;

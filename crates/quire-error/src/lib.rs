@@ -9,7 +9,7 @@ use quire_types::{SchemaId, TableDef, TableId};
 mod names;
 mod notice;
 pub mod sqlstate;
-pub use names::{is_reserved, quoted};
+pub use names::{is_plain_name, is_reserved, quoted};
 pub use notice::Notice;
 
 /// An error with the fields of PostgreSQL's error response. quire-pg sends it to the client.

@@ -1,4 +1,4 @@
-//! Quotes SQL identifiers.
+//! Quotes SQL identifiers. `tests/tidy` compares the lists of keywords with those of PostgreSQL 15.
 
 /// PostgreSQL's reserved words, which are identifiers only when quoted.
 const RESERVED: &[&str] = &[
@@ -60,21 +60,14 @@ const RESERVED: &[&str] = &[
     "with",
 ];
 
-/// Keywords that are valid identifiers only in some positions, or that the parser accepts as identifiers. `quoted` quotes them too.
-const ELSEWHERE: &[&str] = &[
+/// The other keywords that PostgreSQL takes as the name of a table or column only in quotes. Quire's parser accepts them as names.
+const RESERVED_IN_POSTGRES: &[&str] = &[
     "any",
     "array",
     "asymmetric",
     "authorization",
-    "between",
-    "bigint",
     "binary",
-    "bit",
-    "boolean",
     "cast",
-    "char",
-    "character",
-    "coalesce",
     "collation",
     "concurrently",
     "cross",
@@ -85,67 +78,78 @@ const ELSEWHERE: &[&str] = &[
     "current_time",
     "current_timestamp",
     "current_user",
-    "dec",
-    "decimal",
     "default",
     "distinct",
-    "exists",
-    "extract",
     "false",
-    "float",
     "freeze",
     "full",
-    "greatest",
-    "grouping",
     "ilike",
     "inner",
-    "inout",
-    "int",
-    "integer",
-    "interval",
     "is",
     "isnull",
     "join",
     "lateral",
-    "least",
     "left",
     "like",
     "localtime",
     "localtimestamp",
-    "national",
     "natural",
+    "notnull",
+    "null",
+    "outer",
+    "overlaps",
+    "right",
+    "session_user",
+    "similar",
+    "some",
+    "tablesample",
+    "true",
+    "user",
+    "verbose",
+];
+
+/// The keywords that may name a table or column, but not a function or type.
+const COLUMN_NAMES: &[&str] = &[
+    "between",
+    "bigint",
+    "bit",
+    "boolean",
+    "char",
+    "character",
+    "coalesce",
+    "dec",
+    "decimal",
+    "exists",
+    "extract",
+    "float",
+    "greatest",
+    "grouping",
+    "inout",
+    "int",
+    "integer",
+    "interval",
+    "least",
+    "national",
     "nchar",
     "none",
     "normalize",
-    "notnull",
-    "null",
     "nullif",
     "numeric",
     "out",
-    "outer",
-    "overlaps",
     "overlay",
     "position",
     "precision",
     "real",
-    "right",
     "row",
-    "session_user",
     "setof",
-    "similar",
     "smallint",
-    "some",
     "substring",
-    "tablesample",
     "time",
     "timestamp",
     "treat",
     "trim",
-    "true",
-    "user",
     "values",
     "varchar",
-    "verbose",
     "xmlattributes",
     "xmlconcat",
     "xmlelement",
@@ -164,10 +168,15 @@ pub fn is_reserved(name: &str) -> bool {
     RESERVED.contains(&name)
 }
 
+/// Whether PostgreSQL takes a word in lower case as the name of a table or column without quotes.
+pub fn is_plain_name(name: &str) -> bool {
+    !is_reserved(name) && !RESERVED_IN_POSTGRES.contains(&name)
+}
+
 /// Formats a name as an SQL identifier, in double quotes if any position in a statement would require them.
 pub fn quoted(name: &str) -> String {
     let plain = name.chars().enumerate().all(|(i, c)| c == '_' || c.is_ascii_lowercase() || i > 0 && c.is_ascii_digit());
-    if plain && !name.is_empty() && !is_reserved(name) && !ELSEWHERE.contains(&name) {
+    if plain && !name.is_empty() && is_plain_name(name) && !COLUMN_NAMES.contains(&name) {
         name.to_string()
     } else {
         format!("\"{}\"", name.replace('"', "\"\""))

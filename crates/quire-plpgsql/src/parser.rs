@@ -28,6 +28,8 @@ const DEPTH_MAX: usize = 100;
 pub enum Sql {
     /// An SQL expression, which yields one value.
     Expression,
+    /// An SQL expression whose value is cast to `boolean`: a condition, or the value of a Boolean variable or result.
+    Condition,
     /// A complete SQL statement.
     Statement,
 }
@@ -53,6 +55,7 @@ pub trait ParseContext {
 pub fn parse(body: &str, signature: &Signature, known: &dyn ParseContext) -> Result<Function, Error> {
     let mut parser = Parser {
         text: body,
+        line_ends: body.match_indices('\n').map(|(at, _)| at).collect(),
         tokens: tokens(body)?,
         at: 0,
         known,
@@ -92,6 +95,8 @@ pub fn parse(body: &str, signature: &Signature, known: &dyn ParseContext) -> Res
 
 struct Parser<'a> {
     text: &'a str,
+    /// The byte offsets of the text's line feeds.
+    line_ends: Vec<usize>,
     tokens: Vec<Token>,
     at: usize,
     known: &'a dyn ParseContext,
@@ -126,7 +131,7 @@ impl<'a> Parser<'a> {
 
     /// Returns the line number, from 1, of a byte offset in the function body.
     fn line(&self, at: usize) -> usize {
-        1 + self.text[..at].bytes().filter(|byte| *byte == b'\n').count()
+        1 + self.line_ends.partition_point(|end| *end < at)
     }
 
     fn is_word(&self, word: &str) -> bool {
@@ -418,7 +423,7 @@ impl Parser<'_> {
         self.enter_nesting()?;
         let mut branches = vec![];
         loop {
-            let condition = self.expression_until(&["then"], "THEN")?.0;
+            let condition = self.expression_until(&["then"], "THEN")?.0.into_condition();
             branches.push((condition, self.statements(&["elsif", "elseif", "else", "end"])?));
             if !self.word("elsif") && !self.word("elseif") {
                 break;
@@ -450,7 +455,7 @@ impl Parser<'_> {
         let mut branches = vec![];
         while self.word("when") {
             let condition = match &value {
-                None => self.expression_until(&["then"], "THEN")?.0,
+                None => self.expression_until(&["then"], "THEN")?.0.into_condition(),
                 Some((_, name, _)) => self.items_until_then(name)?,
             };
             branches.push((condition, self.statements(&["when", "else", "end"])?));
@@ -492,7 +497,7 @@ impl Parser<'_> {
             .at(at));
         }
         let when = match self.word("when") {
-            true => Some(self.expression_until(&[";"], ";")?.0),
+            true => Some(self.expression_until(&[";"], ";")?.0.into_condition()),
             false => {
                 self.expect_sign(";")?;
                 None

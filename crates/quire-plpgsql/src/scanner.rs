@@ -33,7 +33,7 @@ const OPERATOR: &str = "~!@#^&|`?+-*/%<>=";
 
 /// Splits a text into tokens, followed by an end token.
 pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Error> {
-    let mut scanner = Scanner { text, at: 0 };
+    let mut scanner = Scanner { text, at: 0, signs_end: 0 };
     let mut tokens = vec![];
     loop {
         scanner.skip_space()?;
@@ -50,6 +50,8 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<Token>, Error> {
 struct Scanner<'a> {
     text: &'a str,
     at: usize,
+    /// The end of the signs that were split off the latest operator. Each is a token.
+    signs_end: usize,
 }
 
 fn begins_word(c: char) -> bool {
@@ -58,6 +60,17 @@ fn begins_word(c: char) -> bool {
 
 fn continues_word(c: char) -> bool {
     begins_word(c) || c.is_ascii_digit() || c == '$'
+}
+
+/// Returns the length of the white space and line comments that a text begins with, if they have a line break and a quote follows. The
+/// string constant before the text goes on at that quote.
+fn gap_length(text: &str) -> Option<usize> {
+    let mut rest = text.trim_ascii_start();
+    while rest.starts_with("--") {
+        rest = rest.split_once('\n')?.1.trim_ascii_start();
+    }
+    let length = text.len() - rest.len();
+    (rest.starts_with('\'') && text[..length].contains('\n')).then_some(length)
 }
 
 impl Scanner<'_> {
@@ -145,8 +158,12 @@ impl Scanner<'_> {
 
     fn string(&mut self, escapes: bool) -> Result<Kind, Error> {
         let start = self.at;
-        let text = self.between('\'', escapes).ok_or_else(|| self.unterminated("quoted string", start))?;
-        Ok(Kind::Text(text))
+        let mut text = String::new();
+        loop {
+            text += &self.between('\'', escapes).ok_or_else(|| self.unterminated("quoted string", start))?;
+            let Some(length) = gap_length(self.rest()) else { return Ok(Kind::Text(text)) };
+            self.at += length;
+        }
     }
 
     /// Consumes a string that is quoted with `mark`, and returns its contents. A doubled quote stands for one. Returns `None` if the string
@@ -256,18 +273,18 @@ impl Scanner<'_> {
             self.at += first.len_utf8();
             return;
         }
+        if self.at < self.signs_end {
+            self.at += 1;
+            return;
+        }
         let rest = self.rest();
-        let mut length = rest.find(|c| !OPERATOR.contains(c)).unwrap_or(rest.len());
-        for comment in ["--", "/*"] {
-            length = rest[..length].find(comment).map_or(length, |at| at.max(1));
-        }
+        let ends =
+            |&(at, c): &(usize, char)| !OPERATOR.contains(c) || at > 0 && (rest[at..].starts_with("--") || rest[at..].starts_with("/*"));
+        let run = &rest[..rest.char_indices().find(ends).map_or(rest.len(), |(at, _)| at)];
         // An operator of several characters may end in + or - only if it contains one of these characters.
-        while length > 1
-            && rest[..length].ends_with(['+', '-'])
-            && !rest[..length].contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?'])
-        {
-            length -= 1;
-        }
+        let keeps_signs = run.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']);
+        let length = if keeps_signs { run.len() } else { run.trim_end_matches(['+', '-']).len().max(1) };
+        self.signs_end = self.at + run.len();
         self.at += length;
     }
 }

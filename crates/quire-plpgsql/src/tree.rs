@@ -177,6 +177,15 @@ pub struct Expression {
 }
 
 impl Expression {
+    pub(crate) fn into_condition(self) -> Expression {
+        Expression { kind: Sql::Condition, ..self }
+    }
+
+    /// Makes the expression a condition if its value is assigned to a `boolean`.
+    pub(crate) fn assigned_to(self, target: &Type) -> Expression {
+        if matches!(target, Type::Scalar(scalar) if scalar.ty == quire_types::SqlType::Bool) { self.into_condition() } else { self }
+    }
+
     /// Whether the SQL has been prepared and references no variable.
     pub(crate) fn is_constant(&self) -> bool {
         self.prepared.get().is_some_and(|prepared| prepared.references.is_empty())

@@ -88,6 +88,35 @@ pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     Ok(())
 }
 
+/// Fails with 54001 if parentheses, brackets or CASE expressions are nested too deeply. The rewrites search for the end of each, which takes
+/// time in proportion to their depth.
+///
+/// Also cuts the statement off after a closing parenthesis that has no opening one. The statement has a syntax error there at the latest.
+pub(crate) fn check_before_rewrites(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
+    let mut parentheses = 0_usize;
+    let mut brackets = 0_usize;
+    let mut cases = 0_usize;
+    for at in 0..tokens.len() {
+        match (&tokens[at].token, keyword(&tokens[at].token)) {
+            (Token::LParen, _) => parentheses += 1,
+            (Token::RParen, _) if parentheses == 0 => {
+                tokens.truncate(at + 1);
+                break;
+            }
+            (Token::RParen, _) => parentheses -= 1,
+            (Token::LBracket, _) => brackets += 1,
+            (Token::RBracket, _) => brackets = brackets.saturating_sub(1),
+            (_, Some(Keyword::CASE)) => cases += 1,
+            (_, Some(Keyword::END)) => cases = cases.saturating_sub(1),
+            _ => continue,
+        }
+        if parentheses.max(brackets).max(cases) > WITHIN_MAX {
+            return Err(too_deep().with_hint(format!("A statement may have {WITHIN_MAX} parentheses within each other.")));
+        }
+    }
+    Ok(())
+}
+
 fn keyword(token: &Token) -> Option<Keyword> {
     match token {
         Token::Word(word) => Some(word.keyword),

@@ -1,6 +1,7 @@
 //! The sqlparser dialect for PostgreSQL, with hooks that correct its parsing of expressions.
 
 use std::any::TypeId;
+use std::cell::Cell;
 
 use quire_types::VectorKind;
 use sqlparser::ast::{
@@ -11,8 +12,10 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use crate::precedence::{OperatorRule, is_match};
 use crate::tokens::string_constants::can_be_plain;
-use crate::{marks, sql_json};
+use crate::work_limit::copy;
+use crate::{marks, sql_json, work_limit};
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
@@ -20,12 +23,25 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// (`json_object('a': 1)`, since PostgreSQL 16), sqlparser parses each argument twice, and an argument inside 20 nested calls a million
 /// times.
 #[derive(Debug)]
-pub struct PgDialect;
+pub struct PgDialect {
+    pub(crate) rule: OperatorRule,
+    /// Whether joins are left-associative. If not, a join may be nested in another without parentheses: `a JOIN b JOIN c ON … ON …`.
+    /// sqlparser accepts either form, but not both in one dialect.
+    pub(crate) joins_from_left: bool,
+}
 
-/// The PostgreSQL dialect for a statement with a join nested in another without parentheses: `a JOIN b JOIN c ON … ON …`. sqlparser accepts
-/// either this form or left-associative joins, but not both in one dialect.
-#[derive(Debug)]
-pub struct NestedJoins;
+/// The dialect for tokenizers, and for parsers of names and options. Anything that can be nested is parsed within [`work_limit`].
+pub const DIALECT: PgDialect = PgDialect { rule: OperatorRule::Postgres, joins_from_left: true };
+
+/// The precedence of ESCAPE, between that of LIKE and that of `||`.
+const ESCAPE_PRECEDENCE: u8 = 65;
+/// The precedence of OVERLAPS, which joins two rows before any operator applies.
+const OVERLAPS_PRECEDENCE: u8 = 150;
+
+thread_local! {
+    /// Whether the hook for operands has just passed an operand on to sqlparser, which begins by calling the hook again.
+    static IS_PASSED_ON: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Implements the given boolean methods of `Dialect` by delegating to sqlparser's PostgreSQL dialect.
 macro_rules! as_in_postgres {
@@ -36,134 +52,244 @@ macro_rules! as_in_postgres {
     };
 }
 
-macro_rules! dialect {
-    ($name:ident, joins_from_left: $joins_from_left:literal) => {
-        impl Dialect for $name {
-            fn dialect(&self) -> TypeId {
-                TypeId::of::<PostgreSqlDialect>()
-            }
+impl Dialect for PgDialect {
+    fn dialect(&self) -> TypeId {
+        TypeId::of::<PostgreSqlDialect>()
+    }
 
-            fn identifier_quote_style(&self, identifier: &str) -> Option<char> {
-                POSTGRES.identifier_quote_style(identifier)
-            }
+    fn identifier_quote_style(&self, identifier: &str) -> Option<char> {
+        POSTGRES.identifier_quote_style(identifier)
+    }
 
-            fn is_delimited_identifier_start(&self, ch: char) -> bool {
-                POSTGRES.is_delimited_identifier_start(ch)
-            }
+    fn is_delimited_identifier_start(&self, ch: char) -> bool {
+        POSTGRES.is_delimited_identifier_start(ch)
+    }
 
-            fn is_identifier_start(&self, ch: char) -> bool {
-                POSTGRES.is_identifier_start(ch)
-            }
+    fn is_identifier_start(&self, ch: char) -> bool {
+        POSTGRES.is_identifier_start(ch)
+    }
 
-            fn is_identifier_part(&self, ch: char) -> bool {
-                POSTGRES.is_identifier_part(ch)
-            }
+    fn is_identifier_part(&self, ch: char) -> bool {
+        POSTGRES.is_identifier_part(ch)
+    }
 
-            /// Whether a keyword may be a column alias without AS. FOR, ON and WINDOW may not, as in `SELECT 1 FOR UPDATE`.
-            fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-                !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
-                    && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
-            }
+    /// Whether a keyword may be a column alias without AS. FOR, ON and WINDOW may not, as in `SELECT 1 FOR UPDATE`.
+    fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+        !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
+            && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
+    }
 
-            fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-                POSTGRES.is_table_alias(keyword, parser) || is_free_word(*keyword, parser)
-            }
+    fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+        work_limit::observe(parser);
+        POSTGRES.is_table_alias(keyword, parser) || is_free_word(*keyword, parser)
+    }
 
-            fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-                typed_constant(parser)
-                    .or_else(|| constant_or_column(parser))
-                    .or_else(|| sql_json::function(parser))
-                    .or_else(|| xml_exists(parser))
-                    .or_else(|| plain_name(parser))
-                    .or_else(|| negated_name(parser))
-                    .or_else(|| prefix_operation(parser))
-                    .or_else(|| quantified_query(parser))
-                    .or_else(|| query_as_value(parser))
-            }
-
-            /// Whether a keyword can never be an identifier. If parsing fails after any other keyword, sqlparser retries with the keyword
-            /// as a name, which doubles the work for each enclosing keyword.
-            fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
-                matches!(keyword, Keyword::NOT | Keyword::CASE | Keyword::CAST) || POSTGRES.is_reserved_for_identifier(keyword)
-            }
-
-            fn is_custom_operator_part(&self, ch: char) -> bool {
-                POSTGRES.is_custom_operator_part(ch)
-            }
-
-            fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
-                // sqlparser calls this after each operand, so parsing a long text can be cancelled here.
-                match quire_kit::cancel::check() {
-                    Ok(()) if is_at_local(parser) => Some(Ok(POSTGRES.prec_value(Precedence::AtTz))),
-                    // sqlparser takes `<=>` for MySQL's comparison.
-                    Ok(()) if parser.peek_token_ref().token == Token::Spaceship => Some(Ok(POSTGRES.prec_value(Precedence::PgOther))),
-                    Ok(()) => POSTGRES.get_next_precedence(parser),
-                    Err(cancelled) => Some(Err(ParserError::ParserError(cancelled.to_string()))),
-                }
-            }
-
-            fn parse_infix(&self, parser: &mut Parser, expr: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-                collated(parser, expr)
-                    .or_else(|| distinct_from(parser, expr))
-                    .or_else(|| sql_json::predicate(parser, expr))
-                    .or_else(|| at_local(parser, expr))
-                    .or_else(|| between_symmetric(parser, expr))
-                    .or_else(|| among_subqueries(parser, expr))
-                    .or_else(|| quantified_operator(parser, expr))
-            }
-
-            fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
-                no_dropped_column_option(parser)?;
-                let uninherited = |parser: &mut Parser| uninherited_not_null(parser).or_else(|| uninherited_check(parser));
-                Ok(generation_expression(parser).or_else(|| uninherited(parser).map(Ok)).map(|option| option.map(Some)))
-            }
-
-            fn prec_value(&self, precedence: Precedence) -> u8 {
-                POSTGRES.prec_value(precedence)
-            }
-
-            as_in_postgres! {
-                supports_unicode_string_literal
-                supports_filter_during_aggregation
-                supports_group_by_expr
-                allow_extract_custom
-                allow_extract_single_quotes
-                supports_create_index_with_clause
-                supports_explain_with_utility_options
-                supports_listen_notify
-                supports_factorial_operator
-                supports_bitwise_shift_operators
-                supports_comment_on
-                supports_load_extension
-                supports_named_fn_args_with_colon_operator
-                supports_empty_projections
-                supports_nested_comments
-                supports_string_escape_constant
-                supports_numeric_literal_underscores
-                supports_array_typedef_with_brackets
-                supports_geometric_types
-                supports_set_names
-                supports_alter_column_type_using
-                supports_notnull_operator
-                supports_interval_options
-                supports_insert_table_alias
-                supports_create_table_like_parenthesized
-                supports_select_wildcard_with_alias
-                supports_comma_separated_trim
-                supports_xml_expressions
-                supports_comment_optimizer_hint
-            }
-
-            /// Allows `:=` for named arguments, as in `make_interval(days := 2)`.
-            fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
-                true
-            }
-
-            fn supports_left_associative_joins_without_parens(&self) -> bool {
-                $joins_from_left
-            }
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        if IS_PASSED_ON.take() {
+            return None;
         }
+        work_limit::observe(parser);
+        let simple = field_name(parser).or_else(|| typed_constant(parser)).or_else(|| constant_or_column(parser));
+        Some(simple.unwrap_or_else(|| work_limit::unless_failed(parser, |parser| compound_operand(parser, self.rule))))
+    }
+
+    /// Whether a keyword can never be an identifier. If parsing fails after any other keyword, sqlparser retries with the keyword
+    /// as a name, which doubles the work for each enclosing keyword.
+    fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
+        matches!(keyword, Keyword::NOT | Keyword::CASE | Keyword::CAST) || POSTGRES.is_reserved_for_identifier(keyword)
+    }
+
+    fn is_custom_operator_part(&self, ch: char) -> bool {
+        POSTGRES.is_custom_operator_part(ch)
+    }
+
+    fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        // sqlparser calls this after each operand, so parsing a long text can be cancelled here.
+        if let Err(cancelled) = quire_kit::cancel::check() {
+            return Some(Err(ParserError::ParserError(cancelled.to_string())));
+        }
+        work_limit::observe(parser);
+        corrected_precedence(parser, self.rule).map(Ok).or_else(|| POSTGRES.get_next_precedence(parser))
+    }
+
+    fn parse_infix(&self, parser: &mut Parser, expr: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+        collated(parser, expr)
+            .or_else(|| distinct_from(parser, expr))
+            .or_else(|| sql_json::predicate(parser, expr))
+            .or_else(|| at_local(parser, expr))
+            .or_else(|| between(parser, expr))
+            .or_else(|| escaped_pattern(parser, expr))
+            .or_else(|| among_subqueries(parser, expr))
+            .or_else(|| quantified_match(parser, expr, precedence))
+            .or_else(|| quantified_operator(parser, expr))
+    }
+
+    fn parse_column_option(&self, parser: &mut Parser) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
+        no_dropped_column_option(parser)?;
+        let uninherited = |parser: &mut Parser| uninherited_not_null(parser).or_else(|| uninherited_check(parser));
+        Ok(generation_expression(parser).or_else(|| uninherited(parser).map(Ok)).map(|option| option.map(Some)))
+    }
+
+    fn prec_value(&self, precedence: Precedence) -> u8 {
+        match precedence {
+            // sqlparser ends an array's subscript at this level. A subscript is any expression.
+            Precedence::Colon => POSTGRES.prec_unknown(),
+            other => POSTGRES.prec_value(other),
+        }
+    }
+
+    /// sqlparser calls this at the start of each query and expression, so each counts as a step.
+    fn prec_unknown(&self) -> u8 {
+        work_limit::step();
+        POSTGRES.prec_unknown()
+    }
+
+    as_in_postgres! {
+        supports_filter_during_aggregation
+        supports_group_by_expr
+        allow_extract_custom
+        allow_extract_single_quotes
+        supports_create_index_with_clause
+        supports_explain_with_utility_options
+        supports_listen_notify
+        supports_factorial_operator
+        supports_bitwise_shift_operators
+        supports_comment_on
+        supports_load_extension
+        supports_named_fn_args_with_colon_operator
+        supports_empty_projections
+        supports_nested_comments
+        supports_string_escape_constant
+        supports_numeric_literal_underscores
+        supports_array_typedef_with_brackets
+        supports_geometric_types
+        supports_set_names
+        supports_alter_column_type_using
+        supports_notnull_operator
+        supports_interval_options
+        supports_insert_table_alias
+        supports_create_table_like_parenthesized
+        supports_select_wildcard_with_alias
+        supports_comma_separated_trim
+        supports_xml_expressions
+        supports_comment_optimizer_hint
+    }
+
+    /// Allows `:=` for named arguments, as in `make_interval(days := 2)`.
+    fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+        true
+    }
+
+    fn supports_left_associative_joins_without_parens(&self) -> bool {
+        self.joins_from_left
+    }
+}
+
+/// Returns the precedence of the next token where sqlparser's differs from PostgreSQL's.
+fn corrected_precedence(parser: &Parser, rule: OperatorRule) -> Option<u8> {
+    use Keyword as K;
+    let token = &parser.peek_token_ref().token;
+    let next = || &parser.peek_nth_token_ref(1).token;
+    let common_level = POSTGRES.prec_value(Precedence::PgOther);
+    match keyword(token) {
+        K::AT if is_at_local(parser) => Some(POSTGRES.prec_value(Precedence::AtTz)),
+        // sqlparser takes `<=>` for MySQL's comparison.
+        _ if *token == Token::Spaceship => Some(common_level),
+        _ if rule == OperatorRule::Earlier => None,
+        _ if is_match(token) => Some(common_level),
+        K::OPERATOR if *next() == Token::LParen => Some(common_level),
+        K::OVERLAPS if begins_operand(next()) => Some(OVERLAPS_PRECEDENCE),
+        K::ESCAPE if begins_operand(next()) => Some(ESCAPE_PRECEDENCE),
+        // Without a second operand, these words are the alias of a result.
+        K::OPERATOR | K::XOR | K::DIV | K::MATCH | K::MEMBER | K::REGEXP | K::RLIKE if !begins_operand(next()) => Some(0),
+        _ => None,
+    }
+}
+
+/// Whether an operand may begin with a token. Otherwise the token ends an item of a select list.
+fn begins_operand(token: &Token) -> bool {
+    match token {
+        Token::Word(word) if word.quote_style.is_none() => {
+            matches!(word.keyword, Keyword::CASE | Keyword::NOT) || !quire_error::is_reserved(&word.value.to_ascii_lowercase())
+        }
+        other => !matches!(other, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF),
+    }
+}
+
+/// Parses an operand that is not a constant or a column's name.
+fn compound_operand(parser: &mut Parser, rule: OperatorRule) -> Result<Expr, ParserError> {
+    sql_json::function(parser)
+        .or_else(|| xml_exists(parser))
+        .or_else(|| plain_name(parser))
+        .or_else(|| plain_call(parser))
+        .or_else(|| array_constructor(parser))
+        .or_else(|| negated_exists(parser, rule))
+        .or_else(|| prefix_operation(parser, rule))
+        .or_else(|| quantified_query(parser))
+        .or_else(|| query_as_value(parser))
+        .unwrap_or_else(|| {
+            IS_PASSED_ON.set(true);
+            parser.parse_prefix()
+        })
+}
+
+/// Fails for a word after a dot, unless it names a function. sqlparser then takes the word as a plain name. It would otherwise parse all that
+/// follows as an expression, and after an error parse it again.
+fn field_name(parser: &Parser) -> Option<Result<Expr, ParserError>> {
+    let is_field = parser.index() > 0
+        && parser.get_current_token().token == Token::Period
+        && matches!(parser.peek_token_ref().token, Token::Word(_))
+        && parser.peek_nth_token_ref(1).token != Token::LParen;
+    is_field.then(|| Err(ParserError::ParserError(String::new())))
+}
+
+/// Parses `ARRAY[…]`. After an error, sqlparser would parse the elements again as the subscript of a column.
+fn array_constructor(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    parser.parse_keyword_with_tokens(Keyword::ARRAY, &[Token::LBracket]).then(|| parser.parse_array_expr(true))
+}
+
+/// Parses a call with commas, such as `overlay(a, b, 1)`, of a function that also has a syntax with keywords. sqlparser would try that syntax
+/// first, and then parse the arguments again.
+fn plain_call(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let commas_min = match keyword(&parser.peek_token_ref().token) {
+        Keyword::OVERLAY | Keyword::POSITION | Keyword::CEIL | Keyword::FLOOR => 1,
+        Keyword::CONVERT => 2,
+        _ => return None,
     };
+    let mut depth = 0;
+    let mut commas = 0;
+    for token in ahead(parser).skip(1) {
+        match token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth -= 1,
+            Token::Comma if depth == 1 => commas += 1,
+            _ => {}
+        }
+        if depth <= 0 {
+            break;
+        }
+    }
+    (commas >= commas_min && parser.peek_nth_token_ref(1).token == Token::LParen).then(|| {
+        let name = parser.parse_identifier()?;
+        parser.parse_function(vec![name].into())
+    })
+}
+
+/// Parses the ESCAPE after a pattern into its mark. sqlparser accepts only a constant there.
+fn escaped_pattern(parser: &mut Parser, pattern: &Expr) -> Option<Result<Expr, ParserError>> {
+    parser.peek_keyword(Keyword::ESCAPE).then(|| {
+        let name = Ident::with_quote_and_span('"', parser.next_token().span, marks::ESCAPED);
+        let escape = parser.parse_subexpr(ESCAPE_PRECEDENCE)?;
+        Ok(Expr::Function(marks::plain_call(vec![name], vec![*copy(pattern), escape])))
+    })
+}
+
+/// Parses `x ~ ANY (…)` like a comparison. sqlparser ends the expression in the parentheses at an operator of the match's own level.
+fn quantified_match(parser: &mut Parser, expr: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+    let comparison = POSTGRES.prec_value(Precedence::Eq);
+    let is_quantified = matches!(keyword(&parser.peek_nth_token_ref(1).token), Keyword::ANY | Keyword::SOME | Keyword::ALL);
+    (is_quantified && precedence > comparison && is_match(&parser.peek_token_ref().token))
+        .then(|| parser.parse_infix(*copy(expr), comparison))
 }
 
 /// Whether a keyword that begins a clause only in other databases is used as a name here. The parser has already consumed the keyword.
@@ -268,7 +394,7 @@ fn quantified_operator(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, 
         return None;
     }
     (0..2).for_each(|_| parser.advance_token());
-    let (left, compare_op) = (Box::new(expr.clone()), BinaryOperator::Custom(symbol));
+    let (left, compare_op) = (copy(expr), BinaryOperator::Custom(symbol));
     Some(parser.parse_prefix().map(Box::new).map(|right| match quantifier {
         Keyword::ALL => Expr::AllOp { left, compare_op, right },
         _ => Expr::AnyOp { left, compare_op, right, is_some: false },
@@ -344,30 +470,36 @@ fn xml_exists(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     })
 }
 
-/// Parses `NOT exists` where `exists` is the name of a column or variable.
-fn negated_name(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+/// Parses NOT before EXISTS as a prefix operator. sqlparser takes the two words for one, which binds too tightly in `NOT EXISTS (…) IS NULL`
+/// and fails if `exists` is the name of a column or variable.
+fn negated_exists(parser: &mut Parser, rule: OperatorRule) -> Option<Result<Expr, ParserError>> {
     let token = |n| &parser.peek_nth_token_ref(n).token;
-    if keyword(token(0)) != Keyword::NOT || keyword(token(1)) != Keyword::EXISTS || *token(2) == Token::LParen {
+    if keyword(token(0)) != Keyword::NOT || keyword(token(1)) != Keyword::EXISTS {
+        return None;
+    }
+    if rule == OperatorRule::Earlier && *token(2) == Token::LParen {
         return None;
     }
     parser.advance_token();
-    let operand = parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot));
-    Some(operand.map(|operand| Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) }))
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|operand| match operand {
+        Expr::Exists { subquery, negated: false } => Expr::Exists { subquery, negated: true },
+        operand => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(operand) },
+    }))
 }
 
 /// Parses a prefix operator with PostgreSQL's precedence: `-2 ^ 2` is `(-2) ^ 2`, and in `~1 + 1` the operator applies to the whole sum. An
 /// operand that itself begins with a prefix operator is parenthesized, because definitions are stored as text, where `- -1` would print as
 /// a comment.
-fn prefix_operation(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-    let (op, precedence) = prefix_operator(&parser.peek_token_ref().token)?;
+fn prefix_operation(parser: &mut Parser, rule: OperatorRule) -> Option<Result<Expr, ParserError>> {
+    let (op, precedence) = prefix_operator(&parser.peek_token_ref().token, rule)?;
     parser.advance_token();
-    let has_another = prefix_operator(&parser.peek_token_ref().token).is_some();
+    let has_another = prefix_operator(&parser.peek_token_ref().token, rule).is_some();
     let operand = parser.parse_subexpr(POSTGRES.prec_value(precedence)).map(Box::new);
     Some(operand.map(|operand| Expr::UnaryOp { op, expr: if has_another { Box::new(Expr::Nested(operand)) } else { operand } }))
 }
 
 /// Returns the prefix operator that a token stands for, and the precedence at which its operand ends.
-fn prefix_operator(token: &Token) -> Option<(UnaryOperator, Precedence)> {
+fn prefix_operator(token: &Token, rule: OperatorRule) -> Option<(UnaryOperator, Precedence)> {
     Some(match token {
         Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
         Token::Plus => (UnaryOperator::Plus, Precedence::AtTz),
@@ -375,6 +507,13 @@ fn prefix_operator(token: &Token) -> Option<(UnaryOperator, Precedence)> {
         Token::AtSign => (UnaryOperator::PGAbs, Precedence::PgOther),
         Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, Precedence::PgOther),
         Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, Precedence::PgOther),
+        _ if rule == OperatorRule::Earlier => return None,
+        Token::DoubleExclamationMark => (UnaryOperator::PGPrefixFactorial, Precedence::PgOther),
+        Token::Sharp => (UnaryOperator::Hash, Precedence::PgOther),
+        Token::AtDashAt => (UnaryOperator::AtDashAt, Precedence::PgOther),
+        Token::AtAt => (UnaryOperator::DoubleAt, Precedence::PgOther),
+        Token::QuestionMarkDash => (UnaryOperator::QuestionDash, Precedence::PgOther),
+        Token::QuestionPipe => (UnaryOperator::QuestionPipe, Precedence::PgOther),
         _ => return None,
     })
 }
@@ -452,14 +591,14 @@ fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Par
     }
     (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
     let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
-    Some(list.map(|list| Expr::InList { expr: Box::new(expr.clone()), list, negated }))
+    Some(list.map(|list| Expr::InList { expr: copy(expr), list, negated }))
 }
 
 /// Parses COLLATE after an expression. sqlparser does not accept it after a cast, as in `x::text COLLATE "C"`.
 fn collated(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     parser.parse_keyword(Keyword::COLLATE).then(|| {
         let collation = parser.parse_object_name(false)?;
-        Ok(Expr::Collate { expr: Box::new(expr.clone()), collation })
+        Ok(Expr::Collate { expr: copy(expr), collation })
     })
 }
 
@@ -472,7 +611,7 @@ fn at_local(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
     is_at_local(parser).then(|| {
         let name = Ident::with_span(parser.next_token().span, "timezone");
         parser.advance_token();
-        Ok(Expr::Function(marks::keyword_call(name, vec![expr.clone()])))
+        Ok(Expr::Function(marks::keyword_call(name, vec![*copy(expr)])))
     })
 }
 
@@ -487,38 +626,28 @@ fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Parser
     } else {
         return None;
     };
-    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(Box::new(expr.clone()), Box::new(right))))
+    Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(copy(expr), Box::new(right))))
 }
 
-/// Parses `x BETWEEN SYMMETRIC a AND b` into two BETWEEN tests, one for each order of the bounds.
-fn between_symmetric(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
-    let words = [Keyword::NOT, Keyword::BETWEEN];
-    let is_symmetric =
-        |at: usize| matches!(&parser.peek_nth_token_ref(at).token, Token::Word(word) if word.value.eq_ignore_ascii_case("symmetric"));
-    let keyword = |at: usize| keyword(&parser.peek_nth_token_ref(at).token);
-    let negated = keyword(0) == words[0];
-    let before = usize::from(negated);
-    if keyword(before) != words[1] || !is_symmetric(before + 1) {
+/// Parses BETWEEN. Its lower bound may be a comparison, which sqlparser refuses. `x BETWEEN SYMMETRIC a AND b` becomes two tests, one for
+/// each order of the bounds.
+fn between(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
+    let negated = parser.parse_keywords(&[Keyword::NOT, Keyword::BETWEEN]);
+    if !negated && !parser.parse_keyword(Keyword::BETWEEN) {
         return None;
     }
-    (0..before + 2).for_each(|_| parser.advance_token());
+    let is_symmetric = parser.parse_keyword(Keyword::SYMMETRIC);
     let mut bounds = || {
-        let low = parser.parse_subexpr(POSTGRES.prec_value(Precedence::Between))?;
+        let low = parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot))?;
         parser.expect_keyword(Keyword::AND)?;
         Ok((low, parser.parse_subexpr(POSTGRES.prec_value(Precedence::Between))?))
     };
     Some(bounds().map(|(low, high): (Expr, Expr)| {
-        let between = |low: &Expr, high: &Expr| Expr::Between {
-            expr: Box::new(expr.clone()),
-            negated,
-            low: Box::new(low.clone()),
-            high: Box::new(high.clone()),
-        };
+        if !is_symmetric {
+            return Expr::Between { expr: copy(expr), negated, low: Box::new(low), high: Box::new(high) };
+        }
+        let test = |low: &Expr, high: &Expr| Box::new(Expr::Between { expr: copy(expr), negated, low: copy(low), high: copy(high) });
         let op = if negated { BinaryOperator::And } else { BinaryOperator::Or };
-        let either = Expr::BinaryOp { left: Box::new(between(&low, &high)), op, right: Box::new(between(&high, &low)) };
-        Expr::Nested(Box::new(either))
+        Expr::Nested(Box::new(Expr::BinaryOp { left: test(&low, &high), op, right: test(&high, &low) }))
     }))
 }
-
-dialect!(PgDialect, joins_from_left: true);
-dialect!(NestedJoins, joins_from_left: false);

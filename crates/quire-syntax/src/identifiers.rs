@@ -5,7 +5,7 @@ use quire_types::{Catalog, FIRST_DATABASE};
 use sqlparser::ast::{Expr, Ident, ObjectName};
 use sqlparser::parser::Parser;
 
-use crate::dialect::PgDialect;
+use crate::dialect::DIALECT;
 use crate::errors::AtSpan;
 
 /// Returns an identifier in lower case, or unchanged if it is quoted.
@@ -27,7 +27,7 @@ pub fn split(name: &ObjectName) -> Result<(Option<String>, String), SqlError> {
 
 /// Parses a possibly qualified name, such as `a.b`, from a string.
 pub fn object_name(text: &str) -> Result<ObjectName, SqlError> {
-    let parsed = Parser::new(&PgDialect).try_with_sql(text).and_then(|mut p| p.parse_object_name(false));
+    let parsed = Parser::new(&DIALECT).try_with_sql(text).and_then(|mut p| p.parse_object_name(false));
     parsed.map_err(|_| SqlError::new(sqlstate::INVALID_NAME, "invalid name syntax"))
 }
 

@@ -5,19 +5,16 @@ use std::sync::Arc;
 use quire_error::SqlError;
 use quire_types::Catalog;
 use sqlparser::ast::Statement;
-use sqlparser::dialect::Dialect;
-use sqlparser::keywords::Keyword;
-use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Span, TokenWithSpan};
 
-use crate::dialect::{NestedJoins, PgDialect};
 use crate::errors::parser_error;
+use crate::parser::parse_tree;
+use crate::precedence::OperatorRule;
 use crate::source_text::SourceText;
 use crate::statements::{Command, CreateSchemaWithElements, PgStatement};
 use crate::tokens::StatementGroup;
 use crate::tokens::own_database::OwnDatabase;
-use crate::words::keyword;
-use crate::{clauses, depth_limit, tokens};
+use crate::{clauses, depth_limit, tokens, work_limit};
 
 /// The maximum number of characters of SQL text in a log record.
 const LOGGED_CHARACTERS: usize = 500;
@@ -44,9 +41,12 @@ pub fn summary(text: &str) -> String {
 pub enum TextSource {
     /// Text that a user has just sent. Clauses that Quire does not implement are rejected.
     User,
-    /// Text from the catalog or from Quire's own code. An earlier release may have stored a query with a clause that it ignored, and that
-    /// query still runs.
+    /// A function's body in quotes, or text from Quire's own code. An earlier release may have stored a query with a clause that it
+    /// ignored, and that query still runs.
     Stored,
+    /// A view's query or a body with BEGIN ATOMIC, from the catalog. It is read like a stored text, and its operators keep the
+    /// [precedence](crate::precedence) that they had when it was stored.
+    Definition,
 }
 
 /// Parses stored or built-in SQL text into sqlparser's statements.
@@ -84,11 +84,12 @@ pub fn split_from(source: &SourceText, from: TextSource) -> Result<Vec<ParsedSta
 }
 
 fn split_text(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
+    work_limit::as_one_text(|| parsed_statements(source, own, from))
+}
+
+fn parsed_statements(source: &SourceText, own: Option<&OwnDatabase>, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     let sql: &str = source;
-    let pieces = match tokens::pieces(sql, own, from) {
-        Ok(pieces) => pieces.map_err(|e| e.located_in(sql))?,
-        Err(error) => return Err(parser_error(&ParserError::from(error), sql)),
-    };
+    let pieces = tokens::pieces(sql, own, from).map_err(|error| error.located_in(sql))?;
     let kept = if pieces.passwords.is_empty() { source.clone() } else { Arc::<str>::from(masked(sql, &pieces.passwords)).into() };
     let mut parsed = vec![];
     for piece in pieces.pieces {
@@ -113,12 +114,8 @@ fn commands(sql: &str, piece: StatementGroup, from: TextSource) -> Result<Vec<Co
 
 fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
-    let joins = tokens.iter().filter(|token| keyword(Some(token)) == Keyword::JOIN).count();
-    let parsed = match joins {
-        0 | 1 => statements(&PgDialect, tokens),
-        _ => statements(&PgDialect, tokens.clone()).or_else(|error| statements(&NestedJoins, tokens).map_err(|_| error)),
-    };
-    let statements = parsed.map_err(|e| parser_error(&e, sql))?;
+    let rule = if from == TextSource::Definition { OperatorRule::Earlier } else { OperatorRule::Postgres };
+    let statements = parse_tree(tokens, rule, &mut |parser| parser.parse_statements()).map_err(|e| parser_error(&e, sql))?;
     statements.iter().filter(|statement| from == TextSource::User || !reads_or_changes_rows(statement)).try_for_each(clauses::check)?;
     Ok(statements)
 }
@@ -127,9 +124,10 @@ fn reads_or_changes_rows(statement: &Statement) -> bool {
     matches!(statement, Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_))
 }
 
-/// Replaces the characters of the string constants at `secrets` with stars. All positions in the text stay the same.
+/// Replaces the characters of the string constants at `secrets`, which are in order, with stars. All positions in the text stay the same.
 fn masked(sql: &str, secrets: &[Span]) -> String {
     let (mut line, mut column) = (1, 1);
+    let mut secrets = secrets.iter().peekable();
     let mask = |c: char| {
         let at = (line, column);
         if c == '\n' {
@@ -137,14 +135,11 @@ fn masked(sql: &str, secrets: &[Span]) -> String {
         } else {
             column += 1
         }
-        let is_secret = |span: &Span| (span.start.line, span.start.column) <= at && at < (span.end.line, span.end.column);
-        if secrets.iter().any(is_secret) && !matches!(c, '\'' | '\n') { '*' } else { c }
+        while secrets.next_if(|span| (span.end.line, span.end.column) <= at).is_some() {}
+        let is_secret = secrets.peek().is_some_and(|span| (span.start.line, span.start.column) <= at);
+        if is_secret && !matches!(c, '\'' | '\n') { '*' } else { c }
     };
     sql.chars().map(mask).collect()
-}
-
-fn statements(dialect: &dyn Dialect, tokens: Vec<TokenWithSpan>) -> Result<Vec<Statement>, ParserError> {
-    Parser::new(dialect).with_recursion_limit(depth_limit::PARSER_LEVELS).with_tokens_with_locations(tokens).parse_statements()
 }
 
 #[cfg(test)]

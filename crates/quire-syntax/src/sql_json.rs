@@ -9,6 +9,7 @@ use sqlparser::tokenizer::Token;
 
 use crate::errors::UNKNOWN_JSON_ENCODING;
 use crate::marks::{self, ParsedJsonPart as Part};
+use crate::work_limit::copy;
 
 type Result<T> = std::result::Result<T, ParserError>;
 
@@ -50,7 +51,7 @@ pub(crate) fn predicate(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr>
         choose(parser, &mut own, &[("SCALAR", JsonOption::Scalar), ("ARRAY", JsonOption::Array), ("OBJECT", JsonOption::Object)]);
     }
     unique_keys(parser, &mut own);
-    let parts = vec![own.into_mark(), Part { value: Some(expr.clone()), ..Part::default() }.into_mark()];
+    let parts = vec![own.into_mark(), Part { value: Some(*copy(expr)), ..Part::default() }.into_mark()];
     let test = Expr::Function(marks::keyword_call(Ident::with_span(span, JsonFunction::Is.name()), parts));
     Some(Ok(if is_negated { Expr::Nested(Box::new(Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(test) })) } else { test }))
 }

@@ -68,6 +68,6 @@ pub(crate) fn split_at_commas(tokens: &[TokenWithSpan]) -> Vec<&[TokenWithSpan]>
 pub(crate) fn tokens(sql: &str) -> Vec<TokenWithSpan> {
     use sqlparser::tokenizer::Tokenizer;
 
-    let tokens = Tokenizer::new(&crate::dialect::PgDialect, sql).tokenize_with_location().expect("it has tokens");
+    let tokens = Tokenizer::new(&crate::dialect::DIALECT, sql).tokenize_with_location().expect("it has tokens");
     tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF)).collect()
 }

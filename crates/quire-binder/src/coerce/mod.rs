@@ -77,6 +77,7 @@ impl Binder<'_> {
 
     /// Builds the explicit cast `CAST(value AS to)`, or fails if no such cast exists.
     pub fn cast(&mut self, value: Expr, to: Type) -> Result<Expr> {
+        let value = self.regrouped_for_cast(value, to)?;
         let (from, at) = (value.ty, value.at);
         if to.is_polymorphic() && from != Type::UNKNOWN && self.substitution(&[from], &[to]).is_some() {
             return Ok(value);

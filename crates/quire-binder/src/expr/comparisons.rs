@@ -1,7 +1,7 @@
 //! Infix operators, and the forms that stand for them: BETWEEN, IN, ANY, ALL, LIKE and IS DISTINCT FROM.
 
 use quire_error::sqlstate;
-use quire_syntax::parse;
+use quire_syntax::{marks, parse};
 use sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr};
 
 use super::positions::of_operator;
@@ -148,11 +148,12 @@ impl Binder<'_> {
     }
 
     pub(super) fn like(&mut self, symbol: &str, is_any: bool, value: &ast::Expr, pattern: &ast::Expr, escape: Escape<'_>) -> Result<Expr> {
-        match (if is_any { Some((Quantifier::Any, pattern)) } else { quantified_patterns(pattern) }, escape) {
-            (None, None) => self.infix_operation(symbol, value, pattern),
-            (None, Some(_)) => self.escaped_match(symbol, "like_escape", value, pattern, escape),
-            (Some((quantifier, patterns)), None) => self.any_or_all(symbol, quantifier, value, patterns),
-            (Some(_), Some(_)) => Err(syntax_error(&"ESCAPE")),
+        let (bare, marked) = marks::pattern_and_escape(pattern);
+        match (if is_any { Some((Quantifier::Any, bare)) } else { quantified_patterns(bare) }, escape.is_some() || marked.is_some()) {
+            (None, false) => self.infix_operation(symbol, value, pattern),
+            (None, true) => self.escaped_match(symbol, "like_escape", value, pattern, escape),
+            (Some((quantifier, patterns)), false) => self.any_or_all(symbol, quantifier, value, patterns),
+            (Some(_), true) => Err(syntax_error(&"ESCAPE")),
         }
     }
 
@@ -165,15 +166,17 @@ impl Binder<'_> {
         pattern: &ast::Expr,
         escape: Escape<'_>,
     ) -> Result<Expr> {
+        let (pattern, marked) = marks::pattern_and_escape(pattern);
         let at = of_operator(value, "LIKE", start(pattern));
         let (value, mut args) = (self.expr(value)?, vec![self.expr(pattern)?]);
         args.extend(escape.map(|escape| self.literal(escape)).transpose()?);
+        args.extend(marked.map(|escape| self.expr(escape)).transpose()?);
         let pattern = self.call(function, args, at)?;
         self.operator(symbol, vec![value, pattern], at)
     }
 }
 
-/// The literal after ESCAPE in a pattern match, if there is one.
+/// The literal after ESCAPE in a pattern match of a stored definition. In other texts the ESCAPE is a mark in the pattern.
 type Escape<'s> = Option<&'s ast::ValueWithSpan>;
 
 fn paired([left, right]: [Vec<Expr>; 2], at: Position) -> Result<Vec<[Expr; 2]>> {

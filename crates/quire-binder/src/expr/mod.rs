@@ -21,6 +21,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::without_parentheses;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
+use crate::leniency::Chains;
 use crate::tree::{Expr, ExprKind, Quantifier, Test};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
@@ -45,6 +46,7 @@ pub(crate) struct State {
     /// The number of times that a clause has been bound again under a rule of [`crate::leniency`], which accepts SQL that PostgreSQL
     /// rejects.
     pub(crate) rebindings: usize,
+    pub(crate) chains: Chains,
 }
 
 pub(crate) fn words(name: &ast::ObjectName) -> Vec<ast::Ident> {
@@ -86,8 +88,13 @@ impl Binder<'_> {
     /// Binds an expression in the current clause. A quoted literal, a NULL and a parameter without a type yet get the type `unknown`.
     #[recursive::recursive]
     pub fn expr(&mut self, written: &ast::Expr) -> Result<Expr> {
-        use ast::Expr as E;
         quire_kit::cancel::check()?;
+        self.or_with_earlier_grouping(&|binder| binder.chain_or_node(written))
+    }
+
+    /// Binds an expression by the kind of its outermost node.
+    pub(crate) fn node(&mut self, written: &ast::Expr) -> Result<Expr> {
+        use ast::Expr as E;
         match written {
             E::Nested(inner) => self.expr(inner),
             E::Identifier(word) => self.word(word),
@@ -169,8 +176,7 @@ impl Binder<'_> {
     }
 
     fn truth(&mut self, written: &ast::Expr, construct: &str) -> Result<Expr> {
-        let value = self.expr(written)?;
-        self.boolean(value, construct)
+        self.or_with_earlier_grouping(&|binder| binder.expr(written).and_then(|value| binder.boolean(value, construct)))
     }
 
     /// Binds the operands of a chain of AND or of OR without recursion, since a chain can have thousands.

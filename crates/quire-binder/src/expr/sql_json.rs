@@ -31,6 +31,9 @@ impl Binder<'_> {
     pub(super) fn marked_call(&mut self, call: &ast::Function) -> Result<Option<Expr>> {
         use JsonFunction as F;
         let at = position(&call.name);
+        if marks::is_escape(&call.name) {
+            return Err(at.locate(syntax_error(&"ESCAPE")));
+        }
         if let Some(value) = marks::at_local(call) {
             let value = self.expr(value)?;
             return self.keyword_call("timezone", vec![value], at).map(Some);

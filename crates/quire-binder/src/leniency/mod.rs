@@ -5,10 +5,12 @@
 //! `tests/slt/lenient_sql.slt` tests each rule.
 
 mod arguments;
+mod chains;
 mod uuid_texts;
 mod values;
 
 pub(crate) use arguments::{Overload, Usage};
+pub(crate) use chains::Chains;
 
 use crate::Binder;
 
@@ -52,6 +54,10 @@ pub(crate) enum Leniency {
     /// A compatibility rule that PostgreSQL lacks: the collation of a function's argument or variable gives way to another column's
     /// collation, and to bytewise matching in LIKE and similar operators.
     VariableCollation,
+    /// Groups `a ~ b || c` as `a ~ (b || c)`, where PostgreSQL's `(a ~ b) || c` has no operator or is needed as a `boolean`.
+    EarlierGrouping,
+    /// Accepts two comparisons, matches or tests in a row without parentheses: `a < b = c`.
+    ChainedComparison,
 }
 
 impl Binder<'_> {

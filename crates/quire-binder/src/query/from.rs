@@ -102,11 +102,13 @@ impl Binder<'_> {
             );
         };
         let mut argument = |value: &ast::Expr, ty: Type, what: &str| self.expr(value).and_then(|value| self.argument_of(value, ty, what));
+        let (percent, seed) = marks::percentage_and_seed(percent);
+        let number = written.seed.as_ref().map(|seed| ast::Expr::Value(seed.value.clone()));
         let percent = argument(percent, Type::FLOAT4, "TABLESAMPLE")?;
-        let seed =
-            written.seed.as_ref().map(|seed| argument(&ast::Expr::Value(seed.value.clone()), Type::FLOAT8, "REPEATABLE")).transpose()?;
+        let seed = seed.or(number.as_ref()).map(|seed| argument(seed, Type::FLOAT8, "REPEATABLE")).transpose()?;
+        let is_repeatable = seed.is_some();
         table.sample = Some(Box::new(Sample { method, percent, seed }));
-        if written.seed.is_some() {
+        if is_repeatable {
             // A repeatable sample chooses rows by all their values, so it reveals something about each column.
             self.note_reads(&relation.hidden(HiddenColumn::WholeRow));
         }

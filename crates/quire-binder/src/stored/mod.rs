@@ -9,8 +9,8 @@ mod legacy_rows;
 mod lenient;
 mod sites;
 
-use quire_syntax::expressions::parse_sql_expression;
-use quire_syntax::parse;
+use quire_syntax::expressions::parse_stored_expression;
+use quire_syntax::parse::{TextSource, parse_from};
 use quire_types::{Catalog, ColumnDef, Generated, TableId, ViewDef, ViewRead};
 pub use sites::{Definition, Site, key_type};
 use sqlparser::ast;
@@ -70,7 +70,7 @@ pub fn view(env: &dyn Environment, view: &ViewDef) -> Result<(Query, Findings)> 
 /// Parses an expression from the catalog, rewriting the internal constructs of older releases as plain SQL.
 pub fn expression_text(env: &dyn Environment, sql: &str) -> Result<ast::Expr> {
     let current = current(sql);
-    let mut expr = parse_sql_expression(current.as_deref().unwrap_or(sql))?;
+    let mut expr = parse_stored_expression(current.as_deref().unwrap_or(sql))?;
     if current.is_none() && legacy::may_have(sql) {
         legacy::rewrite_legacy(&mut expr, env.catalog());
     }
@@ -82,7 +82,8 @@ impl Binder<'_> {
     /// `SELECT * FROM (…) AS _view (names)`.
     pub(crate) fn view_text(&self, view: &ViewDef) -> Result<ast::Query> {
         let current = current(&view.sql);
-        let Some(ast::Statement::Query(mut outer)) = parse::parse(current.as_deref().unwrap_or(&view.sql))?.pop() else {
+        let Some(ast::Statement::Query(mut outer)) = parse_from(current.as_deref().unwrap_or(&view.sql), TextSource::Definition)?.pop()
+        else {
             return Err(SqlError::internal(format!("view \"{}\" has no query", view.name)));
         };
         if current.is_none() && legacy::may_have(&view.sql) {

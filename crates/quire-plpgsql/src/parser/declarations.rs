@@ -147,7 +147,7 @@ impl Parser<'_> {
             self.expect_word("null")?;
         }
         let default = match self.word("default") || self.assigns() {
-            true => Some(self.expression_until(&[";"], ";")?.0),
+            true => Some(self.expression_until(&[";"], ";")?.0.assigned_to(&ty)),
             false => {
                 self.expect_sign(";")?;
                 None

@@ -28,7 +28,7 @@ impl Parser<'_> {
         let step = if self.word("loop") {
             Step::Loop { body: self.loop_body(label.as_deref())?, label }
         } else if self.word("while") {
-            let condition = self.expression_until(&["loop"], "LOOP")?.0;
+            let condition = self.expression_until(&["loop"], "LOOP")?.0.into_condition();
             Step::While { condition, body: self.loop_body(label.as_deref())?, label }
         } else if self.word("for") {
             self.for_loop(label)?

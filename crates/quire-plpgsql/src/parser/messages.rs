@@ -102,6 +102,7 @@ impl Parser<'_> {
     pub(super) fn assertion(&mut self) -> Result<Step, Error> {
         self.at += 1;
         let (condition, end) = self.expression_until(&[",", ";"], ", or ;")?;
+        let condition = condition.into_condition();
         let message = if end == "," { Some(self.expression_until(&[";"], ";")?.0) } else { None };
         Ok(Step::Assert { condition, message })
     }

@@ -40,7 +40,7 @@ impl Parser<'_> {
         }
         match self.whole_variable() {
             Some(variable) => Ok(Step::ReturnVariable(variable)),
-            None => Ok(Step::Return(Some(self.expression_until(&[";"], ";")?.0))),
+            None => Ok(Step::Return(Some(self.expression_until(&[";"], ";")?.0.assigned_to(&self.signature.returns)))),
         }
     }
 
@@ -72,7 +72,7 @@ impl Parser<'_> {
         }
         match self.whole_variable() {
             Some(variable) => Ok(Step::ReturnNextVariable(variable)),
-            None => Ok(Step::ReturnNext(Some(self.expression_until(&[";"], ";")?.0))),
+            None => Ok(Step::ReturnNext(Some(self.expression_until(&[";"], ";")?.0.assigned_to(&self.signature.returns)))),
         }
     }
 

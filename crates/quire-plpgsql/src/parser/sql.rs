@@ -8,6 +8,7 @@ use super::{Parser, Sql};
 use crate::error::Error;
 use crate::scanner::Kind;
 use crate::tree::{Expression, Into, Place, Step, Subscript, Target};
+use crate::value::Type;
 
 /// The maximum number of variables in one INTO clause, as in PostgreSQL.
 const TARGETS_MAX: usize = 1024;
@@ -117,6 +118,13 @@ impl Parser<'_> {
         }
         let (from, to, _) = self.construct(&[";"], ";", Sql::Expression)?;
         let mut value = self.sql(from, to, Sql::Expression)?;
+        value = match (&self.variables[place.variable.0].ty, &place.field) {
+            (Type::Row(row), Some(field)) => match row.fields.iter().find(|(name, _)| name == field) {
+                Some((_, scalar)) => value.assigned_to(&Type::Scalar(scalar.clone())),
+                None => value,
+            },
+            (ty, _) => value.assigned_to(ty),
+        };
         value.assignment = Some((self.text[start..to].to_string(), from - start));
         Ok(Step::Assign { place, parts, value })
     }

@@ -141,7 +141,7 @@ fn only_value(outcome: Outcome) -> Result<Value, Error> {
 /// the SQL.
 #[cold]
 fn expression_error(error: Error, expression: &Expression) -> Error {
-    let is_plain = expression.kind == Sql::Expression && !has_query(&expression.text) && !expression.is_constant();
+    let is_plain = expression.kind != Sql::Statement && !has_query(&expression.text) && !expression.is_constant();
     if is_plain && error.inner.is_none() && !error.code.as_str().starts_with("42") { error } else { with_sql_context(error, expression) }
 }
 
@@ -166,7 +166,7 @@ pub(super) fn with_sql_context(mut error: Error, expression: &Expression) -> Err
     }
     let what = match (&expression.assignment, expression.kind) {
         (Some(_), _) => "PL/pgSQL assignment",
-        (None, Sql::Expression) => "SQL expression",
+        (None, Sql::Expression | Sql::Condition) => "SQL expression",
         (None, Sql::Statement) => "SQL statement",
     };
     error.with_context(format!("{what} \"{text}\""))

@@ -118,7 +118,7 @@ pub(crate) fn columns_read(cell: &ScopeCell, table: &TableDef, sql: &str) -> Res
 pub(crate) fn bound_body(env: &dyn Environment, function: &FunctionDef) -> Result<(Vec<Statement>, Vec<Dependency>), SqlError> {
     let (mut statements, mut dependencies) = (vec![], vec![]);
     if let FunctionBody::Parsed { sql, .. } = &function.body {
-        for statement in parse::parse(sql)? {
+        for statement in parse::parse_from(sql, parse::TextSource::Definition)? {
             let (bound, findings) = FunctionArguments(function).bind(env, &statement, false)?;
             statements.push(bound);
             dependencies.extend(findings.dependencies);

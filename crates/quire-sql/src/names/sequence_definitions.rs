@@ -135,7 +135,7 @@ fn check_inside(word: &str, value: i64, sequence: &SequenceDef) -> Result<(), Sq
 
 #[cfg(test)]
 mod tests {
-    use quire_syntax::dialect::PgDialect;
+    use quire_syntax::dialect::DIALECT;
     use quire_syntax::statements::sequence_options;
     use quire_syntax::statements::sequence_options::SequenceStatement;
     use sqlparser::parser::Parser;
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<SequenceStatement, SqlError> {
-        sequence_options::parse(Parser::new(&PgDialect).try_with_sql(text).expect("it has tokens"))
+        sequence_options::parse(Parser::new(&DIALECT).try_with_sql(text).expect("it has tokens"))
     }
 
     #[test]

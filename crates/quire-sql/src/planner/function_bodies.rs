@@ -15,11 +15,11 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::functions::{is_polymorphic, shown_type};
 use crate::planner::statement_context::StatementContext;
 
-/// Parses a function's body into statements. A BEGIN ATOMIC body is always parsed as stored text, since Quire wrote it.
+/// Parses a function's body into statements. A BEGIN ATOMIC body is always parsed as a definition, since Quire wrote it.
 pub(crate) fn statements_of(function: &FunctionDef, catalog: &Catalog, from: TextSource) -> Result<Vec<ParsedStatement>, SqlError> {
     let (sql, from) = match &function.body {
         FunctionBody::Text(sql) => (sql, from),
-        FunctionBody::Parsed { sql, .. } => (sql, TextSource::Stored),
+        FunctionBody::Parsed { sql, .. } => (sql, TextSource::Definition),
     };
     parse::split_body(&Arc::<str>::from(sql.as_str()).into(), catalog, from).map_err(SqlError::without_place)
 }

@@ -31,6 +31,12 @@ pub(crate) const ALL_FIELDS: &str = "quire:all";
 /// The function name that stands for WITH TIES: `FETCH FIRST (n) ROWS WITH TIES` is `LIMIT mark(n)`. Written by `rewrite::expressions` and
 /// [`print_limit_with_ties`], read by [`limit_count`].
 pub(crate) const WITH_TIES: &str = "quire_term";
+/// The function name that carries ESCAPE with any expression: `LIKE p ESCAPE e` is `LIKE mark(p, e)`. Written by
+/// `dialect::escaped_pattern`, read by [`pattern_and_escape`].
+pub(crate) const ESCAPED: &str = "quire:escape";
+/// The function name that carries REPEATABLE with any expression: `TABLESAMPLE m (p) REPEATABLE (s)` is `TABLESAMPLE m (mark(p, s))`. Written
+/// by `rewrite::queries::sample`, read by [`percentage_and_seed`].
+pub(crate) const SEEDED: &str = "quire:repeatable";
 /// The qualifier that weakens a row lock: `FOR NO KEY UPDATE OF t` is `FOR UPDATE OF mark.t`, and `FOR KEY SHARE` is `FOR SHARE OF mark`.
 /// Written by `rewrite::locking::rewrite` and [`print_key_lock`], read by [`row_lock`].
 pub(crate) const KEY_LOCK: &str = "quire:key";

@@ -5,7 +5,8 @@ use quire_types::LockMode;
 use sqlparser::ast::{Cte, DataType, Expr, FunctionArg, FunctionArgExpr, Ident, LockClause, LockType, ObjectName, SetExpr, TableFactor};
 
 use super::{
-    ALL_FIELDS, BREADTH_FIRST, CYCLE, DEFINITION_LIST, DEPTH_FIRST, DISTINCT_SETS, KEY_LOCK, ROWS_FROM, USING_ALIAS, VARIADIC, WITH_TIES,
+    ALL_FIELDS, BREADTH_FIRST, CYCLE, DEFINITION_LIST, DEPTH_FIRST, DISTINCT_SETS, ESCAPED, KEY_LOCK, ROWS_FROM, SEEDED, USING_ALIAS,
+    VARIADIC, WITH_TIES,
 };
 use crate::calls::{arguments_of, plain_argument};
 use crate::identifiers::{fold, idents, is_named, syntax_error};
@@ -33,6 +34,28 @@ pub fn print_variadic(value: &str) -> String {
 /// Whether a field name is the star of `(row).*`.
 pub fn is_all_fields(field: &Ident) -> bool {
     field.value == ALL_FIELDS
+}
+
+/// Splits the right operand of LIKE, ILIKE or SIMILAR TO into the pattern and the expression after ESCAPE.
+pub fn pattern_and_escape(operand: &Expr) -> (&Expr, Option<&Expr>) {
+    value_and_option(operand, ESCAPED)
+}
+
+/// Whether a call stands for an ESCAPE. It is a syntax error anywhere but in the right operand of a pattern match.
+pub fn is_escape(function: &ObjectName) -> bool {
+    is_named(function, ESCAPED)
+}
+
+/// Splits the argument of TABLESAMPLE into the percentage and the expression of REPEATABLE. sqlparser's tree has a seed that is a number.
+pub fn percentage_and_seed(argument: &Expr) -> (&Expr, Option<&Expr>) {
+    value_and_option(argument, SEEDED)
+}
+
+fn value_and_option<'e>(expr: &'e Expr, mark: &str) -> (&'e Expr, Option<&'e Expr>) {
+    match arguments_of(expr, mark) {
+        Some([value, option]) => (plain_argument(value).unwrap_or(expr), plain_argument(option)),
+        _ => (expr, None),
+    }
 }
 
 /// Returns the row count of a LIMIT, and whether the clause was written as FETCH FIRST … WITH TIES.

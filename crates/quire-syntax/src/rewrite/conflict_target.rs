@@ -4,13 +4,14 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks::{CONFLICT_KEY, CONFLICT_WHERE};
 use crate::tokens::string_constants::token_text;
 use crate::words::{at, closing_parenthesis, is, keyword, split_at_commas};
 
 /// Rewrites the expressions and the WHERE in the target of ON CONFLICT as placeholder column names that carry their text, which sqlparser
 /// accepts. `conflict` is the index of the word CONFLICT.
-pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
+pub(crate) fn rewrite(tokens: &[TokenWithSpan], conflict: usize, edits: &mut Edits) {
     let open = conflict + 1;
     let Some(close) = is(tokens.get(open), &Token::LParen).then(|| closing_parenthesis(tokens, open)).flatten() else { return };
     let condition = (keyword(tokens.get(close + 1)) == Keyword::WHERE).then(|| {
@@ -45,7 +46,7 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, conflict: usize) {
         target.push(at(span, name));
     }
     target.push(at(span, Token::RParen));
-    tokens.splice(open..end, target);
+    edits.replace(open..end, target);
 }
 
 fn text(tokens: &[TokenWithSpan]) -> String {

@@ -1,22 +1,21 @@
 //! Rewrites `WHERE CURRENT OF c` as a function call.
 
 use sqlparser::ast::Ident;
-use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::identifiers::fold;
 use crate::marks::CURRENT_OF;
-use crate::words::{at, keyword};
+use crate::words::at;
 
 /// Replaces `CURRENT OF c` at index `begin` of an UPDATE or DELETE with a call of a placeholder function that has the cursor's name as its
 /// argument.
-pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, begin: usize) {
-    let changes_rows = tokens[..begin].iter().any(|token| matches!(keyword(Some(token)), Keyword::UPDATE | Keyword::DELETE));
-    let Some(TokenWithSpan { token: Token::Word(cursor), span }) = tokens.get(begin + 2).filter(|_| changes_rows) else { return };
+pub(crate) fn rewrite(tokens: &[TokenWithSpan], begin: usize, edits: &mut Edits) {
+    let Some(TokenWithSpan { token: Token::Word(cursor), span }) = tokens.get(begin + 2) else { return };
     let span = *span;
     let name = fold(&Ident { value: cursor.value.clone(), quote_style: cursor.quote_style, span });
     let call = [Token::make_word(CURRENT_OF, None), Token::LParen, Token::SingleQuotedString(name), Token::RParen];
-    tokens.splice(begin..begin + 3, call.map(|token| at(span, token)));
+    edits.replace(begin..begin + 3, call.map(|token| at(span, token)));
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::identifiers::fold;
 use crate::marks::SEQUENCE_NAME;
 use crate::words::{at, closing_parenthesis, is, is_word, keyword, word};
@@ -18,7 +19,8 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 
 /// Moves SEQUENCE NAME from the options of identity columns into the name of their constraint.
 fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
-    for identity in (2..tokens.len()).rev() {
+    let mut edits = Edits::default();
+    for identity in 2..tokens.len() {
         if !is_word(tokens.get(identity), "IDENTITY") || !is(tokens.get(identity + 1), &Token::LParen) {
             continue;
         }
@@ -32,14 +34,15 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
         let Some(TokenWithSpan { token: Token::Word(name), span }) = tokens.get(last) else { continue };
         let (mark, span) = (format!("{SEQUENCE_NAME}{}", fold(&name.to_ident(*span))), *span);
         let Some(generated) = (identity.saturating_sub(4)..identity).find(|at| is_word(tokens.get(*at), "GENERATED")) else { continue };
-        tokens.drain(option..=last);
+        edits.remove(option..last + 1);
         // For ALTER COLUMN … ADD GENERATED, `alter_table` has already read the name.
         if !is_word(tokens.get(generated.wrapping_sub(1)), "ADD") {
             // PostgreSQL also discards a name that the user gave this constraint.
             let begin = if is_word(tokens.get(generated.wrapping_sub(2)), "CONSTRAINT") { generated - 2 } else { generated };
-            tokens.splice(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
+            edits.replace(begin..generated, [word(span, "CONSTRAINT"), at(span, Token::make_word(&mark, Some('"')))]);
         }
     }
+    edits.apply(tokens);
 }
 
 /// Sorts the options of `AS IDENTITY (START WITH 5 INCREMENT BY 2)` into the order that sqlparser requires.
@@ -73,6 +76,7 @@ fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
         for (place, token) in tokens[i + 1..end].iter_mut().zip(options.into_iter().flat_map(|(_, option)| option)) {
             *place = token;
         }
+        i = end;
     }
 }
 

@@ -3,6 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY, UNTYPED};
 use crate::rewrite::views;
 use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word};
@@ -23,14 +24,14 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
     let is_default =
         |token: Option<&TokenWithSpan>| matches!(token.map(|t| &t.token), Some(Token::Word(word)) if word.value == "pg_default");
-    let mut i = 3;
-    while i < tokens.len() {
+    let mut edits = Edits::default();
+    for i in 3..tokens.len() {
         let from = if is_word(tokens.get(i), "USING") && is_word(tokens.get(i + 1), "INDEX") { i + 2 } else { i };
-        match is_word(tokens.get(from), "TABLESPACE") && is_default(tokens.get(from + 1)) {
-            true => drop(tokens.drain(i..from + 2)),
-            false => i += 1,
+        if is_word(tokens.get(from), "TABLESPACE") && is_default(tokens.get(from + 1)) && !edits.covers(i) {
+            edits.remove(i..from + 2);
         }
     }
+    edits.apply(tokens);
 }
 
 /// Gives a placeholder type to each column of `PARTITION OF t (a WITH OPTIONS NOT NULL, b DEFAULT 1)`. The real types come from the parent
@@ -122,25 +123,26 @@ fn create_index(tokens: &mut Vec<TokenWithSpan>) {
 /// Rewrites `COLLATE c ops` after each index key as a qualified operator class name that carries the collation, which sqlparser accepts.
 /// `open` is the index of the key list's parenthesis.
 fn collations(tokens: &mut Vec<TokenWithSpan>, open: usize) {
-    let (mut depth, mut i) = (0, open);
-    while i < tokens.len() {
+    let mut edits = Edits::default();
+    let mut depth = 0;
+    for i in open..tokens.len() {
         match tokens[i].token {
             Token::LParen => depth += 1,
-            Token::RParen if depth == 1 => return,
+            Token::RParen if depth == 1 => break,
             Token::RParen => depth -= 1,
             _ if depth == 1 && keyword(tokens.get(i)) == Keyword::COLLATE => {
                 let span = tokens[i].span;
                 let (mark, behind) = if is(tokens.get(i + 2), &Token::Period) { (COLLATED_IN, i + 4) } else { (COLLATED, i + 2) };
                 let ends = matches!(keyword(tokens.get(behind)), Keyword::ASC | Keyword::DESC | Keyword::NULLS);
                 if !ends && matches!(tokens.get(behind).map(|t| &t.token), Some(Token::Word(_))) {
-                    tokens.insert(behind, at(span, Token::Period));
+                    edits.insert(behind, [at(span, Token::Period)]);
                 }
-                tokens.splice(i..=i, [at(span, Token::make_word(mark, Some('"'))), at(span, Token::Period)]);
+                edits.replace(i..i + 1, [at(span, Token::make_word(mark, Some('"'))), at(span, Token::Period)]);
             }
             _ => {}
         }
-        i += 1;
     }
+    edits.apply(tokens);
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks::LIKE;
-use crate::words::{at, closing_parenthesis, is, is_word, word};
+use crate::words::{at, closing_parenthesis, is, is_word, split_at_commas, word};
 
 /// The keywords other than ALL that may follow INCLUDING in CREATE TABLE … LIKE. STORAGE, COMPRESSION and STATISTICS have no effect in
 /// Quire.
@@ -13,18 +14,18 @@ pub(crate) const PARTS: [&str; 9] =
 
 /// Rewrites each LIKE element of the column list that opens at index `open`.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>, open: usize) {
-    let mut element = open + 1;
-    while let Some(end) = closing_parenthesis(tokens, open)
-        && element < end
-    {
-        if is_word(tokens.get(element), "LIKE")
-            && let Some((after, column)) = like_as_column(tokens, element)
+    let Some(end) = closing_parenthesis(tokens, open) else { return };
+    let mut edits = Edits::default();
+    let mut first = open + 1;
+    for element in split_at_commas(&tokens[open + 1..end]) {
+        if is_word(element.first(), "LIKE")
+            && let Some((after, column)) = like_as_column(tokens, first)
         {
-            tokens.splice(element..after, column);
+            edits.replace(first..after, column);
         }
-        let Some(comma) = next_comma(tokens, element) else { return };
-        element = comma + 1;
+        first += element.len() + 1;
     }
+    edits.apply(tokens);
 }
 
 /// Parses the LIKE element at index `like`. Returns the index after the element and the column definition that replaces it.
@@ -58,20 +59,6 @@ pub(crate) fn like_as_column(tokens: &[TokenWithSpan], like: usize) -> Option<(u
     column.extend([at(span, Token::SingleQuotedString(list.join(" "))), word(span, "REFERENCES")]);
     column.extend_from_slice(name);
     Some((i, column))
-}
-
-/// Returns the index of the comma that ends the list element starting at `element`, or `None` for the last element.
-pub(crate) fn next_comma(tokens: &[TokenWithSpan], element: usize) -> Option<usize> {
-    let mut depth = 0usize;
-    for (i, token) in tokens.iter().enumerate().skip(element) {
-        match token.token {
-            Token::LParen => depth += 1,
-            Token::RParen => depth = depth.checked_sub(1)?,
-            Token::Comma if depth == 0 => return Some(i),
-            _ => {}
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -119,12 +119,12 @@ mod tests {
     use sqlparser::parser::Parser;
     use sqlparser::tokenizer::Tokenizer;
 
-    use crate::dialect::PgDialect;
+    use crate::dialect::DIALECT;
 
     fn check(sql: &str, expected: &str) {
-        let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().unwrap();
+        let tokens = Tokenizer::new(&DIALECT, sql).tokenize_with_location().unwrap();
         let tokens = tokens.into_iter().filter(|t| !matches!(t.token, sqlparser::tokenizer::Token::Whitespace(_)));
-        let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(super::rewrite(tokens.collect()));
+        let mut parser = Parser::new(&DIALECT).with_tokens_with_locations(super::rewrite(tokens.collect()));
         assert_eq!(parser.parse_statement().unwrap().to_string(), expected);
     }
 

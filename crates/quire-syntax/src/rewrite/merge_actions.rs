@@ -4,6 +4,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks::{DEFAULT_VALUES, DO_NOTHING, OVERRIDING_SYSTEM, OVERRIDING_USER};
 use crate::words::{at, closing_parenthesis, is, is_word, keyword};
 
@@ -14,11 +15,11 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
         insert.into_iter().chain(values).map(|token| at(span, token)).collect::<Vec<_>>()
     };
     let mut lacks_target = false;
-    let mut i = 0;
-    while i < tokens.len() {
+    let mut edits = Edits::default();
+    for i in 0..tokens.len() {
         let span = tokens[i].span;
         if keyword(tokens.get(i)) == Keyword::MERGE && keyword(tokens.get(i + 1)) == Keyword::INTO {
-            enclose_join(tokens, i);
+            enclose_join(tokens, i, &mut edits);
         } else if begins_clause(tokens, i) {
             let is_by_source = keyword(tokens.get(i + 3)) == Keyword::BY && is_word(tokens.get(i + 4), "SOURCE");
             lacks_target = keyword(tokens.get(i + 1)) == Keyword::NOT && !is_by_source;
@@ -31,18 +32,18 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
                     set.map(|token| at(span, token)).collect()
                 }
             };
-            tokens.splice(i + 1..i + 3, action);
+            edits.replace(i + 1..i + 3, action);
         } else if keyword(tokens.get(i)) == Keyword::THEN
             && keyword(tokens.get(i + 1)) == Keyword::INSERT
             && keyword(tokens.get(i + 2)) == Keyword::DEFAULT
             && keyword(tokens.get(i + 3)) == Keyword::VALUES
         {
-            tokens.splice(i + 1..i + 4, marked(span, DEFAULT_VALUES));
+            edits.replace(i + 1..i + 4, marked(span, DEFAULT_VALUES));
         } else if keyword(tokens.get(i)) == Keyword::THEN && keyword(tokens.get(i + 1)) == Keyword::INSERT {
-            mark_overriding(tokens, i + 2);
+            mark_overriding(tokens, i + 2, &mut edits);
         }
-        i += 1;
     }
+    edits.apply(tokens);
 }
 
 /// Whether WHEN MATCHED or WHEN NOT MATCHED begins at this index.
@@ -52,16 +53,16 @@ fn begins_clause(tokens: &[TokenWithSpan], when: usize) -> bool {
 }
 
 /// Puts parentheses around the source of the MERGE that begins at `merge`, if the source is a join. It ends at the last ON.
-fn enclose_join(tokens: &mut Vec<TokenWithSpan>, merge: usize) {
+fn enclose_join(tokens: &[TokenWithSpan], merge: usize, edits: &mut Edits) {
     let (mut using, mut on, mut has_join, mut i) = (None, None, false, merge + 1);
     while i < tokens.len() && tokens[i].token != Token::RParen && !begins_clause(tokens, i) {
         match keyword(tokens.get(i)) {
             _ if tokens[i].token == Token::LParen => i = closing_parenthesis(tokens, i).unwrap_or(tokens.len()),
+            Keyword::MERGE if keyword(tokens.get(i + 1)) == Keyword::INTO => return,
             _ if tokens[i - 1].token == Token::Period => {}
             Keyword::USING => using = using.or(Some(i)),
             Keyword::JOIN => has_join = true,
             Keyword::ON => on = Some(i),
-            Keyword::MERGE if keyword(tokens.get(i + 1)) == Keyword::INTO => return,
             _ => {}
         }
         i += 1;
@@ -70,13 +71,13 @@ fn enclose_join(tokens: &mut Vec<TokenWithSpan>, merge: usize) {
         && using < on
     {
         let (opening, closing) = (at(tokens[using].span, Token::LParen), at(tokens[on].span, Token::RParen));
-        tokens.insert(on, closing);
-        tokens.insert(using + 1, opening);
+        edits.insert(on, [closing]);
+        edits.insert(using + 1, [opening]);
     }
 }
 
 /// Moves the OVERRIDING clause of an INSERT action to the end of the column list, which begins at `list` if there is one.
-fn mark_overriding(tokens: &mut Vec<TokenWithSpan>, list: usize) {
+fn mark_overriding(tokens: &[TokenWithSpan], list: usize, edits: &mut Edits) {
     let close = if is(tokens.get(list), &Token::LParen) { closing_parenthesis(tokens, list) } else { None };
     let first = close.map_or(list, |close| close + 1);
     if !is_word(tokens.get(first), "OVERRIDING") || !is_word(tokens.get(first + 2), "VALUE") {
@@ -89,7 +90,7 @@ fn mark_overriding(tokens: &mut Vec<TokenWithSpan>, list: usize) {
     };
     let (span, before) = (tokens[first].span, if close.is_some() { Token::Comma } else { Token::LParen });
     let marked = [before, Token::make_word(marker, Some('"')), Token::RParen].map(|token| at(span, token));
-    tokens.splice(close.unwrap_or(first)..first + 3, marked);
+    edits.replace(close.unwrap_or(first)..first + 3, marked);
 }
 
 #[cfg(test)]

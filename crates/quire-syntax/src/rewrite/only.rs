@@ -3,7 +3,8 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::words::{closing_parenthesis, is, is_word, keyword, word};
+use crate::edits::Edits;
+use crate::words::{is, is_word, keyword, word};
 
 /// The functions whose argument syntax uses the keyword FROM. After that FROM, as after IS DISTINCT FROM, `a * b` is a product and not a
 /// table.
@@ -17,8 +18,8 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
     // For each open parenthesis, whether a FROM inside it is followed by a value instead of a table.
     let mut of_values = vec![];
-    let mut at = 1;
-    while at < tokens.len() {
+    let mut edits = Edits::default();
+    for at in 1..tokens.len() {
         let before = tokens.get(at.wrapping_sub(2));
         match tokens[at - 1].token {
             Token::LParen => of_values.push(FROM_VALUE.iter().any(|function| is_word(before, function))),
@@ -30,29 +31,28 @@ pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             other => matches!(other, Keyword::JOIN | Keyword::UPDATE | Keyword::INTO | Keyword::USING),
         };
         if is_word(tokens.get(at), "ONLY") && (names_table || is(tokens.get(at - 1), &Token::Comma)) {
-            only(&mut tokens, at);
+            only(&tokens, at, &mut edits);
         } else if names_table
             && let Some(end) = name_end(&tokens, at)
             && is(tokens.get(end), &Token::Mul)
         {
-            tokens.remove(end);
+            edits.remove(end..end + 1);
         }
-        at += 1;
     }
+    edits.apply(&mut tokens);
     tokens
 }
 
-fn only(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+fn only(tokens: &[TokenWithSpan], at: usize, edits: &mut Edits) {
     let span = tokens[at].span;
-    if is(tokens.get(at + 1), &Token::LParen)
-        && let Some(close) = closing_parenthesis(tokens, at + 1)
-    {
-        tokens.remove(close);
-        tokens.remove(at + 1);
+    let is_enclosed = is(tokens.get(at + 1), &Token::LParen);
+    let name = at + 1 + usize::from(is_enclosed);
+    let Some(end) = name_end(tokens, name) else { return };
+    if is_enclosed && !is(tokens.get(end), &Token::RParen) {
+        return;
     }
-    let Some(end) = name_end(tokens, at + 1) else { return };
-    tokens.splice(end..end, [word(span, "WITH"), word(span, "ORDINALITY")]);
-    tokens.remove(at);
+    edits.remove(at..name);
+    edits.replace(end..end + usize::from(is_enclosed), [word(span, "WITH"), word(span, "ORDINALITY")]);
 }
 
 /// Returns the index after the possibly qualified name that begins at `at`.

@@ -3,32 +3,41 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks;
 use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word, words};
 
 type Tokens = Vec<TokenWithSpan>;
 
 pub(crate) fn rewrite(mut tokens: Tokens) -> Tokens {
-    let mut i = 1;
-    while i < tokens.len() {
+    let mut edits = Edits::default();
+    let mut has_join = false;
+    for i in 1..tokens.len() {
         let (before, rest) = tokens.split_at(i);
         let replacement = match keyword(rest.first()) {
+            _ if edits.covers(i) => None,
             Keyword::DISTINCT | Keyword::ALL if i > 1 && keyword(before.get(i - 2)) == Keyword::GROUP => set_quantifier(rest),
-            Keyword::USING => using_alias(before, rest),
-            Keyword::ROWS => rows_from(before, rest),
-            Keyword::JSON_TABLE => json_table(rest),
+            Keyword::USING if has_join => using_alias(rest),
             Keyword::RETURNING => returning_options(rest),
-            Keyword::FETCH => offset_after_fetch(rest),
-            Keyword::TABLESAMPLE => offset_after_sample(rest),
             Keyword::SEARCH if is(before.last(), &Token::RParen) => search(rest),
-            Keyword::CYCLE if is(before.last(), &Token::RParen) => cycle(rest),
-            _ => None,
+            // The clause may follow a SEARCH clause.
+            Keyword::CYCLE if is(before.last(), &Token::RParen) || edits.covers(i - 1) => cycle(rest),
+            other => {
+                match other {
+                    Keyword::JOIN => has_join = true,
+                    Keyword::ROWS => rows_from(&tokens, i, &mut edits),
+                    Keyword::JSON_TABLE => json_table(&tokens, i, &mut edits),
+                    Keyword::TABLESAMPLE => sample(&tokens, i, &mut edits),
+                    _ => {}
+                }
+                None
+            }
         };
         if let Some((replaced, new)) = replacement {
-            tokens.splice(i..i + replaced, new);
+            edits.replace(i..i + replaced, new);
         }
-        i += 1;
     }
+    edits.apply(&mut tokens);
     tokens
 }
 
@@ -58,14 +67,16 @@ fn parentheses_end(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     if is(tokens.get(open), &Token::LParen) { Some(closing_parenthesis(tokens, open)? + 1) } else { None }
 }
 
-/// Wraps JSON_TABLE and its arguments in a call of a placeholder function, because the dialect has no hook for the items of FROM. Returns
-/// the number of tokens to replace, and their replacement.
-fn json_table(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
-    let (end, name) = (parentheses_end(rest, 1)?, mark(rest[0].span, marks::JSON_TABLE));
+/// Wraps the JSON_TABLE at `first` and its arguments in a call of a placeholder function, because the dialect has no hook for the items of
+/// FROM.
+fn json_table(tokens: &[TokenWithSpan], first: usize, edits: &mut Edits) {
+    let Some(end) = parentheses_end(tokens, first + 1) else { return };
+    let span = tokens[first].span;
     // A table or a function may have this name.
-    let has_columns = rest[..end].windows(2).any(|pair| is_word(pair.first(), "COLUMNS") && is(pair.last(), &Token::LParen));
-    let inner: Tokens = [name.clone()].into_iter().chain(rest[1..end].iter().cloned()).collect();
-    has_columns.then(|| (end, call(name, &[inner.as_slice()])))
+    if tokens[first..end].windows(2).any(|pair| pair[1].token == Token::LParen && is_word(pair.first(), "COLUMNS")) {
+        edits.replace(first..first + 1, [mark(span, marks::JSON_TABLE), at(span, Token::LParen), mark(span, marks::JSON_TABLE)]);
+        edits.insert(end, [at(span, Token::RParen)]);
+    }
 }
 
 /// Turns the options of `RETURNING WITH (OLD AS o, NEW AS n)` into marked items of the list that follows. Returns the number of tokens to
@@ -100,21 +111,34 @@ fn set_quantifier(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
 
 /// Rewrites a join's `USING (a, b) AS j` so that the alias follows a placeholder name inside the list. Returns the number of tokens to
 /// replace, and their replacement. The USING of MERGE and DELETE, which has a query in the parentheses, is left alone.
-fn using_alias(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+fn using_alias(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
+    if !is(rest.get(1), &Token::LParen) {
+        return None;
+    }
     let end = names_end(rest, 2)?;
-    let has_alias = rest[1].token == Token::LParen && is(rest.get(end), &Token::RParen) && keyword(rest.get(end + 1)) == Keyword::AS;
-    let alias = rest.get(end + 2..end + 3).filter(|_| has_alias && before.iter().any(|token| keyword(Some(token)) == Keyword::JOIN))?;
+    if !is(rest.get(end), &Token::RParen) || keyword(rest.get(end + 1)) != Keyword::AS {
+        return None;
+    }
+    let alias = rest.get(end + 2..end + 3)?;
     Some((end + 3, call(rest[0].clone(), &[&rest[2..end], &[mark(rest[0].span, marks::USING_ALIAS)], alias])))
 }
 
-fn rows_from(before: &[TokenWithSpan], rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
-    if keyword(rest.get(1)) != Keyword::FROM || !begins_relation(before) {
-        return None;
+/// Rewrites the ROWS FROM that begins at `first` as a call of a placeholder function.
+fn rows_from(tokens: &[TokenWithSpan], first: usize, edits: &mut Edits) {
+    if keyword(tokens.get(first + 1)) != Keyword::FROM || !begins_relation(&tokens[..first]) {
+        return;
     }
-    let end = parentheses_end(rest, 2)?;
-    let functions: Vec<Tokens> =
-        split_at_commas(&rest[3..end - 1]).into_iter().map(|item| definition_list(item).unwrap_or_else(|| item.to_vec())).collect();
-    Some((end, call(mark(rest[0].span, marks::ROWS_FROM), &functions.iter().map(Vec::as_slice).collect::<Vec<_>>())))
+    let Some(end) = parentheses_end(tokens, first + 2) else { return };
+    edits.replace(first..first + 2, [mark(tokens[first].span, marks::ROWS_FROM)]);
+    let mut start = first + 3;
+    for item in split_at_commas(&tokens[first + 3..end - 1]) {
+        if let Some((call_end, arguments)) = definition_list(item) {
+            let span = item[call_end].span;
+            edits.insert(start, [mark(span, marks::DEFINITION_LIST), at(span, Token::LParen)]);
+            edits.replace(start + call_end..start + item.len(), arguments.into_iter().chain([at(span, Token::RParen)]));
+        }
+        start += item.len() + 1;
+    }
 }
 
 /// Whether a relation is expected after these tokens. In `SELECT a, rows FROM (…)` and `substring(rows FROM (1))`, `rows` is a column
@@ -133,38 +157,41 @@ fn begins_relation(before: &[TokenWithSpan]) -> bool {
     opens_from(last) || before[last].token == Token::Comma && (0..last).rev().find(ends_list).is_some_and(opens_from)
 }
 
-/// Rewrites an item of ROWS FROM with a column definition list, `f(x) AS (a int, b text)`, as a call of a placeholder function that
-/// sqlparser accepts.
-fn definition_list(item: &[TokenWithSpan]) -> Option<Tokens> {
+/// Reads an item of ROWS FROM with a column definition list, `f(x) AS (a int, b text)`. Returns the index of AS, and the columns as further
+/// arguments of a placeholder function.
+fn definition_list(item: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let end = parentheses_end(item, item.iter().position(|token| token.token == Token::LParen)?)?;
     if keyword(item.get(end)) != Keyword::AS || parentheses_end(item, end + 1)? != item.len() {
         return None;
     }
-    let (span, mut arguments) = (item[end].span, item[..end].to_vec());
+    let span = item[end].span;
+    let mut arguments = vec![];
     for column in split_at_commas(&item[end + 2..item.len() - 1]) {
         let (name, ty) = column.split_first()?;
         arguments.extend([at(span, Token::Comma), name.clone(), at(span, Token::RArrow), word(span, "NULL"), at(span, Token::DoubleColon)]);
         arguments.extend_from_slice(ty);
     }
-    Some(call(mark(span, marks::DEFINITION_LIST), &[&arguments]))
+    Some((end, arguments))
 }
 
-/// Inserts `WHERE TRUE` between TABLESAMPLE and the query's OFFSET, which sqlparser would read as a part of the sample clause.
-fn offset_after_sample(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
-    let mut end = parentheses_end(rest, 2)?;
-    if keyword(rest.get(end)) == Keyword::REPEATABLE {
-        end = parentheses_end(rest, end + 1)?;
+/// Rewrites the TABLESAMPLE clause that begins at `first`. A seed that is not a number moves into a mark. `WHERE TRUE` comes between the clause
+/// and the query's OFFSET, which sqlparser would read as a part of the clause.
+fn sample(tokens: &[TokenWithSpan], first: usize, edits: &mut Edits) {
+    let Some(mut end) = parentheses_end(tokens, first + 2) else { return };
+    if keyword(tokens.get(end)) == Keyword::REPEATABLE {
+        let repeatable = end;
+        let span = tokens[repeatable].span;
+        let Some(after_seed) = parentheses_end(tokens, repeatable + 1) else { return };
+        end = after_seed;
+        if !matches!(&tokens[repeatable + 2..end - 1], [TokenWithSpan { token: Token::Number(..), .. }]) {
+            edits.insert(first + 2, [at(span, Token::LParen), mark(span, marks::SEEDED)]);
+            edits.replace(repeatable - 1..repeatable + 1, [at(span, Token::Comma)]);
+            edits.insert(end, [at(span, Token::RParen), at(span, Token::RParen)]);
+        }
     }
-    (keyword(rest.get(end)) == Keyword::OFFSET).then(|| (end, [rest[..end].to_vec(), words(rest[end].span, "WHERE TRUE")].concat()))
-}
-
-/// Swaps the clauses of `FETCH FIRST 1 ROW ONLY OFFSET 2`, since sqlparser requires OFFSET first.
-fn offset_after_fetch(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
-    let ends_fetch = |at: usize| matches!(keyword(rest.get(at - 1)), Keyword::ONLY | Keyword::TIES);
-    let offset = (4..7).find(|at| ends_fetch(*at) && keyword(rest.get(*at)) == Keyword::OFFSET)?;
-    let mut end = parentheses_end(rest, offset + 1).unwrap_or(offset + 2);
-    end += usize::from(matches!(keyword(rest.get(end)), Keyword::ROW | Keyword::ROWS));
-    Some((end, [rest.get(offset..end)?, &rest[..offset]].concat()))
+    if keyword(tokens.get(end)) == Keyword::OFFSET {
+        edits.insert(end, words(tokens[end].span, "WHERE TRUE"));
+    }
 }
 
 /// Rewrites `SEARCH DEPTH FIRST BY a, b SET o`, or its BREADTH form, as a placeholder WITH query that sqlparser accepts.
@@ -180,7 +207,8 @@ fn search(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
 /// Rewrites `CYCLE a, b SET c [TO x DEFAULT y] USING p` as a placeholder WITH query that sqlparser accepts.
 fn cycle(rest: &[TokenWithSpan]) -> Option<(usize, Tokens)> {
     let set = names_end(rest, 1).filter(|set| is_word(rest.get(*set), "SET"))?;
-    let using = (set + 2..rest.len()).find(|at| keyword(rest.get(*at)) == Keyword::USING)?;
+    let begins_another = |at: usize| keyword(rest.get(at)) == Keyword::CYCLE;
+    let using = (set + 2..rest.len()).take_while(|at| !begins_another(*at)).find(|at| keyword(rest.get(*at)) == Keyword::USING)?;
     let booleans = words(rest[0].span, "TO TRUE DEFAULT FALSE");
     let (to, values) = rest[set + 2..using].split_first().or(booleans.split_first())?;
     let values: Vec<_> = values.split(|token| keyword(Some(token)) == Keyword::DEFAULT).collect();

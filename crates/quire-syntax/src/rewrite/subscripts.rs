@@ -4,52 +4,71 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::marks::{INSERTED_PART, PART, SLICE};
 use crate::tokens::string_constants::token_text;
 use crate::words::{at, is, keyword, word};
 
+/// The most words and dots before a column list: a table's name with three parts, and its alias.
+const TABLE_TOKENS_MAX: usize = 7;
+
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let mut i = 0;
-    while i < tokens.len() {
-        if matches!([i, i + 1].map(|at| keyword(tokens.get(at))), [Keyword::INSERT, Keyword::INTO] | [Keyword::THEN, Keyword::INSERT]) {
-            inserted(&mut tokens, i + 2);
-        }
-        if keyword(tokens.get(i)) == Keyword::SET {
-            let mut target = i + 1;
-            loop {
-                if is(tokens.get(target), &Token::LParen) {
-                    inserted(&mut tokens, target);
-                }
-                rewrite_assignment(&mut tokens, target);
-                let end = value_end(&tokens, target);
-                if !is(tokens.get(end), &Token::Comma) {
-                    break;
-                }
-                target = end + 1;
-            }
-        }
-        i += 1;
+    if !tokens.iter().any(|token| token.token == Token::LBracket) {
+        return tokens;
     }
+    let mut edits = Edits::default();
+    for i in 0..tokens.len() {
+        if matches!([i, i + 1].map(|at| keyword(tokens.get(at))), [Keyword::INSERT, Keyword::INTO] | [Keyword::THEN, Keyword::INSERT]) {
+            inserted(&tokens, i + 2, &mut edits);
+        }
+        if !begins_assignments(&tokens, i) || edits.covers(i) {
+            continue;
+        }
+        let mut target = i + 1;
+        loop {
+            if is(tokens.get(target), &Token::LParen) {
+                inserted(&tokens, target, &mut edits);
+            }
+            let end = value_end(&tokens, target);
+            rewrite_assignment(&tokens[..end], target, &mut edits);
+            if !is(tokens.get(end), &Token::Comma) {
+                break;
+            }
+            target = end + 1;
+        }
+    }
+    edits.apply(&mut tokens);
     tokens
+}
+
+/// Whether the token at `set` is the keyword SET before an assignment, and not a name.
+fn begins_assignments(tokens: &[TokenWithSpan], set: usize) -> bool {
+    let token = |at: usize| tokens.get(at).map(|token| &token.token);
+    keyword(tokens.get(set)) == Keyword::SET
+        && match (token(set + 1), token(set + 2)) {
+            (Some(Token::LParen), _) => matches!(token(set.wrapping_sub(1)), Some(Token::Word(_))),
+            (Some(Token::Word(_)), next) => matches!(next, Some(Token::Eq | Token::LBracket | Token::Period)),
+            _ => false,
+        }
 }
 
 /// Rewrites each subscripted target in a column list, such as `a[1]`, as a two-part name whose second part encodes the subscripts, which
 /// sqlparser accepts.
-fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
+fn inserted(tokens: &[TokenWithSpan], table: usize, edits: &mut Edits) {
     let begins = |token: &TokenWithSpan| !matches!(token.token, Token::Word(_) | Token::Period);
-    let Some(open) = tokens.iter().skip(table).position(begins).map(|at| table + at) else { return };
+    let Some(open) = tokens.iter().skip(table).take(TABLE_TOKENS_MAX + 1).position(begins).map(|at| table + at) else { return };
     // Parentheses after these keywords are not a column list.
     let is_source =
         |token: &TokenWithSpan| matches!(keyword(Some(token)), Keyword::VALUES | Keyword::SELECT | Keyword::DEFAULT | Keyword::WITH);
     if tokens[table..open].iter().any(is_source) {
         return;
     }
-    let Some(mut end) = find_outside_brackets(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
     // In a column list, one of these tokens follows the first word. In a query it does not.
     let is_listed = matches!(tokens.get(open + 2).map(|t| &t.token), Some(Token::Comma | Token::RParen | Token::LBracket | Token::Period));
     if !is(tokens.get(open), &Token::LParen) || !is_listed {
         return;
     }
+    let Some(end) = find_outside_brackets(&tokens[open + 1..], &Token::RParen).map(|at| open + 1 + at) else { return };
     let mut next = open + 1;
     while next < end {
         let (Some(subscripts), close) = subscripts(tokens, next) else { return };
@@ -61,9 +80,8 @@ fn inserted(tokens: &mut Vec<TokenWithSpan>, table: usize) {
         let (function, arguments) = called(span, subscripts);
         let written = |argument: &Vec<TokenWithSpan>| argument.iter().map(|token| token_text(&token.token)).collect::<Vec<_>>().join(" ");
         let text = format!("{INSERTED_PART}{function}({}", arguments.iter().map(written).collect::<Vec<_>>().join(", "));
-        tokens.splice(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
-        end = end + 2 - (close - next);
-        next += 2;
+        edits.replace(next..close, [at(span, Token::Period), at(span, Token::make_word(&text, Some('"')))]);
+        next = close;
     }
 }
 
@@ -88,9 +106,9 @@ fn called(span: Span, subscripts: Vec<Vec<TokenWithSpan>>) -> (&'static str, Vec
     }
 }
 
-/// Rewrites the assignment that begins at `target` as a call of a placeholder function, if it assigns to subscripts of a column. sqlparser
+/// Rewrites the assignment from `target` to the end of the tokens as a call of a placeholder function, if it assigns to subscripts of a column. sqlparser
 /// lacks such assignments.
-fn rewrite_assignment(tokens: &mut Vec<TokenWithSpan>, target: usize) {
+fn rewrite_assignment(tokens: &[TokenWithSpan], target: usize, edits: &mut Edits) {
     let mut open = target + 1;
     while is(tokens.get(open), &Token::Period) {
         open += 2;
@@ -104,16 +122,14 @@ fn rewrite_assignment(tokens: &mut Vec<TokenWithSpan>, target: usize) {
     if !is(tokens.get(next), &Token::Eq) {
         return;
     }
-    let (function, mut arguments) = called(span, subscripts);
-    let end = value_end(tokens, next + 1);
-    arguments.push(tokens[next + 1..end].to_vec());
+    let (function, arguments) = called(span, subscripts);
     let mut call = vec![tokens[next].clone(), word(span, function), at(span, Token::LParen)];
-    for (i, argument) in arguments.into_iter().enumerate() {
-        call.extend((i > 0).then(|| at(span, Token::Comma)));
+    for argument in arguments {
         call.extend(argument);
+        call.push(at(span, Token::Comma));
     }
-    call.push(at(span, Token::RParen));
-    tokens.splice(open..end, call);
+    edits.replace(open..next + 1, call);
+    edits.insert(tokens.len(), [at(span, Token::RParen)]);
 }
 
 /// Returns the arguments that describe a slice: a string that says which bounds are given, followed by those bounds. Next to a slice, a
@@ -167,6 +183,7 @@ fn value_end(tokens: &[TokenWithSpan], from: usize) -> usize {
                 false
             }
             (Token::Comma, _) | (_, Keyword::WHERE | Keyword::RETURNING | Keyword::WHEN) => depth == 0,
+            (_, Keyword::SET) => depth == 0 && begins_assignments(tokens, i),
             // a IS DISTINCT FROM b
             (_, Keyword::FROM) => depth == 0 && keyword(tokens.get(i.wrapping_sub(1))) != Keyword::DISTINCT,
             _ => false,

@@ -3,19 +3,22 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::words::{is, keyword, words};
 
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    for at in (0..tokens.len()).rev() {
+    let mut edits = Edits::default();
+    for at in 0..tokens.len() {
         if keyword(tokens.get(at)) != Keyword::TABLE {
             continue;
         }
         let next = tokens.get(at + 1);
         let has_name = matches!(next.map(|next| &next.token), Some(Token::Word(_))) && keyword(next) != Keyword::FROM;
         if has_name && begins_query(&tokens[..at]) {
-            tokens.splice(at..=at, words(tokens[at].span, "SELECT * FROM"));
+            edits.replace(at..at + 1, words(tokens[at].span, "SELECT * FROM"));
         }
     }
+    edits.apply(&mut tokens);
     tokens
 }
 
@@ -32,19 +35,18 @@ fn begins_query(before: &[TokenWithSpan]) -> bool {
             matches!(first, K::WITH | K::INSERT | K::EXPLAIN | K::CREATE | K::SELECT) || is(before.first(), &Token::LParen)
         }
         K::ALL | K::DISTINCT => is_set_operator(earlier.last()),
-        K::AS => matches!(first, K::CREATE | K::PREPARE) && !earlier.iter().any(|token| keyword(Some(token)) == K::AS),
+        K::AS => matches!(first, K::CREATE | K::PREPARE) && !earlier.iter().rev().any(|token| keyword(Some(token)) == K::AS),
         K::FOR => first == K::DECLARE,
         K::EXPLAIN | K::ANALYZE | K::VERBOSE => first == K::EXPLAIN,
         // After the name of INSERT's table.
         _ => {
-            let name = before.iter().rposition(|token| keyword(Some(token)) == K::INTO).map(|into| before.split_at(into));
-            name.is_some_and(|(head, name)| keyword(head.last()) == K::INSERT && is_name(&name[1..]))
+            let mut head = earlier;
+            while let [rest @ .., _, TokenWithSpan { token: Token::Period, .. }] = head {
+                head = rest;
+            }
+            matches!(head, [.., insert, into] if keyword(Some(insert)) == K::INSERT && keyword(Some(into)) == K::INTO)
         }
     }
-}
-
-fn is_name(tokens: &[TokenWithSpan]) -> bool {
-    tokens.len() % 2 == 1 && tokens.iter().skip(1).step_by(2).all(|token| token.token == Token::Period)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::words::{at, closing_parenthesis, is, is_word, keyword, word, words};
 
 /// Rewrites the clauses of CREATE VIEW that sqlparser lacks. For example, `AS query WITH LOCAL CHECK OPTION` becomes `WITH (check_option =
@@ -59,16 +60,15 @@ fn recursive(tokens: &mut Vec<TokenWithSpan>, at_recursive: usize) {
 fn default_options_to_true(tokens: &mut Vec<TokenWithSpan>) {
     let query = tokens.iter().position(|token| keyword(Some(token)) == Keyword::AS).unwrap_or(tokens.len());
     let Some(with) = (0..query).find(|i| is_word(tokens.get(*i), "WITH") && is(tokens.get(i + 1), &Token::LParen)) else { return };
-    let mut i = with + 2;
-    while i < tokens.len() && !is(tokens.get(i), &Token::RParen) {
+    let mut edits = Edits::default();
+    for i in (with + 2..tokens.len()).take_while(|i| tokens[*i].token != Token::RParen) {
         let ends = is(tokens.get(i + 1), &Token::Comma) || is(tokens.get(i + 1), &Token::RParen);
         if ends && matches!(tokens[i - 1].token, Token::LParen | Token::Comma) {
             let span = tokens[i].span;
-            tokens.splice(i + 1..i + 1, [at(span, Token::Eq), word(span, "TRUE")]);
-            i += 2;
+            edits.insert(i + 1, [at(span, Token::Eq), word(span, "TRUE")]);
         }
-        i += 1;
     }
+    edits.apply(tokens);
 }
 
 #[cfg(test)]

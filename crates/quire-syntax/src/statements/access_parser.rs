@@ -396,6 +396,12 @@ impl TokenReader<'_> {
             self.expect(&["IN", "SCHEMA"])?;
             return self.list(TokenReader::ident).map(all_in);
         }
+        // A table may be named like a kind of object, as in `ON schema TO r`.
+        let after_word = self.tokens.get(self.at + 1);
+        let ends_name = after_word.is_some_and(|token| matches!(token.token, Token::Comma | Token::Period));
+        if ends_name || is_word(after_word, "TO") || is_word(after_word, "FROM") {
+            return Ok(GrantObjects::Relations(self.list(TokenReader::name)?));
+        }
         if let Some(kind) = self.kind() {
             return Ok(GrantObjects::Routines(self.list(|reader| reader.routine(kind))?));
         }

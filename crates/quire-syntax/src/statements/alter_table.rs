@@ -4,18 +4,15 @@ use quire_error::SqlError;
 use quire_types::Deferrable;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{AlterTable, CreateTable, Expr, ForValues, Ident, ObjectName, Statement};
-use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PgDialect;
-use crate::errors::syntax_error;
 use crate::statements::exclusions::Exclusion;
 use crate::statements::reader::TokenReader;
 use crate::statements::sequence_options::SequenceOptions;
 use crate::statements::{exclusions, storage_clauses};
 use crate::storage_parameters::Owner;
 use crate::words::{closing_parenthesis, is, is_word, split_at_commas};
-use crate::{clauses, rewrite, storage_parameters};
+use crate::{rewrite, storage_parameters};
 
 /// An ALTER TABLE statement with at least one action that sqlparser lacks.
 #[derive(Clone, Debug)]
@@ -221,15 +218,8 @@ fn enclosed_expression(reader: &mut TokenReader<'_>) -> Result<Expr, SqlError> {
 /// Parses a partition bound, `FOR VALUES …` or DEFAULT, by wrapping it in a CREATE TABLE for sqlparser.
 fn for_values(said: &[TokenWithSpan]) -> Result<ForValues, SqlError> {
     let table = ["CREATE", "TABLE", "a", "PARTITION", "OF", "b"].map(|word| TokenWithSpan::wrap(Token::make_word(word, None)));
-    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations([&table, said].concat());
-    let statement = parser.parse_statement().map_err(|error| syntax_error(&error))?;
-    clauses::check(&statement)?;
-    match statement {
-        Statement::CreateTable(CreateTable { for_values: Some(bound), query: None, partition_by: None, on_commit: None, .. })
-            if parser.peek_token_ref().token == Token::EOF =>
-        {
-            Ok(bound)
-        }
+    match rewrite::parsed_as_written([&table, said].concat())? {
+        Statement::CreateTable(CreateTable { for_values: Some(bound), query: None, partition_by: None, on_commit: None, .. }) => Ok(bound),
         _ => Err(SqlError::syntax("syntax error in the bound of a partition")),
     }
 }

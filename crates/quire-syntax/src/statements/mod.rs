@@ -25,7 +25,7 @@ use sqlparser::ast::{Expr, FetchDirection, Ident, ObjectName, Statement};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PgDialect;
+use crate::dialect::DIALECT;
 use crate::errors::AtSpan;
 use crate::identifiers::fold;
 use crate::rewrite;
@@ -539,7 +539,7 @@ fn two_phase(tokens: &[TokenWithSpan]) -> Option<TwoPhase> {
 }
 
 fn sequence(tokens: &[TokenWithSpan]) -> Result<SequenceStatement, SqlError> {
-    sequence_options::parse(Parser::new(&PgDialect).with_tokens_with_locations(tokens[2..].to_vec()))
+    sequence_options::parse(Parser::new(&DIALECT).with_tokens_with_locations(tokens[2..].to_vec()))
 }
 
 /// Parses MOVE, whose syntax after the keyword is that of FETCH.

@@ -5,8 +5,9 @@ use sqlparser::ast::{Expr, Ident, ObjectName};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PgDialect;
 use crate::errors::{AtSpan, syntax_error};
+use crate::parser::{parse_part, parse_tree, to_the_end};
+use crate::precedence::OperatorRule;
 use crate::rewrite::rewrite_fragment;
 use crate::words::is_word;
 use crate::{clauses, depth_limit};
@@ -110,33 +111,33 @@ impl TokenReader<'_> {
     }
 
     /// Parses all remaining tokens with a method of sqlparser.
-    pub(crate) fn parsed<T>(&mut self, part: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, SqlError> {
+    pub(crate) fn parsed<T>(&mut self, part: impl Fn(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T, SqlError> {
         self.parsed_after(vec![], part)
     }
 
     /// Parses all remaining tokens as an expression, and checks its clauses.
     pub(crate) fn expression(&mut self) -> Result<Expr, SqlError> {
-        let expr = self.parsed(|parser| parser.parse_expr())?;
+        let tokens = self.rest_after(vec![])?;
+        let expr = parse_tree(tokens, OperatorRule::Postgres, &mut |parser| to_the_end(parser, |parser| parser.parse_expr()));
+        let expr = expr.map_err(|error| syntax_error(&error))?;
         clauses::check(&expr).map(|()| expr)
     }
 
     /// Parses `tokens`, followed by all remaining tokens, with a method of sqlparser.
     pub(crate) fn parsed_after<T>(
         &mut self,
-        mut tokens: Vec<TokenWithSpan>,
-        part: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>,
+        tokens: Vec<TokenWithSpan>,
+        part: impl Fn(&mut Parser<'_>) -> Result<T, ParserError>,
     ) -> Result<T, SqlError> {
+        let tokens = self.rest_after(tokens)?;
+        parse_part(tokens, OperatorRule::Postgres, &mut |parser| to_the_end(parser, &part)).map_err(|error| syntax_error(&error))
+    }
+
+    /// Consumes all remaining tokens, and returns them after `tokens` in the form that sqlparser accepts.
+    fn rest_after(&mut self, mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
         tokens.extend_from_slice(&self.tokens[self.at..]);
-        depth_limit::check(&tokens)?;
-        let parser = Parser::new(&PgDialect).with_recursion_limit(depth_limit::PARSER_LEVELS);
-        let mut parser = parser.with_tokens_with_locations(rewrite_fragment(tokens));
-        let parsed = part(&mut parser).map_err(|error| syntax_error(&error))?;
-        let next = parser.next_token();
-        if next.token != Token::EOF {
-            return Err(SqlError::syntax(format!("syntax error at or near \"{}\"", next.token)).at_span(next.span));
-        }
         self.at = self.tokens.len();
-        Ok(parsed)
+        depth_limit::check(&tokens).map(|()| rewrite_fragment(tokens))
     }
 
     pub(crate) fn in_parentheses<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, SqlError>) -> Result<Vec<T>, SqlError> {

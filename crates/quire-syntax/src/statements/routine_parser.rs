@@ -3,13 +3,13 @@
 use quire_error::{SqlError, sqlstate};
 use quire_types::{ArgumentMode, FunctionVolatility};
 use sqlparser::ast::{Expr, Ident, ObjectName};
-use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::clauses;
-use crate::dialect::PgDialect;
-use crate::errors::{AtSpan, parser_error};
+use crate::errors::{AtSpan, syntax_error};
+use crate::expressions::type_of_tokens;
 use crate::identifiers::fold;
+use crate::parser::{parse_tree, to_the_end};
+use crate::precedence::OperatorRule;
 use crate::rewrite::rewrite_statement;
 use crate::statements::access::RoleSetting;
 use crate::statements::reader::{TokenReader, text};
@@ -18,7 +18,9 @@ use crate::statements::routines::{
     RoutineStatement, TypeSyntax,
 };
 use crate::tokens::string_constants::{printable, token_text};
+use crate::tokens::{array_types, fragment};
 use crate::words::is_word;
+use crate::{clauses, depth_limit};
 
 /// Parses CREATE, ALTER, DROP or CALL of a function, procedure or aggregate. Returns `None` for other statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<RoutineStatement>, SqlError> {
@@ -99,19 +101,15 @@ pub(crate) fn as_text(tokens: &[TokenWithSpan]) -> String {
 
 pub(crate) fn expression(tokens: &[TokenWithSpan]) -> Result<Expr, SqlError> {
     let tokens = printable(rewrite_statement(tokens.to_vec())?);
-    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
-    let expr = parser.parse_expr().map_err(|error| parser_error(&error, ""))?;
-    match parser.peek_token() {
-        TokenWithSpan { token: Token::EOF, .. } => clauses::check(&expr).map(|()| expr),
-        other => Err(SqlError::syntax(format!("syntax error at or near \"{}\"", other.token)).at_span(other.span)),
-    }
+    depth_limit::check(&tokens)?;
+    let expr = parse_tree(tokens, OperatorRule::Postgres, &mut |parser| to_the_end(parser, |parser| parser.parse_expr()));
+    let expr = expr.map_err(|error| syntax_error(&error))?;
+    clauses::check(&expr).map(|()| expr)
 }
 
 /// Parses a routine's name in the input format of `regprocedure`: `s.f(integer, text)` or `s.f`.
 pub fn routine_named(text: &str) -> Result<RoutineName, SqlError> {
-    let tokens = Tokenizer::new(&PgDialect, text).tokenize_with_location();
-    let mut tokens = tokens.map_err(|error| SqlError::syntax(error.to_string()))?;
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF));
+    let tokens = array_types::rewrite(fragment(text).map_err(SqlError::without_place)?);
     let mut reader = TokenReader { tokens: &tokens, at: 0 };
     let routine = reader.routine(RoutineKind::Routine)?;
     if reader.next().is_some() { reader.unexpected() } else { Ok(routine) }
@@ -128,9 +126,7 @@ fn type_of(tokens: &[TokenWithSpan]) -> Option<TypeSyntax> {
         let name = reader.name().ok().filter(|_| reader.next().is_none())?;
         return Some(TypeSyntax { is_set, ty: NamedType::OfColumn(name) });
     }
-    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens.to_vec());
-    let ty = parser.parse_data_type().ok()?;
-    matches!(parser.peek_token().token, Token::EOF).then_some(TypeSyntax { is_set, ty: NamedType::Type(ty) })
+    Some(TypeSyntax { is_set, ty: NamedType::Type(type_of_tokens(tokens)?) })
 }
 
 impl TokenReader<'_> {
@@ -298,7 +294,7 @@ impl TokenReader<'_> {
     }
 
     fn routine_option(&mut self) -> Result<Option<RoutineOption>, SqlError> {
-        const WORDS: [(&[&str], RoutineOption); 14] = [
+        const WORDS: [(&[&str], RoutineOption); 13] = [
             (&["IMMUTABLE"], RoutineOption::Volatility(FunctionVolatility::Immutable)),
             (&["STABLE"], RoutineOption::Volatility(FunctionVolatility::Stable)),
             (&["VOLATILE"], RoutineOption::Volatility(FunctionVolatility::Volatile)),
@@ -312,11 +308,11 @@ impl TokenReader<'_> {
             (&["NOT", "LEAKPROOF"], RoutineOption::Leakproof(false)),
             (&["LEAKPROOF"], RoutineOption::Leakproof(true)),
             (&["WINDOW"], RoutineOption::Window),
-            (&["RESTRICT"], RoutineOption::SecurityDefiner(false)),
         ];
-        if let Some((words, option)) = WORDS.into_iter().find(|(words, _)| self.words(words)) {
-            // ALTER FUNCTION may end with RESTRICT, which has no effect.
-            return Ok(if words == ["RESTRICT"] { self.routine_option()? } else { Some(option) });
+        // ALTER FUNCTION may end with RESTRICT, which has no effect.
+        while self.word("RESTRICT") {}
+        if let Some((_, option)) = WORDS.into_iter().find(|(words, _)| self.words(words)) {
+            return Ok(Some(option));
         }
         if self.word("PARALLEL") {
             return Ok(Some(RoutineOption::Parallel(self.ident()?)));

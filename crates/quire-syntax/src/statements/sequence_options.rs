@@ -7,7 +7,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::dialect::PgDialect;
+use crate::dialect::DIALECT;
 use crate::errors::{AtSpan, syntax_error};
 use crate::identifiers::split;
 
@@ -172,7 +172,7 @@ impl SequenceOptions {
 
     /// Parses tokens that consist only of sequence options.
     pub(crate) fn of_tokens(tokens: Vec<TokenWithSpan>) -> Result<SequenceOptions, SqlError> {
-        let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
+        let mut parser = Parser::new(&DIALECT).with_tokens_with_locations(tokens);
         let mut options = SequenceOptions::default();
         while parser.peek_token().token != Token::EOF {
             options.parse_one(&mut parser).map_err(|error| syntax_error(&error))??;

@@ -182,16 +182,23 @@ fn of_elements(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError>
 
 fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> {
     const OF_VALUES: [(&str, &[&str]); 2] = [("COMPRESSION", COMPRESSION_METHODS), ("STORAGE", STORAGE_TYPES)];
+    const OPTIONS: [&str; 5] = ["ALTER", "CONSTRAINT", "COLLATE", "DEFAULT", "REFERENCES"];
     let mut reader = TokenReader { tokens, at: 0 };
     let changes_type = reader.is("ALTER") && tokens.iter().take(6).any(|token| is_word(Some(token), "TYPE"));
     let (mut kept, mut is_key) = (Vec::with_capacity(tokens.len()), false);
+    let mut has_option = false;
+    let mut has_using = false;
     while reader.next().is_some() {
         is_key |= reader.is("UNIQUE") || reader.is("PRIMARY");
         let has_type = kept.len() > 1 && !is_word(kept.last(), "SET") && !is_word(kept.last(), "COLUMN");
         if has_type && OF_VALUES.iter().any(|(word, choices)| choices.iter().any(|choice| reader.words(&[word, choice]))) {
             continue;
         }
-        if is_word(tokens.get(reader.at + 1), "DEFAULT") && OF_VALUES.iter().any(|(word, _)| reader.is(word)) && follows_type(&kept) {
+        if is_word(tokens.get(reader.at + 1), "DEFAULT")
+            && OF_VALUES.iter().any(|(word, _)| reader.is(word))
+            && !has_option
+            && follows_type(&kept)
+        {
             reader.at += 2;
             continue;
         }
@@ -200,7 +207,7 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
         }
         if reader.words(&["USING", "INDEX", "TABLESPACE"]) {
             tablespace(&mut reader)?;
-        } else if changes_type && reader.is("COLLATE") && !kept.iter().any(|token| is_word(Some(token), "USING")) {
+        } else if changes_type && reader.is("COLLATE") && !has_using {
             kept.extend(collations::rewrite_type_collation(&mut reader)?);
         } else if is_key
             && is(kept.last(), &Token::RParen)
@@ -210,6 +217,8 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
             let mark = [at(span, Token::Comma), at(span, Token::make_word(INCLUDED, Some('"')))];
             kept.splice(end..end, mark.into_iter().chain(columns.iter().cloned()));
         } else {
+            has_option |= OPTIONS.iter().any(|word| reader.is(word));
+            has_using |= reader.is("USING");
             keep(&mut reader, &mut kept);
         }
     }
@@ -218,14 +227,12 @@ fn of_element(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>, SqlError> 
 
 /// Whether the tokens are a column's name and type, and nothing else. Elsewhere, `storage DEFAULT` is a name before a column's default.
 fn follows_type(tokens: &[TokenWithSpan]) -> bool {
-    const OPTIONS: [&str; 5] = ["ALTER", "CONSTRAINT", "COLLATE", "DEFAULT", "REFERENCES"];
     let mut reader = TokenReader { tokens, at: 0 };
     if reader.word("ADD") {
         reader.word("COLUMN");
         reader.words(&["IF", "NOT", "EXISTS"]);
     }
-    let has_option = || tokens.iter().any(|token| OPTIONS.iter().any(|word| is_word(Some(token), word)));
-    tokens.len() > reader.at + 1 && !is(tokens.last(), &Token::Period) && !has_option()
+    tokens.len() > reader.at + 1 && !is(tokens.last(), &Token::Period)
 }
 
 /// Parses the name of a tablespace, and fails unless it is `pg_default`, the only tablespace.

@@ -2,9 +2,9 @@
 
 use quire_values::cut_name;
 use sqlparser::ast::Ident;
-use sqlparser::tokenizer::{Span, Token, Tokenizer};
+use sqlparser::tokenizer::{Span, Token};
 
-use crate::dialect::PgDialect;
+use crate::tokens::continued_strings;
 
 /// The maximum length of an identifier in bytes, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
@@ -15,7 +15,7 @@ pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
     if !may_have_long_name(sql) {
         return None;
     }
-    let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().ok()?;
+    let tokens = continued_strings::tokenize(sql).ok()?;
     let mut long: Vec<(Span, Ident, String)> = vec![];
     for token in tokens {
         if let Token::Word(word) = token.token

@@ -1,6 +1,9 @@
 //! Tokenizes a query string and splits it into statements.
 
+pub(crate) mod array_types;
+mod continued_strings;
 pub mod long_names;
+pub(crate) mod names;
 mod numbers;
 pub mod own_database;
 pub(crate) mod schema_elements;
@@ -11,17 +14,17 @@ use std::vec::IntoIter;
 
 use quire_error::SqlError;
 use quire_values::bit_digits;
-use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, TokenizerError, Whitespace};
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 
-use crate::dialect::PgDialect;
-use crate::errors::AtSpan;
+use crate::dialect::DIALECT;
+use crate::errors::{AtSpan, parser_error};
 use crate::parse::TextSource;
 use crate::rewrite::rewrite_statement;
 use crate::statements::{PgStatement, access_parser, routine_parser};
 use crate::tokens::own_database::OwnDatabase;
 use crate::tokens::string_constants::can_be_plain;
 use crate::words::at;
-use crate::{clauses, statements};
+use crate::{clauses, depth_limit, statements};
 
 /// One statement, or a run of consecutive statements, of a query string.
 pub(crate) enum StatementGroup {
@@ -41,12 +44,24 @@ pub(crate) struct StatementGroups {
 }
 
 /// Tokenizes a query string, splits it into statements, and rewrites or parses each statement.
-pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<Result<StatementGroups, SqlError>, TokenizerError> {
-    let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location()?;
-    Ok(unicode_escapes::decode(&mut tokens).and_then(|()| join_strings(tokens)).map(split_trailing_signs).and_then(|tokens| match own {
+pub(crate) fn pieces(sql: &str, own: Option<&OwnDatabase>, from: TextSource) -> Result<StatementGroups, SqlError> {
+    let tokens = array_types::rewrite(split_trailing_signs(join_strings(tokenize(sql)?)?));
+    match own {
         Some(own) => rewrite(own.leave_out(tokens), from),
         None => rewrite(tokens, from),
-    }))
+    }
+}
+
+/// Tokenizes a part of a statement that was kept as text. The tokens have no white space.
+pub(crate) fn fragment(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let mut tokens = tokenize(sql)?;
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_) | Token::EOF));
+    Ok(join_l1_distances(tokens))
+}
+
+fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let mut tokens = continued_strings::tokenize(sql).map_err(|error| parser_error(&error.into(), sql))?;
+    unicode_escapes::decode(&mut tokens).map(|()| tokens)
 }
 
 fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<StatementGroups, SqlError> {
@@ -55,6 +70,8 @@ fn rewrite(tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<StatementGrou
     while !rest.as_slice().is_empty() {
         let mut body = next_statement(&mut rest);
         let end = body.pop_if(|last| last.token == Token::SemiColon);
+        names::rewrite(&mut body);
+        depth_limit::check_before_rewrites(&mut body)?;
         let parts = schema_elements::parts(&body);
         parts.iter().try_for_each(|part| clauses::check_tokens(part))?;
         if from == TextSource::User {
@@ -92,8 +109,8 @@ fn next_statement(rest: &mut IntoIter<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
 }
 
-/// Removes white space, normalizes string constants, and joins string constants that are separated by a line break. Adjacent constants on
-/// one line are an error.
+/// Removes white space, normalizes string constants, and joins the string constants on separate lines that are still apart: those with a
+/// block comment between them, or with a prefix before the second. Adjacent constants on one line are an error.
 fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let (mut kept, mut new_line, mut after_number) = (0, false, false);
     for next in 0..tokens.len() {
@@ -139,7 +156,7 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
                     continue;
                 }
             }
-            Token::UnicodeStringLiteral(text) | Token::NationalStringLiteral(text) => {
+            Token::NationalStringLiteral(text) => {
                 token.token = Token::SingleQuotedString(std::mem::take(text));
             }
             // X'1F' is also a bit string.
@@ -156,7 +173,7 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
 }
 
 /// Joins the characters of each operator `<+>`, which the tokenizer cuts apart.
-pub(crate) fn join_l1_distances(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+fn join_l1_distances(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_cut = |parts: &[TokenWithSpan]| {
         matches!(parts, [.., less, plus, greater]
             if matches!((&less.token, &plus.token, &greater.token), (Token::Lt, Token::Plus, Token::Gt))
@@ -204,7 +221,7 @@ fn split_signs_of_operator(operator: &str) -> Option<Vec<Token>> {
     if signs.is_empty() || own.is_empty() || operator.contains(['~', '!', '@', '#', '%', '^', '&', '|', '`', '?']) {
         return None;
     }
-    let mut parts = Tokenizer::new(&PgDialect, own).tokenize().ok().filter(|_| !signs.contains("--"))?;
+    let mut parts = Tokenizer::new(&DIALECT, own).tokenize().ok().filter(|_| !signs.contains("--"))?;
     parts.extend(signs.chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }));
     Some(parts)
 }
@@ -217,7 +234,7 @@ fn bits(text: &str, span: Span) -> Result<TokenWithSpan, SqlError> {
 /// Returns, for tests, the rewritten tokens of the statements that sqlparser parses.
 #[cfg(test)]
 pub(crate) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let pieces = pieces(sql, None, TextSource::User).expect("it has tokens")?.pieces;
+    let pieces = pieces(sql, None, TextSource::User)?.pieces;
     let tokens = |piece| match piece {
         StatementGroup::Sql(tokens) => tokens,
         StatementGroup::Pg(_) | StatementGroup::Schema(_) => vec![],
@@ -231,7 +248,7 @@ pub(crate) fn check(sql: &str, expected: &str) {
     use sqlparser::parser::Parser;
 
     let tokens = tokens(sql).expect("it is well spelled");
-    let mut parser = Parser::new(&PgDialect).with_tokens_with_locations(tokens);
+    let mut parser = Parser::new(&DIALECT).with_tokens_with_locations(tokens);
     let statements = parser.parse_statements().expect(sql);
     assert_eq!(statements.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), expected);
 }
@@ -242,13 +259,13 @@ mod tests {
     use sqlparser::ast::{BinaryOperator, Expr};
     use sqlparser::parser::Parser;
 
-    use crate::dialect::PgDialect;
+    use crate::dialect::DIALECT;
 
     #[test]
     fn distances_bind_tighter_than_comparisons() {
         for symbol in ["<->", "<#>", "<=>", "<+>", "<~>", "<%>"] {
             let tokens = super::tokens(&format!("1 > a{symbol}b + c")).unwrap();
-            let parsed = Parser::new(&PgDialect).with_tokens_with_locations(tokens).parse_expr().unwrap();
+            let parsed = Parser::new(&DIALECT).with_tokens_with_locations(tokens).parse_expr().unwrap();
             let Expr::BinaryOp { op: BinaryOperator::Gt, right, .. } = parsed else { panic!("{symbol} is outermost") };
             assert!(matches!(*right, Expr::BinaryOp { ref op, .. } if op.to_string() == symbol), "{symbol}");
         }

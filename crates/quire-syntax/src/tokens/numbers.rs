@@ -7,6 +7,9 @@ use crate::errors::AtSpan;
 
 /// The maximum number of digits after `0x`, `0o` or `0b`. The conversion to decimal digits takes quadratic time.
 const DIGITS_MAX: usize = 4096;
+/// The decimal digits that the conversion keeps in one integer, which has room for 16 times their value.
+const GROUP_DIGITS: usize = 18;
+const GROUP_END: u64 = 10_u64.pow(GROUP_DIGITS as u32);
 
 /// Turns the token of `0x1F` into a number. The tokenizer gives `X'1F'` the same token, which is one character wider in the text.
 pub(super) fn read_hexadecimal(token: &mut TokenWithSpan) -> Result<(), SqlError> {
@@ -41,20 +44,21 @@ fn decimal(digits: &str, radix: u32) -> Option<String> {
     if digits.is_empty() || digits.len() > DIGITS_MAX || digits.ends_with('_') || digits.contains("__") {
         return None;
     }
-    // The lowest digit comes first.
-    let mut decimal = vec![0];
+    // Each group has `GROUP_DIGITS` decimal digits, and the lowest group comes first.
+    let mut groups = vec![0_u64];
     for digit in digits.chars().filter(|c| *c != '_') {
-        let mut carry = digit.to_digit(radix)?;
-        for place in &mut decimal {
-            carry += *place * radix;
-            (*place, carry) = (carry % 10, carry / 10);
+        let mut carry = u64::from(digit.to_digit(radix)?);
+        for group in &mut groups {
+            carry += *group * u64::from(radix);
+            *group = carry % GROUP_END;
+            carry /= GROUP_END;
         }
-        while carry > 0 {
-            decimal.push(carry % 10);
-            carry /= 10;
+        if carry > 0 {
+            groups.push(carry);
         }
     }
-    decimal.into_iter().rev().map(|digit| char::from_digit(digit, 10)).collect()
+    let highest = groups.pop()?.to_string();
+    Some(groups.iter().rev().fold(highest, |number, group| number + &format!("{group:0GROUP_DIGITS$}")))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use quire_types::{Catalog, DatabaseId};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
-use crate::dialect::PgDialect;
+use crate::dialect::DIALECT;
 
 /// The name of the session's database, used to strip it from three-part names.
 pub struct OwnDatabase {
@@ -32,7 +32,7 @@ impl OwnDatabase {
     /// Removes the database's name from a type or a function's signature that is given as a string. A text that cannot be tokenized is
     /// returned unchanged, for its parser to refuse.
     pub fn leave_out_of(&self, text: &str) -> String {
-        let Ok(tokens) = Tokenizer::new(&PgDialect, text).tokenize_with_location() else { return text.into() };
+        let Ok(tokens) = Tokenizer::new(&DIALECT, text).tokenize_with_location() else { return text.into() };
         let (count, kept) = (tokens.len(), self.leave_out(tokens));
         let written = |token: TokenWithSpan| match token.token {
             Token::Word(word) => Ident { value: word.value, quote_style: word.quote_style, span: token.span }.to_string(),
@@ -74,7 +74,7 @@ mod tests {
     use sqlparser::tokenizer::{Token, Tokenizer};
 
     use super::OwnDatabase;
-    use crate::dialect::PgDialect;
+    use crate::dialect::DIALECT;
 
     #[test]
     fn the_name_of_the_database_goes_in_front_of_schemas_only() {
@@ -86,7 +86,7 @@ mod tests {
             (&plain, "COMMENT ON COLUMN shop.public.t.c IS ''", "COMMENTONCOLUMNpublic.t.cIS''"),
             (&ambiguous, "SELECT shop.orders.id FROM shop.shop.orders", "SELECTshop.orders.idFROMshop.orders"),
         ] {
-            let tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().expect("it is cut");
+            let tokens = Tokenizer::new(&DIALECT, sql).tokenize_with_location().expect("it is cut");
             let tokens = tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_))).collect();
             let left: String = own.leave_out(tokens).iter().map(|token| token.token.to_string()).collect();
             assert_eq!(left, expected);

@@ -34,12 +34,12 @@ mod tests {
     use sqlparser::tokenizer::{Token, Tokenizer};
 
     use super::parts;
-    use crate::dialect::PgDialect;
+    use crate::dialect::DIALECT;
 
     #[test]
     fn a_schema_is_told_from_what_it_holds() {
         let counted = |sql: &str| {
-            let mut tokens = Tokenizer::new(&PgDialect, sql).tokenize_with_location().expect("these are all tokens");
+            let mut tokens = Tokenizer::new(&DIALECT, sql).tokenize_with_location().expect("these are all tokens");
             tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
             parts(&tokens).iter().map(|part| part.len()).collect::<Vec<_>>()
         };

@@ -3,37 +3,32 @@
 use quire_error::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::edits::Edits;
 use crate::errors::AtSpan;
 use crate::words::is_word;
 
 /// Replaces each `U&` identifier and string constant with its decoded form. The tokens must still include white space.
 pub(crate) fn decode(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
-    let mut at = 0;
-    while at < tokens.len() {
-        let (text, quote, length) = match (&tokens[at].token, tokens.get(at + 1).map(|t| &t.token), tokens.get(at + 2).map(|t| &t.token)) {
-            (Token::UnicodeStringLiteral(text), ..) => (text.clone(), None, 1),
-            (_, Some(Token::Ampersand), Some(Token::Word(name))) if name.quote_style == Some('"') && is_word(tokens.get(at), "U") => {
-                (name.value.clone(), Some('"'), 3)
-            }
-            _ => {
-                at += 1;
-                continue;
-            }
+    let mut edits = Edits::default();
+    for (at, parts) in tokens.windows(3).enumerate() {
+        if parts[1].token != Token::Ampersand || !is_word(parts.first(), "U") {
+            continue;
+        }
+        let (text, quote) = match &parts[2].token {
+            Token::SingleQuotedString(text) => (text, None),
+            Token::Word(name) if name.quote_style == Some('"') => (&name.value, name.quote_style),
+            _ => continue,
         };
-        let span = tokens[at].span;
-        let said = escape_behind(&tokens[at + length..]);
-        let value = match (quote, said) {
-            // With the default escape character, the tokenizer has already decoded the constant.
-            (None, None) => text,
-            (_, said) => decoded(&text, said.map_or('\\', |(escape, _)| escape)).map_err(|error| error.at_span(span))?,
-        };
+        let span = parts[0].span.union(&parts[2].span);
+        let (escape, clause_length) = escape_behind(&tokens[at + 3..]).unwrap_or(('\\', 0));
+        let value = decoded(text, escape).map_err(|error| error.at_span(span))?;
         let token = match quote {
             Some(_) => Token::make_word(&value, quote),
             None => Token::SingleQuotedString(value),
         };
-        tokens.splice(at..at + length + said.map_or(0, |(_, length)| length), [TokenWithSpan { token, span }]);
-        at += 1;
+        edits.replace(at..at + 3 + clause_length, [TokenWithSpan { token, span }]);
     }
+    edits.apply(tokens);
     Ok(())
 }
 

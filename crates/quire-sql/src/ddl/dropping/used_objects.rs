@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_binder::builtins;
-use quire_syntax::dialect::PgDialect;
+use quire_syntax::dialect::DIALECT;
 use quire_types::{
     Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
     SqlType, TableDef, TypeDef, TypeId, TypeKind,
@@ -155,7 +155,7 @@ fn user_types_in(sql: &str) -> impl Iterator<Item = TypeId> {
 
 /// Tokenizes a stored SQL text, skipping whitespace and comments.
 fn tokens(sql: &str) -> Vec<Token> {
-    let all = Tokenizer::new(&PgDialect, sql).tokenize().unwrap_or_default();
+    let all = Tokenizer::new(&DIALECT, sql).tokenize().unwrap_or_default();
     all.into_iter().filter(|token| !matches!(token, Token::Whitespace(_))).collect()
 }
 

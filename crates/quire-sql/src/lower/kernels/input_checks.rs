@@ -7,12 +7,10 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, StringViewArray};
 use quire_binder::{Environment, Result, SqlError, Type};
 use quire_error::sqlstate;
-use quire_syntax::dialect::PgDialect;
+use quire_syntax::expressions::parse_type;
 use quire_syntax::tokens::own_database::OwnDatabase;
 use quire_types::SqlType;
 use quire_values::{TimeContext, parse_text};
-use sqlparser::parser::Parser;
-use sqlparser::tokenizer::Token;
 
 use crate::lower::domain_checks::DomainChecks;
 use crate::lower::environment::SessionEnvironment;
@@ -64,11 +62,7 @@ pub(crate) fn named_type(cell: &ScopeCell, name: &str) -> Result<Type> {
     let invalid = || SqlError::new(sqlstate::SYNTAX_ERROR, format!("invalid type name \"{name}\""));
     let env = SessionEnvironment::new(cell);
     let local = OwnDatabase::current(&env.catalog).leave_out_of(name);
-    let mut parser = Parser::new(&PgDialect).try_with_sql(&local).map_err(|_| invalid())?;
-    let written = parser.parse_data_type().map_err(|_| invalid())?;
-    if parser.peek_token().token != Token::EOF {
-        return Err(invalid());
-    }
+    let written = parse_type(&local).ok_or_else(invalid)?;
     Type::named_by(env.role()?, &written, &env.catalog, env.search_path())
 }
 

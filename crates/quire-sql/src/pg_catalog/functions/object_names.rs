@@ -10,13 +10,12 @@ use quire_binder::Type;
 use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate::class;
 use quire_error::{quoted, sqlstate};
-use quire_syntax::dialect::PgDialect;
+use quire_syntax::expressions::parse_type;
 use quire_syntax::identifiers::{missing_relation, object_name_in, split};
 use quire_syntax::statements::routine_parser::routine_named;
 use quire_syntax::tokens::own_database::OwnDatabase;
 use quire_types::{Catalog, FunctionId, Reg, RoleId, TextObjectKind};
 use quire_values::{ObjectNames, ValueError};
-use sqlparser::parser::Parser;
 
 use crate::SqlError;
 use crate::base::builtin::{DATABASE_OWNER, SYSTEM_SCHEMAS, VECTOR};
@@ -121,11 +120,10 @@ pub(crate) fn schema_oid(name: &str, catalog: &Catalog) -> Result<i64, SqlError>
 
 fn type_oid(seen: &VisibleCatalog<'_>, name: &str) -> Result<Option<i64>, SqlError> {
     let role = seen.cell.identity()?.current;
-    let written = Parser::new(&PgDialect).try_with_sql(name).and_then(|mut parser| parser.parse_data_type());
-    let found = match written.map(|written| Type::named_by(role, &written, seen.catalog, seen.path)) {
-        Ok(Ok(ty)) => Some(ty),
-        Ok(Err(error)) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE => return Err(error),
-        Ok(Err(_)) | Err(_) => None,
+    let found = match parse_type(name).map(|written| Type::named_by(role, &written, seen.catalog, seen.path)) {
+        Some(Ok(ty)) => Some(ty),
+        Some(Err(error)) if error.code == sqlstate::INSUFFICIENT_PRIVILEGE => return Err(error),
+        Some(Err(_)) | None => None,
     };
     // `pg_type` also lists types that no value can have here.
     let listed = || builtin_types::by_name(name.trim().trim_start_matches("pg_catalog.").trim_matches('"')).map(|info| info.oid);

@@ -9,7 +9,7 @@ use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Environment, FunctionArguments, Type, builtins};
 use quire_settings::parameters::parameter;
 use quire_settings::postgres_version::POSTGRES_VERSION;
-use quire_syntax::dialect::PgDialect;
+use quire_syntax::dialect::DIALECT;
 use quire_syntax::parse;
 use quire_table::indexes::index_settings::IndexSettings;
 use quire_types::function_properties::{Properties, Property};
@@ -178,7 +178,7 @@ impl BodyTokens {
     fn of<'a>(texts: impl IntoIterator<Item = &'a str>, catalog: &Catalog) -> BodyTokens {
         let mut words = BodyTokens::default();
         for text in texts {
-            match Tokenizer::new(&PgDialect, text).tokenize() {
+            match Tokenizer::new(&DIALECT, text).tokenize() {
                 Ok(mut tokens) => {
                     tokens.retain(|token| !matches!(token, Token::Whitespace(_)));
                     (0..tokens.len()).for_each(|at| words.add(&tokens, at, catalog));

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use quire_error::{character_position, sqlstate};
 use quire_plpgsql::{Call, Error, Function, ReturnValue, Signature};
 use quire_syntax::statements::DoBlock;
+use quire_syntax::work_limit::as_one_text;
 
 use crate::SqlError;
 use crate::dml::response::Response;
@@ -41,7 +42,7 @@ impl Session {
             self.enter_scope().await?;
             let checks = self.statement.settings.lock().get("check_function_bodies")? == "on";
             let known = SessionParseContext { statement: &self.statement, checks, collation: None };
-            let function = quire_plpgsql::parse(&block.body, &Signature::inline(), &known);
+            let function = as_one_text(|| quire_plpgsql::parse(&block.body, &Signature::inline(), &known));
             let function = Arc::new(function.map_err(|error| self.in_body(error, block))?);
             let work: Work<'_> = Box::new(move |session| {
                 let function = function.clone();

@@ -6,6 +6,7 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use quire_binder::Type;
 use quire_error::sqlstate;
 use quire_plpgsql::{Argument, Call, Datum, Kind, Mode, ReturnValue, Signature, Value};
+use quire_syntax::work_limit::as_one_text;
 use quire_types::{ArgumentMode, FunctionBody, FunctionDef, FunctionKind, FunctionType, SqlType, is_range};
 
 use crate::SqlError;
@@ -53,7 +54,7 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
         returns: ty(function.returns)?,
         kind,
     };
-    quire_plpgsql::parse(body, &signature, &SessionParseContext { statement, checks, collation }).map_err(outer)
+    as_one_text(|| quire_plpgsql::parse(body, &signature, &SessionParseContext { statement, checks, collation })).map_err(outer)
 }
 
 impl Session {

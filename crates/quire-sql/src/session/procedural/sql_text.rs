@@ -7,6 +7,7 @@ use quire_error::sqlstate;
 use quire_plpgsql::{Conflict, Error, Mention, Sql};
 use quire_syntax::parse;
 use quire_syntax::parse::{ParsedStatement, TextSource};
+use quire_syntax::precedence::with_boolean_result;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::Command;
 use quire_types::Catalog;
@@ -36,11 +37,16 @@ pub(crate) struct Text {
 impl Text {
     /// Parses a SQL statement or expression of a PL/pgSQL function. Fails with 42601 unless the text is exactly one statement.
     pub(crate) fn read(sql: &str, kind: Sql, catalog: &Catalog, from: TextSource) -> Result<Text, Error> {
-        let prefix_length = if kind == Sql::Expression { SELECT.len() } else { 0 };
-        let text = if kind == Sql::Expression { format!("{SELECT}{sql}") } else { sql.to_string() };
+        let prefix_length = if kind == Sql::Statement { 0 } else { SELECT.len() };
+        let text = format!("{}{sql}", &SELECT[..prefix_length]);
         let source = SourceText::from(Arc::<str>::from(text));
         let mut parsed =
             parse::split_body(&source, catalog, from).map_err(|error| inner_in(error.located_in(&source), sql, prefix_length))?;
+        if let (Sql::Condition, [ParsedStatement { command: Command::Sql(query), .. }]) = (kind, parsed.as_mut_slice())
+            && let Some(with_cast) = with_boolean_result(query)
+        {
+            **query = with_cast;
+        }
         match (parsed.pop(), parsed.is_empty()) {
             (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), prefix_length, variants: Variants::default() }),
             (None, _) => Err(Error::syntax("missing SQL statement")),

@@ -1,0 +1,139 @@
+//! Tests of the parser's work on nested and repeated constructs. Where the work doubles with each level, these tests never end.
+
+use std::sync::Arc;
+
+use sqlparser::keywords::ALL_KEYWORDS;
+
+use crate::expressions::{parse_sql_expression, parse_stored_expression, parse_type};
+use crate::parse::{TextSource, parse, parse_from, split};
+
+/// Constructs that nest in an expression: the text before and the text after the inner one.
+const EXPRESSIONS: [(&str, &str); 34] = [
+    ("array[", "]"),
+    ("array[1, ", "]"),
+    ("(", ")"),
+    ("ROW(1, ", ")"),
+    ("CAST(", " AS int)"),
+    ("TRY_CAST(", " AS int)"),
+    ("CASE WHEN ", " THEN 1 END"),
+    ("NOT ", ""),
+    ("- ", ""),
+    ("f(", ")"),
+    ("s.f(", ")"),
+    ("f(a => ", ")"),
+    ("f(a := ", ")"),
+    ("sum(1) OVER (ORDER BY ", ")"),
+    ("t.a[", "]"),
+    ("t.a[", "] COLLATE \"C\""),
+    ("interval(", ")"),
+    ("position(1 IN ", ")"),
+    ("position(", ", 1)"),
+    ("substring(", " FROM 1)"),
+    ("substr(", ", 1)"),
+    ("overlay(", ", 1, 2)"),
+    ("overlay(", " PLACING 1 FROM 2)"),
+    ("convert(", ", 'a', 'b')"),
+    ("trim(", ")"),
+    ("ceil(", ")"),
+    ("floor(", ", 1)"),
+    ("extract(day FROM ", ")"),
+    ("current_time(", ")"),
+    ("json_object('a': ", ")"),
+    ("1 IN (", ")"),
+    ("1 IN (VALUES (", "))"),
+    ("1 = ANY (", ")"),
+    ("(", " IS DISTINCT FROM 1)"),
+];
+
+/// Constructs that nest in FROM.
+const RELATIONS: [(&str, &str); 6] = [
+    ("(SELECT * FROM ", ") t"),
+    ("((SELECT * FROM ", ")) t"),
+    ("((SELECT * FROM ", ") t CROSS JOIN u)"),
+    ("(((SELECT * FROM ", ") t JOIN u ON true) JOIN v ON true)"),
+    ("(", " CROSS JOIN u)"),
+    ("(u JOIN ", " ON true)"),
+];
+
+const LEVELS: usize = 60;
+
+fn nested((before, after): (&str, &str), inner: &str, levels: usize) -> String {
+    format!("{}{inner}{}", before.repeat(levels), after.repeat(levels))
+}
+
+fn code(sql: &str) -> Option<String> {
+    split(&Arc::<str>::from(sql).into()).err().map(|error| error.code.to_string())
+}
+
+#[test]
+fn deep_expressions_parse_or_have_a_syntax_error() {
+    for construct in EXPRESSIONS {
+        for statement in ["SELECT @", "CALL p(@)", "CREATE DOMAIN d int CHECK (@)", "COPY (SELECT @) TO STDOUT"] {
+            let with = |expression: String| statement.replace('@', &expression);
+            assert_eq!(code(&with(nested(construct, "1", LEVELS))), None, "{construct:?} in {statement}");
+            for broken in [nested(construct, "1 + ,", LEVELS), nested(construct, "1 1", LEVELS), nested((construct.0, ""), "1 + ,", LEVELS)]
+            {
+                assert_eq!(code(&with(broken)).as_deref(), Some("42601"), "{construct:?} in {statement}");
+            }
+        }
+        assert!(parse_sql_expression(&format!("({})", nested(construct, "1 + ,", LEVELS))).is_err(), "{construct:?}");
+    }
+    assert_eq!(code(&format!("SELECT {}+", "a.".repeat(LEVELS))).as_deref(), Some("42601"));
+}
+
+#[test]
+fn deep_relations_parse_or_have_a_syntax_error() {
+    for construct in RELATIONS {
+        let valid = format!("SELECT * FROM {}", nested(construct, "t", LEVELS));
+        assert_eq!(parse(&valid).expect(construct.0)[0].to_string(), valid);
+        for broken in [nested(construct, "t t t", LEVELS), nested((construct.0, ""), "t", LEVELS)] {
+            assert_eq!(code(&format!("SELECT * FROM {broken}")).as_deref(), Some("42601"), "{construct:?}");
+        }
+    }
+    assert_eq!(code(&format!("SELECT * FROM {}", nested(("((DELETE FROM ", "))"), "t t t", LEVELS))).as_deref(), Some("42601"));
+}
+
+#[test]
+fn the_error_is_where_the_text_is_broken() {
+    for sql in
+        [format!("SELECT {}", nested(("array[", "]"), "1 + ,", 40)), format!("SELECT * FROM {}", nested(RELATIONS[2], "t WHERE 1 + ,", 40))]
+    {
+        let error = parse(&sql).expect_err("it is broken");
+        assert_eq!(error.message, "syntax error at or near \",\"");
+        assert_eq!(error.position, sql.rfind(',').map(|at| at + 1));
+    }
+}
+
+#[test]
+fn operands_are_not_copied_without_end() {
+    assert_eq!(code(&format!("SELECT {}", nested(("(", " BETWEEN SYMMETRIC 1 AND 2)"), "1", LEVELS))).as_deref(), Some("54001"));
+    let repeated = parse("SELECT (((((SELECT 7))))) BETWEEN SYMMETRIC 1 AND 2").expect("it is valid");
+    assert_eq!(repeated[0].to_string().matches("SELECT 7").count(), 2);
+}
+
+#[test]
+fn a_type_has_a_limited_depth() {
+    assert!(parse_type(&nested(("array<", " >"), "int", 100_000)).is_none());
+    assert!(parse_type(&nested(("", "[]"), "int", 100_000)).is_none());
+    assert_eq!(parse_type("numeric(5, 2) ARRAY").map(|ty| ty.to_string()).as_deref(), Some("NUMERIC(5,2)[]"));
+}
+
+#[test]
+fn definitions_keep_their_grouping() {
+    let outermost = |expr: sqlparser::ast::Expr| match expr {
+        sqlparser::ast::Expr::BinaryOp { op, .. } => op.to_string(),
+        other => other.to_string(),
+    };
+    assert_eq!(parse_sql_expression("a ~ b || c").map(outermost).ok().as_deref(), Some("||"));
+    assert_eq!(parse_stored_expression("a ~ b || c").map(outermost).ok().as_deref(), Some("~"));
+    let is_chain = |from| crate::precedence::with_boolean_result(&parse_from("SELECT a ~ b || c", from).expect("it is valid")[0]).is_some();
+    assert!(is_chain(TextSource::Stored) && !is_chain(TextSource::Definition));
+}
+
+#[test]
+fn the_comparison_with_postgres_has_all_of_sqlparsers_keywords() {
+    let listed: Vec<String> =
+        include_str!("../../../../tests/random/sqlparser_keywords.txt").split_whitespace().map(str::to_uppercase).collect();
+    let words: Vec<&str> = ALL_KEYWORDS.iter().copied().filter(|keyword| !keyword.contains('-')).collect();
+    assert_eq!(listed, words);
+}
