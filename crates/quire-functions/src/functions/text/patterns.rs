@@ -114,10 +114,10 @@ pub fn like_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlEr
 pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut parts = similar_parts(pattern, escape).into_iter();
     match (parts.next().unwrap_or_default(), parts.next(), parts.next(), parts.next()) {
-        (whole, None, ..) => Ok(format!("^(?:{})$", whole.greedy)),
-        // What comes first is as short as it can be.
+        (whole, None, ..) => Ok(format!("^(?:{whole})$")),
+        // What comes first is as short as it can be, and then the wanted part is as long as it can be.
         (before, Some(wanted), after, None) => {
-            Ok(format!("^(?:{})({})(?:{})$", before.lazy, wanted.greedy, after.unwrap_or_default().greedy))
+            Ok(format!("^(?:{before}){{1,1}}?({wanted}){{1,1}}(?:{})$", after.unwrap_or_default()))
         }
         _ => Err(SqlError::new(
             sqlstate::INVALID_USE_OF_ESCAPE_CHARACTER,
@@ -126,68 +126,35 @@ pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, Sq
     }
 }
 
-/// A part of a SIMILAR TO pattern as a regular expression: with the quantifiers as written, and with each preferring the shortest match.
-#[derive(Default)]
-struct Part {
-    greedy: String,
-    lazy: String,
-    ends_in_quantifier: bool,
-}
-
-impl Part {
-    fn push(&mut self, text: &str) {
-        self.greedy.push_str(text);
-        self.lazy.push_str(text);
-        self.ends_in_quantifier = false;
-    }
-
-    fn push_quantifier(&mut self, text: &str) {
-        if self.ends_in_quantifier && text == "?" {
-            return self.greedy.push('?');
-        }
-        self.push(text);
-        self.lazy.push('?');
-        self.ends_in_quantifier = true;
-    }
-}
-
 /// Splits a SIMILAR TO pattern at its escaped double quotes, and translates each part into a regular expression.
-fn similar_parts(pattern: &str, escape: Option<char>) -> Vec<Part> {
-    let (mut parts, mut part) = (vec![], Part::default());
+fn similar_parts(pattern: &str, escape: Option<char>) -> Vec<String> {
+    let (mut parts, mut part) = (vec![], String::new());
     // The depth of brackets, as in `[[:alpha:]_]`, and the characters since the outermost: a `]` that comes first is a member.
     let (mut depth, mut opening) = (0, 0);
-    let mut is_in_bound = false;
-    let mut characters = pattern.chars().peekable();
+    let mut characters = pattern.chars();
     while let Some(c) = characters.next() {
-        let mut buffer = [0; 4];
-        let text: &str = c.encode_utf8(&mut buffer);
         let is_first_member = depth == 1 && opening == 0;
-        opening += usize::from(c != '^' || !part.greedy.ends_with('['));
+        opening += usize::from(c != '^' || !part.ends_with('['));
         match c {
             _ if Some(c) == escape => match characters.next() {
                 Some('"') if depth == 0 => parts.push(std::mem::take(&mut part)),
-                Some(next) => part.push(&format!("\\{next}")),
+                Some(next) => part.push_str(&format!("\\{next}")),
                 None => {}
             },
-            '\\' => part.push(r"\\"),
+            '\\' => part.push_str(r"\\"),
             '[' => {
                 (depth, opening) = (depth + 1, if depth == 0 { 0 } else { opening });
-                part.push(text);
+                part.push(c);
             }
             _ if depth > 0 => {
                 depth -= usize::from(c == ']' && !is_first_member);
-                part.push(text);
+                part.push(c);
             }
-            '%' => part.push_quantifier(".*"),
-            '_' => part.push("."),
-            '(' => part.push("(?:"),
-            '.' | '^' | '$' => part.push(&format!("\\{c}")),
-            '*' | '+' | '?' => part.push_quantifier(text),
-            '}' if std::mem::take(&mut is_in_bound) => part.push_quantifier(text),
-            _ => {
-                is_in_bound |= c == '{' && characters.peek().is_some_and(char::is_ascii_digit);
-                part.push(text);
-            }
+            '%' => part.push_str(".*"),
+            '_' => part.push('.'),
+            '(' => part.push_str("(?:"),
+            '.' | '^' | '$' => part.push_str(&format!("\\{c}")),
+            _ => part.push(c),
         }
     }
     parts.push(part);
