@@ -202,9 +202,8 @@ impl Accumulator for RecomputingAccumulator {
         if rows_of(values) == 0 {
             return Ok(());
         }
-        if self.is_current {
-            self.current.update_batch(values)?;
-        }
+        // New rows arrive before old rows leave, so a sum may overflow only in between. Recomputing raises an error that remains.
+        self.is_current = self.is_current && self.current.update_batch(values).is_ok();
         self.frame.push_back(values.to_vec());
         Ok(())
     }
