@@ -540,12 +540,35 @@ async fn defaults_checks_and_triggers_of_a_copy_may_write() -> Result<()> {
             let rows: String = client.query_one(&format!("SELECT string_agg(no || who, ' ' ORDER BY no) FROM {table}"), &[]).await?.get(0);
             assert_eq!((rows.as_str(), count(&client, "seen").await?), ("1a 2b 3c", 3), "{table}");
         }
-        // The COPY would overwrite what the function has written.
+        // A default's function may write to the table of the COPY.
         let own = "CREATE TABLE own (no bigint, who text);
             CREATE FUNCTION add_own() RETURNS bigint LANGUAGE sql AS 'INSERT INTO own VALUES (0) RETURNING no';
             ALTER TABLE own ALTER no SET DEFAULT add_own()";
         client.batch_execute(own).await?;
-        assert_eq!(fails(&client, "COPY own (who) FROM STDIN", "a\n").await?.code, "0A000");
+        assert_eq!(copy_in(&client, "COPY own (who) FROM STDIN", "a\n").await?, 1);
+        assert_eq!(count(&client, "own").await?, 2);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn defaults_of_a_copy_see_its_rows_and_generated_columns_follow_its_triggers() -> Result<()> {
+    let quire = Quire::dev().await?;
+    in_time(async {
+        let client = quire.connect().await?;
+        let schema = "CREATE TABLE inv (no int, raw text, n int GENERATED ALWAYS AS (raw::int) STORED);
+            CREATE FUNCTION next_no() RETURNS int LANGUAGE sql AS 'SELECT coalesce(max(no), 0) + 1 FROM inv';
+            CREATE FUNCTION clean() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN NEW.raw := nullif(NEW.raw, 'x'); RETURN NEW; END$$";
+        client.batch_execute(schema).await?;
+        copy_in(&client, "COPY inv (no, raw) FROM STDIN WHERE n > 5", "1\t10\n9\t0\n").await?;
+        client.batch_execute("CREATE TRIGGER clean BEFORE INSERT ON inv FOR EACH ROW EXECUTE FUNCTION clean()").await?;
+        copy_in(&client, "COPY inv (no, raw) FROM STDIN WHERE no < 9", "2\tx\n9\ty\n").await?;
+        client.batch_execute("ALTER TABLE inv ALTER no SET DEFAULT next_no()").await?;
+        assert_eq!(copy_in(&client, "COPY inv (raw) FROM STDIN WHERE raw <> 'y'", "30\ny\nx\n").await?, 2);
+        copy_in(&client, "COPY inv (no, raw) FROM STDIN (DEFAULT 'next')", "next\t50\n7\t70\nnext\t80\n").await?;
+        let rows: String = client.query_one("SELECT string_agg(concat(no, ':', n), ' ' ORDER BY no) FROM inv", &[]).await?.get(0);
+        assert_eq!(rows, "1:10 2: 3:30 4: 5:50 7:70 8:80");
         Ok(())
     })
     .await

@@ -5,7 +5,7 @@
 
 use crate::tree::walk::{Node, NodeMut};
 use crate::tree::{
-    Body, CastContext, Column, Cte, Expr, ExprKind, FromItem, Id, Query, Relation, Select, SetOperator, Source, Statement, TableReaders,
+    Body, CastContext, Column, Cte, Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Query, Relation, Select, SetOperator, Source, Statement, SubqueryKind, TableReaders,
 };
 use crate::{Binder, Type};
 
@@ -77,13 +77,18 @@ impl Binder<'_> {
         Some(parts)
     }
 
-    /// Moves the select list of a SELECT, and the conditions that call the readers, into a stage.
+    /// Moves the select list of a SELECT, and the conditions that call the readers, into a stage. The values of a last, lateral
+    /// relation move into a stage before that.
     fn divided_select(&mut self, query: &Query, select: &Select, readers: &TableReaders) -> Option<Vec<StagedQuery>> {
         let mut conditions = vec![];
         select.filter.iter().for_each(|filter| push_conjuncts(filter, &mut conditions));
         let may_wait = filters_last(query, select);
-        let (late, early): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(|one| may_wait && readers.are_called_by(one));
-        let mut inputs = vec![];
+        let lateral = without_lateral_values(select).filter(|(_, values)| may_wait && values.iter().any(|(_, one)| readers.are_called_by(one)));
+        let (from, lateral_values) = lateral.unwrap_or_else(|| (select.from.clone(), vec![]));
+        let reads_lateral = |expr: &Expr| expr.any(&mut |part| lateral_values.iter().any(|(column, _)| part.as_column() == column.as_column()));
+        let is_late = |condition: &Expr| may_wait && (readers.are_called_by(condition) || reads_lateral(condition));
+        let (late, early): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_late);
+        let mut inputs: Vec<Expr> = lateral_values.iter().map(|(column, _)| column.clone()).collect();
         let filter = (!late.is_empty()).then(|| over_inputs(Expr::and(late), &mut inputs, readers));
         let mut order = query.order.clone();
         let mut targets = vec![];
@@ -97,9 +102,18 @@ impl Binder<'_> {
         }
         targets.truncate(query.columns.len());
         let stage = self.select_of(targets, filter);
+        if inputs[lateral_values.len()..].iter().any(reads_lateral) {
+            return None;
+        }
+        inputs.splice(..lateral_values.len(), lateral_values.iter().map(|(_, value)| value.clone()));
         let columns = self.columns_for(&inputs);
-        let source = Select { filter: (!early.is_empty()).then(|| Expr::and(early)), targets: inputs, ..select.clone() };
+        let source = Select { from, filter: (!early.is_empty()).then(|| Expr::and(early)), targets: inputs, ..select.clone() };
         let source = Query { body: Body::Select(Box::new(source)), columns, order, ..query.clone() };
+        if !lateral_values.is_empty() {
+            let mut parts = self.in_stages(source, readers);
+            parts.iter_mut().for_each(|part| part.stages.push(stage.clone()));
+            return Some(parts);
+        }
         readers.are_called(&|visit| stage.walk(visit)).then(|| vec![StagedQuery { source, stages: vec![stage] }])
     }
 
@@ -126,6 +140,43 @@ fn filters_last(query: &Query, select: &Select) -> bool {
         && select.having.is_none()
         && select.windows.is_empty()
         && select.targets.iter().all(|target| target.set_call().is_none())
+}
+
+/// If the last relation of a FROM list only adds values to each row, as `LATERAL f(t.id)` does, returns the list without the relation, and
+/// the relation's columns with their values.
+fn without_lateral_values(select: &Select) -> Option<(Vec<FromItem>, Vec<(Expr, Expr)>)> {
+    let mut from = select.from.clone();
+    let last = match from.pop()? {
+        FromItem::Join(join) => {
+            let keeps_all = join.condition.as_ref().is_none_or(|condition| *condition == Expr::boolean(true));
+            if !keeps_all || !matches!(join.kind, JoinKind::Inner | JoinKind::Left) {
+                return None;
+            }
+            from.push(join.left);
+            join.right
+        }
+        relation => relation,
+    };
+    let FromItem::Relation(relation) = last else { return None };
+    let values = match &relation.source {
+        _ if !relation.is_lateral => return None,
+        Source::Functions { functions, with_ordinality: false } if functions.iter().all(|function| function.fields.is_none()) => {
+            functions.iter().map(|function| function.expr.clone()).collect()
+        }
+        Source::Subquery(query) => plain_values(query)?.to_vec(),
+        _ => return None,
+    };
+    let whole_row = relation.hidden(HiddenColumn::WholeRow).as_column();
+    let reads_row = select.targets.iter().chain(&select.filter).any(|expr| expr.any(&mut |part| part.as_column() == whole_row));
+    let is_one_row = values.iter().all(|value| value.set_call().is_none());
+    (is_one_row && !reads_row).then(|| (from, relation.columns.iter().map(Column::expr).zip(values).collect()))
+}
+
+/// Returns the select list of a query that has no other clause and returns one row.
+fn plain_values(query: &Query) -> Option<&[Expr]> {
+    let Body::Select(select) = &query.body else { return None };
+    let is_plain = query.with.is_empty() && select.from.is_empty() && select.filter.is_none() && filters_last(query, select);
+    is_plain.then_some(select.targets.as_slice())
 }
 
 /// Whether a WITH query could return other rows if each branch of a query ran it again.
@@ -188,6 +239,15 @@ fn over_inputs(mut expr: Expr, inputs: &mut Vec<Expr>, readers: &TableReaders) -
     let mut operands: Vec<Id> = vec![];
     expr.walk_mut(&mut |node| {
         let NodeMut::Expr(part) = node else { return true };
+        // Only a correlated subquery runs for each row.
+        if let ExprKind::Subquery(query, SubqueryKind::Scalar) = &part.kind
+            && let Some([value]) = plain_values(query)
+            && !value.has_subquery()
+            && value.any(&mut |inner| inner.as_column().is_some())
+            && readers.are_called_by(value)
+        {
+            *part = value.clone();
+        }
         let is_input = match &part.kind {
             ExprKind::Column(_) | ExprKind::Grouping(_) | ExprKind::Subquery(..) => true,
             ExprKind::Call(call) if call.function.returns_set() => true,
@@ -197,7 +257,11 @@ fn over_inputs(mut expr: Expr, inputs: &mut Vec<Expr>, readers: &TableReaders) -
             _ => part.has_subquery() && !readers.are_called_by(part),
         };
         if is_input && !part.any(&mut |inner| inner.as_column().is_some_and(|id| operands.contains(&id))) {
-            *part = new_input(part.take(), inputs);
+            let known = inputs.iter().position(|input| input.as_column().is_some() && input.as_column() == part.as_column());
+            *part = match known {
+                Some(place) => parameter(place, part.ty),
+                None => new_input(part.take(), inputs),
+            };
             return false;
         }
         if let ExprKind::Case(case) = &part.kind {
