@@ -6,6 +6,9 @@ use super::syntax_error;
 use crate::tree::{Case, Choice, Expr, ExprKind, Position};
 use crate::{Binder, Result, Type};
 
+/// The largest operand of a simple CASE that is copied into the conditions. Without a limit, the copies of nested operands would multiply.
+const SPELLED_OUT_NODES_MAX: usize = 32;
+
 impl Binder<'_> {
     pub(super) fn case(&mut self, operand: Option<&ast::Expr>, branches: &[ast::CaseWhen], otherwise: Option<&ast::Expr>) -> Result<Expr> {
         let operand = operand.map(|written| self.expr(written).and_then(|value| self.resolve_unknown(value))).transpose()?;
@@ -27,7 +30,13 @@ impl Binder<'_> {
         let (mut results, ty) = self.unify(results, "CASE")?;
         let otherwise = results.remove(0);
         let branches = conditions.into_iter().zip(results).map(|(condition, result)| [condition, result]).collect();
-        let case = Expr::new(ExprKind::Case(Box::new(Case { operand, branches, otherwise })), ty);
+        let mut case = Case { operand, branches, otherwise };
+        if !self.options.expands {
+            spell_out_respelled_operand(&mut case);
+        } else if let Some(text) = Self::respelled_text(&case).filter(|text| text.set_call().is_none()) {
+            return self.canonical_uuid_text(text.clone());
+        }
+        let case = Expr::new(ExprKind::Case(Box::new(case)), ty);
         self.refuse_set_call(&case, &|| "set-returning functions are not allowed in CASE".into())?;
         Ok(case)
     }
@@ -54,5 +63,18 @@ impl Binder<'_> {
         let mut pair = <[Expr; 2]>::try_from(values).map_err(|values| syntax_error(&if values.len() < 2 { ")" } else { "," }))?;
         let (equality, _) = self.resolve_operator("=", &mut pair, at)?;
         Ok(Expr { at, ty: pair[0].ty, kind: ExprKind::NullIf(equality, Box::new(pair)) })
+    }
+}
+
+/// Turns `CASE a_text WHEN a_uuid` into `CASE WHEN`, because the simple form has no place to show the conversion of its operand.
+fn spell_out_respelled_operand(case: &mut Case) {
+    let converts_operand = |[condition, _]: &[Expr; 2]| {
+        matches!(&condition.kind, ExprKind::Operator(_, operands) if matches!(operands[0].kind, ExprKind::Case(_)))
+    };
+    if case.branches.iter().any(converts_operand)
+        && let Some(operand) = case.operand.take_if(|(_, operand)| operand.size() <= SPELLED_OUT_NODES_MAX)
+    {
+        let values = [operand].into();
+        case.branches.iter_mut().for_each(|[condition, _]| *condition = condition.with_columns(&values));
     }
 }

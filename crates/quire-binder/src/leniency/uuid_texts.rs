@@ -55,6 +55,22 @@ impl Binder<'_> {
         Ok(Expr::new(ExprKind::Case(Box::new(case)), Type::TEXT).at(at))
     }
 
+    /// Returns the text that a CASE gives its canonical spelling, if the CASE has the form that [`Self::canonical_uuid_text`] writes into
+    /// definitions. The function replaces such a CASE at execution, since the planner takes its cast for one that may fail.
+    pub(crate) fn respelled_text(case: &Case) -> Option<&Expr> {
+        let ([[condition, result]], None) = (case.branches.as_slice(), &case.operand) else { return None };
+        let ExprKind::Operator(operator, operands) = &condition.kind else { return None };
+        let ExprKind::Cast(uuid, _) = &result.kind else { return None };
+        let ExprKind::Cast(parsed, _) = &uuid.kind else { return None };
+        let text = &case.otherwise;
+        let is_form = operator.name == "~"
+            && operands.last() == Some(&Expr::text(SPELLINGS, Type::TEXT))
+            && [uuid.ty, result.ty, text.ty] == [Type::UUID, Type::TEXT, Type::TEXT]
+            && operands[0].is_same(text)
+            && parsed.is_same(text);
+        is_form.then_some(text)
+    }
+
     /// Builds an extra condition for `a_uuid_column = a_text`, if the text is the same for all rows. The condition is true for the same
     /// rows, and can use an index on the column.
     pub(crate) fn uuid_lookup(&mut self, symbol: &str, operands: &[Expr]) -> Result<Option<Expr>> {
