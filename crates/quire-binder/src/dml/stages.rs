@@ -5,7 +5,8 @@
 
 use crate::tree::walk::{Node, NodeMut};
 use crate::tree::{
-    Body, CastContext, Column, Cte, Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Query, Relation, Select, SetOperator, Source, Statement, SubqueryKind, TableReaders,
+    Body, CastContext, Column, Cte, Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Query, Relation, Select, SetOperator, Source,
+    Statement, SubqueryKind, TableReaders,
 };
 use crate::{Binder, Type};
 
@@ -83,9 +84,11 @@ impl Binder<'_> {
         let mut conditions = vec![];
         select.filter.iter().for_each(|filter| push_conjuncts(filter, &mut conditions));
         let may_wait = filters_last(query, select);
-        let lateral = without_lateral_values(select).filter(|(_, values)| may_wait && values.iter().any(|(_, one)| readers.are_called_by(one)));
+        let lateral =
+            without_lateral_values(select).filter(|(_, values)| may_wait && values.iter().any(|(_, one)| readers.are_called_by(one)));
         let (from, lateral_values) = lateral.unwrap_or_else(|| (select.from.clone(), vec![]));
-        let reads_lateral = |expr: &Expr| expr.any(&mut |part| lateral_values.iter().any(|(column, _)| part.as_column() == column.as_column()));
+        let reads_lateral =
+            |expr: &Expr| expr.any(&mut |part| lateral_values.iter().any(|(column, _)| part.as_column() == column.as_column()));
         let is_late = |condition: &Expr| may_wait && (readers.are_called_by(condition) || reads_lateral(condition));
         let (late, early): (Vec<Expr>, Vec<Expr>) = conditions.into_iter().partition(is_late);
         let mut inputs: Vec<Expr> = lateral_values.iter().map(|(column, _)| column.clone()).collect();

@@ -68,9 +68,7 @@ impl Binder<'_> {
 
 /// Turns `CASE a_text WHEN a_uuid` into `CASE WHEN`, because the simple form has no place to show the conversion of its operand.
 fn spell_out_respelled_operand(case: &mut Case) {
-    let converts_operand = |[condition, _]: &[Expr; 2]| {
-        matches!(&condition.kind, ExprKind::Operator(_, operands) if matches!(operands[0].kind, ExprKind::Case(_)))
-    };
+    let converts_operand = |[condition, _]: &[Expr; 2]| matches!(&condition.kind, ExprKind::Operator(_, operands) if matches!(operands[0].kind, ExprKind::Case(_)));
     if case.branches.iter().any(converts_operand)
         && let Some(operand) = case.operand.take_if(|(_, operand)| operand.size() <= SPELLED_OUT_NODES_MAX)
     {

@@ -116,9 +116,7 @@ pub fn similar_pattern(pattern: &str, escape: Option<char>) -> Result<String, Sq
     match (parts.next().unwrap_or_default(), parts.next(), parts.next(), parts.next()) {
         (whole, None, ..) => Ok(format!("^(?:{whole})$")),
         // What comes first is as short as it can be, and then the wanted part is as long as it can be.
-        (before, Some(wanted), after, None) => {
-            Ok(format!("^(?:{before}){{1,1}}?({wanted}){{1,1}}(?:{})$", after.unwrap_or_default()))
-        }
+        (before, Some(wanted), after, None) => Ok(format!("^(?:{before}){{1,1}}?({wanted}){{1,1}}(?:{})$", after.unwrap_or_default())),
         _ => Err(SqlError::new(
             sqlstate::INVALID_USE_OF_ESCAPE_CHARACTER,
             "SQL regular expression may not contain more than two escape-double-quote separators",
