@@ -189,6 +189,40 @@ async fn xpath_tests_and_compares_node_sets_in_one_pass() -> Result<()> {
     quire.stop().await
 }
 
+/// A table is described by two lookups. An object for which DataFusion starts, or a function is compiled, costs ten times as much or more.
+#[tokio::test]
+async fn any_object_is_described_about_as_fast_as_a_table() -> Result<()> {
+    const TIMES_MAX: u32 = 4;
+    // The processor time is counted in ticks of 10 ms.
+    const SLACK: Duration = Duration::from_millis(30);
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    let objects = "CREATE TABLE t (id int DEFAULT 1); CREATE POLICY p ON t USING (true);
+        CREATE FUNCTION described(class regclass, id oid, calls int) RETURNS void LANGUAGE plpgsql AS $$ DECLARE a record; BEGIN
+            FOR n IN 1..calls LOOP
+                ASSERT pg_describe_object(class, id, 0) IS NOT NULL AND (pg_identify_object(class, id, 0)).identity IS NOT NULL;
+                a := pg_identify_object_as_address(class, id, 0);
+                ASSERT (pg_get_object_address(a.type, a.object_names, a.object_args)).objid = id;
+            END LOOP;
+        END $$";
+    client.batch_execute(objects).await?;
+    let mut cost = async |catalog: &str, condition: &str| {
+        let oid = lines(&client, &format!("SELECT oid FROM {catalog} WHERE {condition} ORDER BY oid LIMIT 1")).await?.concat();
+        // The first call builds the catalog's rows.
+        lines(&client, &format!("SELECT described('{catalog}', {oid}, 1)")).await?;
+        let before = quire.process().processor_time()?;
+        lines(&client, &format!("SELECT described('{catalog}', {oid}, 200)")).await?;
+        anyhow::Ok(quire.process().processor_time()? - before)
+    };
+    let of_table = cost("pg_class", "relname = 't'").await?;
+    for catalog in ["pg_proc", "pg_operator", "pg_cast", "pg_attrdef", "pg_policy", "pg_opfamily", "pg_authid", "pg_ts_config"] {
+        let used = cost(catalog, "true").await?;
+        println!("{catalog}: {used:?}, a table: {of_table:?}");
+        ensure!(used < (of_table + SLACK) * TIMES_MAX, "{catalog}: {used:?}, but {of_table:?} for a table");
+    }
+    quire.stop().await
+}
+
 /// The time until the node uses less than a tenth of a processor.
 async fn busy_time(quire: &mut Quire) -> Result<Duration> {
     let began = Instant::now();

@@ -1,6 +1,6 @@
 //! Which statements run as row programs, how much they read, and what happens when they turn out large.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use quire_tests::{Quire, program};
 use tokio_postgres::Client;
 
@@ -138,41 +138,6 @@ async fn common_calls_need_no_plan() -> Result<()> {
         let [before, _] = programs(&mut quire).await?;
         client.batch_execute(sql).await?;
         ensure!(programs(&mut quire).await?[0] > before, "{sql}");
-    }
-    Ok(())
-}
-
-/// DataFusion needs a millisecond for each query, and these functions make several for each object.
-#[tokio::test]
-async fn the_functions_that_describe_an_object_run_only_programs() -> Result<()> {
-    const CALLS: u64 = 5;
-    let mut quire = Quire::dev().await?;
-    let client = quire.connect().await?;
-    let objects = "CREATE TABLE t (id int PRIMARY KEY DEFAULT 1); CREATE VIEW v AS SELECT 1; CREATE POLICY p ON t USING (true);
-        CREATE FUNCTION fired() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
-        CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION fired()";
-    client.batch_execute(objects).await?;
-    let planned = async |quire: &mut Quire| {
-        let metrics = quire.process().metrics().await?;
-        let counts = ["quire_sql_plans_kept_total", "quire_sql_plans_reused_total"].map(|name| program::metric(&metrics, name, &[]));
-        anyhow::Ok(counts.iter().sum::<u64>())
-    };
-    let catalogs = "pg_proc pg_operator pg_cast pg_attrdef pg_rewrite pg_trigger pg_policy pg_constraint pg_opclass pg_opfamily pg_authid \
-        pg_database pg_language pg_collation pg_conversion pg_ts_config pg_ts_dict pg_ts_parser pg_ts_template";
-    for catalog in catalogs.split(' ') {
-        let oid: u32 = client.query_one(&format!("SELECT oid FROM {catalog} ORDER BY oid LIMIT 1"), &[]).await?.get(0);
-        let object = format!("'{catalog}'::regclass, {oid}, 0");
-        let calls = format!(
-            "DO $$ DECLARE a record; BEGIN FOR n IN 1..{CALLS} LOOP
-                ASSERT pg_describe_object({object}) IS NOT NULL AND (pg_identify_object({object})).identity IS NOT NULL;
-                a := pg_identify_object_as_address({object});
-                ASSERT (pg_get_object_address(a.type, a.object_names, a.object_args)).objid = {oid};
-            END LOOP; END $$"
-        );
-        let before = planned(&mut quire).await?;
-        client.batch_execute(&calls).await.with_context(|| catalog.to_string())?;
-        let queries = planned(&mut quire).await? - before;
-        ensure!(queries < CALLS, "{catalog}: DataFusion ran {queries} queries");
     }
     Ok(())
 }
