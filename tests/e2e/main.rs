@@ -65,6 +65,7 @@ mod old_snapshots;
 mod open_files;
 mod ordered_grouping;
 mod ordered_sequences;
+mod owners_code;
 mod page_servers;
 mod passwords;
 mod peers;

@@ -16,8 +16,12 @@ use crate::{Result, SqlError};
 pub const TEMP_SCHEMA: SchemaId = SchemaId(16_383);
 /// The name by which every session can refer to its own temporary schema.
 pub const TEMP_ALIAS: &str = "pg_temp";
-/// The only grant on a trigger's transition table, which is a table of the temporary schema. Other tables also have their owner's grant.
-pub const TRANSITION_GRANT: Grant = Grant { to: PUBLIC, by: FIRST_ROLE.0, rights: Rights::SELECT, grantable: Rights::NONE };
+
+/// Returns the only grant on a transition table of a trigger whose function runs as `role`. A transition table is a table of the temporary
+/// schema. Other tables also have their owner's grant.
+pub fn transition_grant(role: RoleId) -> Grant {
+    Grant { to: PUBLIC, by: role, rights: Rights::SELECT, grantable: Rights::NONE }
+}
 
 pub fn position(name: &ObjectName) -> Position {
     idents(name).next().map(|ident| ident.span.into()).unwrap_or_default()
@@ -54,9 +58,14 @@ pub fn usable_path(catalog: &Catalog, role: RoleId, path: &[String], schema: Opt
     Ok(path.iter().filter(|name| check(name).is_ok()).cloned().collect())
 }
 
-/// Whether a trigger's transition table has this name. It hides the relations of all schemas, whatever the search path is.
-pub(crate) fn is_transition_table(catalog: &Catalog, name: &str) -> bool {
-    catalog.table_by_name(TEMP_SCHEMA, name).is_some_and(|table| *catalog.grants_on(RightsTarget::Relation(table.id)) == [TRANSITION_GRANT])
+/// Returns the role that a trigger's function runs as, if a transition table of the trigger has this name. For that role, the table hides
+/// the relations of all schemas, whatever the search path is.
+pub(crate) fn transition_role(catalog: &Catalog, name: &str) -> Option<RoleId> {
+    let table = catalog.table_by_name(TEMP_SCHEMA, name)?;
+    match *catalog.grants_on(RightsTarget::Relation(table.id)) {
+        [grant] if grant == transition_grant(grant.by) => Some(grant.by),
+        _ => None,
+    }
 }
 
 pub fn schema_named(catalog: &Catalog, name: &str) -> Option<SchemaId> {

@@ -53,6 +53,7 @@ impl Level {
     pub const TENTH: Level = Level(10);
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
     /// Adds the type `bpchar`.
+    /// A materialized view keeps the settings of its creation.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -125,6 +126,7 @@ impl Level {
             }
             CatalogChange::CreateView { view, .. } => {
                 let of_options = match view.options {
+                    _ if view.settings.is_some() => Level::ELEVENTH,
                     _ if !view.defaults.is_empty() || view.options.refresh_every_ms.is_some() => Level::TENTH,
                     ViewOptions { unpopulated: true, .. } => Level::SIXTH,
                     ViewOptions { check: Some(_), .. } => Level::FIFTH,

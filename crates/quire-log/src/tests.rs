@@ -1032,10 +1032,13 @@ fn views_with_a_check_option_and_schemas_under_other_names_wait_for_their_level(
         reads: vec![],
         defaults: Default::default(),
         options,
+        settings: None,
     };
     let made = |options| CatalogChange::CreateView { view: view(options), replace: false };
     let schema = SchemaDef { id: SchemaId(2200), name: "other".into(), database: FIRST_DATABASE.0 };
     let renamed = CatalogChange::RenameSchema { schema, from: "public".into() };
+    let with_settings = CatalogChange::CreateView { view: ViewDef { settings: Some(Default::default()), ..view(check) }, replace: false };
+    assert_eq!(Level::needed_by(&commit(1, 0, vec![with_settings], vec![])), Level::ELEVENTH);
     let with_default =
         CatalogChange::CreateView { view: ViewDef { defaults: [(0, "1".to_string())].into(), ..view(check) }, replace: false };
     for (change, level) in

@@ -342,6 +342,7 @@ impl From<&t::ViewDef> for p::ViewDef {
             check: view_check_to_wire(view.options.check),
             unpopulated: view.options.unpopulated,
             refresh_every_ms: view.options.refresh_every_ms,
+            settings: view.settings.as_ref().map(view_settings_to_wire),
         }
     }
 }
@@ -369,8 +370,24 @@ impl TryFrom<p::ViewDef> for t::ViewDef {
                 unpopulated: view.unpopulated,
                 refresh_every_ms: view.refresh_every_ms,
             },
+            settings: view.settings.map(view_settings),
         })
     }
+}
+
+fn view_settings_to_wire(settings: &t::ViewSettings) -> p::ViewSettings {
+    let schema = |schema: &t::KeptSchema| p::view_settings::Schema { id: schema.id.map(|id| id.0), name: schema.name.clone() };
+    let setting = |(name, value): &(String, String)| p::view_settings::Setting { name: name.clone(), value: value.clone() };
+    p::ViewSettings {
+        search_path: settings.search_path.iter().map(schema).collect(),
+        values: settings.values.iter().map(setting).collect(),
+    }
+}
+
+fn view_settings(settings: p::ViewSettings) -> t::ViewSettings {
+    let schemas = settings.search_path.into_iter().map(|schema| t::KeptSchema { id: schema.id.map(t::SchemaId), name: schema.name });
+    let values = settings.values.into_iter().map(|setting| (setting.name, setting.value));
+    t::ViewSettings { search_path: schemas.collect(), values: values.collect() }
 }
 
 fn view_check_to_wire(check: Option<t::ViewCheck>) -> i32 {

@@ -1,10 +1,11 @@
 //! Run-time parameters, as SET and SHOW see them, and the startup options of the engine and of a session.
 //!
 //! `parameters` lists the parameters, `parameter` checks and formats their values, and `settings` holds the values of one session.
-//! This crate runs no statement and checks no privilege.
+//! `definer` chooses the values for stored definitions. This crate runs no statement, and checks no privilege on an object.
 #![forbid(unsafe_code)]
 
 pub mod as_of;
+pub mod definer;
 pub mod extension_parameters;
 pub mod keepalive;
 pub mod locale;

@@ -1,5 +1,6 @@
 //! A session's run-time parameters: SET, SHOW, RESET, and what of them is in force.
 
+pub mod definitions;
 pub mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, R
 use quire_values::encodings::Encoding;
 use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
 
+use self::definitions::{SEARCH_PATH, TEMP_ALIAS};
 use crate::as_of;
 use crate::extension_parameters::{TrigramThresholds, is_of_extension};
 use crate::keepalive::Keepalive;
@@ -52,6 +54,10 @@ pub struct Settings {
     login: Option<RoleId>,
     /// The role that runs a security-restricted operation with these settings.
     owner: Option<NamedRole>,
+    /// The owner of the function or definition that has set the search path; `None` if the session has.
+    path_author: Option<RoleId>,
+    /// Whether the temporary schema is searched last, because its objects belong to another role than the code that runs.
+    is_temp_last: bool,
     /// The present name of the current role, if that role has been renamed.
     renamed: Option<NamedRole>,
     /// The roles that were superusers when the session assumed them. Only the parameter `is_superuser` uses this set; no privilege does.
@@ -189,11 +195,6 @@ impl Settings {
         let fixed = node.into_iter().chain([iceberg]).chain(options.local.iter().flat_map(address)).chain(locale).collect();
         let login = options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id);
         Settings { keepalive: options.keepalive, fixed: Some(fixed), login, in_force: OnceLock::new(), ..self }
-    }
-
-    /// Returns a copy of the settings for a security-restricted operation, in which the current role is `owner` and cannot be changed.
-    pub fn restricted(&self, owner: NamedRole) -> Settings {
-        Settings { owner: Some(owner), notices: vec![], in_force: OnceLock::new(), ..self.clone() }
     }
 
     /// Looks up the ids of the roles that the parameters of [`IDENTITY`] know only by name, and records which roles are superusers.
@@ -448,6 +449,9 @@ impl Settings {
             (Some(parameter), _) => self.put(parameter, before.values.get(parameter.name).cloned()),
             (None, value) => drop(self.custom.insert(key.clone(), value.cloned().unwrap_or_default())),
         }
+        if key == SEARCH_PATH {
+            self.path_author = before.path_author;
+        }
         match before.local.get(&key) {
             Some(was) => drop(self.local.insert(key, was.clone())),
             None => drop(self.local.remove(&key)),
@@ -631,6 +635,9 @@ impl Settings {
             Some(value) => drop(Arc::make_mut(&mut self.values).insert(parameter.name, value)),
             None => drop(Arc::make_mut(&mut self.values).remove(parameter.name)),
         }
+        if parameter.name == SEARCH_PATH {
+            self.path_author = None;
+        }
         self.in_force = OnceLock::new();
         self.note(parameter);
     }
@@ -673,6 +680,9 @@ impl Settings {
         let user = self.current_role().name;
         path.iter_mut().filter(|name| *name == "$user").for_each(|name| name.clone_from(&user));
         path.retain(|name| !name.is_empty());
+        if self.is_temp_last && !path.iter().any(|name| name == TEMP_ALIAS) {
+            path.push(TEMP_ALIAS.to_string());
+        }
         path
     }
 

@@ -267,6 +267,25 @@ pub struct ViewDef {
     pub defaults: BTreeMap<usize, String>,
     /// The options from CREATE VIEW … WITH.
     pub options: ViewOptions,
+    /// For a materialized view's query: the settings of its creation. `None` if the log's level was too low to store them.
+    pub settings: Option<ViewSettings>,
+}
+
+/// The run-time parameters that a materialized view keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ViewSettings {
+    pub search_path: Vec<KeptSchema>,
+    /// The names and values of the other parameters that were set.
+    pub values: Vec<(String, String)>,
+}
+
+/// A schema in the search path that a materialized view keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptSchema {
+    /// `None` for a system schema, and for a name that no schema had.
+    pub id: Option<SchemaId>,
+    /// The schema's name at the view's creation.
+    pub name: String,
 }
 
 /// A view's security and check options.

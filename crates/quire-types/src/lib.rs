@@ -53,8 +53,8 @@ pub use grouped_map::{GroupedKey, GroupedMap, Lookup};
 
 mod catalog;
 pub use catalog::{
-    Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, MadeSchemas, NotNullOptions,
-    ReferentialAction, SchemaDef, TableDef, ViewCheck, ViewDef, ViewOptions, ViewRead, WHOLE_ROW,
+    Catalog, CatalogChange, ColumnDef, ConstraintDef, ConstraintKind, DEFAULT_SCHEMA, Deferrable, Generated, KeptSchema, MadeSchemas,
+    NotNullOptions, ReferentialAction, SchemaDef, TableDef, ViewCheck, ViewDef, ViewOptions, ViewRead, ViewSettings, WHOLE_ROW,
 };
 
 mod database;

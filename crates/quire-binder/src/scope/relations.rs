@@ -119,7 +119,10 @@ impl<'a> Binder<'a> {
         {
             return Ok((None, name, FoundRelation::External(Box::new(rows))));
         }
-        let schema = schema.as_deref().or_else(|| names::is_transition_table(catalog, &name).then_some(names::TEMP_ALIAS));
+        let schema = match names::transition_role(catalog, &name) {
+            Some(role) if schema.is_none() && role == self.env.role()? => Some(names::TEMP_ALIAS),
+            _ => schema.as_deref(),
+        };
         let found = searched(self.env.search_path(), schema).find_map(|schema| Some((schema, self.relation_in(schema, &name)?)));
         let (schema, found) = found.ok_or_else(|| identifiers::missing_relation(written))?;
         Ok((Some(schema.to_string()), name, found))

@@ -361,6 +361,10 @@ fn log_entries_round_trip() {
                         unpopulated: true,
                         refresh_every_ms: Some(500),
                     },
+                    settings: Some(quire_types::ViewSettings {
+                        search_path: vec![quire_types::KeptSchema { id: Some(SchemaId(1)), name: "s".into() }],
+                        values: vec![("timezone".into(), "Asia/Tokyo".into())],
+                    }),
                 },
                 replace: true,
             },

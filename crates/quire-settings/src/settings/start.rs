@@ -61,6 +61,18 @@ impl Settings {
         Ok(settings.started())
     }
 
+    /// Creates settings from the entries that a database and a role have stored. An entry that a login would refuse has no effect.
+    pub(crate) fn of_login(stored: &[Entry]) -> Settings {
+        let mut settings = Settings::default();
+        for copies in stored.chunk_by(|one, next| one == next) {
+            let mut tried = settings.clone();
+            if tried.start_with_stored(copies, false).is_ok() {
+                settings = tried;
+            }
+        }
+        settings
+    }
+
     /// Applies stored settings, but skips with a warning the superuser-only ones that no superuser is known to have stored. `is_superusers`
     /// says that the role or the database's owner is a superuser, so no other role can have stored an entry.
     fn start_with_stored(&mut self, stored: &[Entry], is_superusers: bool) -> Result<(), SqlError> {

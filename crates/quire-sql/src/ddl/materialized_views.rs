@@ -18,7 +18,7 @@ use crate::base::oids;
 use crate::ddl::dropping::dependents::{drop_dependent_views, notice_cascade, relations_to_drop};
 use crate::ddl::maintenance::require_to_maintain;
 use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
-use crate::ddl::views::created_refresh_interval;
+use crate::ddl::views::{created_refresh_interval, settings_to_keep};
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
 use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
@@ -56,6 +56,7 @@ pub(crate) async fn create_materialized_view(
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "materialized views must not use temporary tables or views"));
     }
     let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
+    let settings = settings_to_keep(cx, cx.cell.identity()?.current, transaction).await?;
     let mut operation = Box::new(WriteContext::new(*cx.restricted()?));
     operation.allow(&[], transaction).await?;
     let made = Box::pin(table_of_query(&mut operation, &create.query, &names, schema, name, WHAT, transaction)).await;
@@ -73,6 +74,7 @@ pub(crate) async fn create_materialized_view(
         reads,
         defaults: Default::default(),
         options,
+        settings,
     };
     transaction.change(WHAT, CatalogChange::CreateView { view, replace: false })?;
     Ok(Response::Complete(format!("SELECT {rows}")))
@@ -104,7 +106,7 @@ pub(crate) async fn refresh_view(cx: &mut StatementContext, asked: &Refresh, tra
         .with_hint("Create a unique index with no WHERE clause on one or more columns of the materialized view."));
     }
     require_to_maintain(cx, table.id, transaction)?;
-    let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(table.id, transaction)?));
+    let mut operation = Box::new(WriteContext::new(*cx.as_owner_of(&table, transaction)?));
     let filled = Box::pin(refill(&mut operation, &table, asked.has_data, transaction)).await;
     cx.end_restricted(&mut operation);
     filled?;

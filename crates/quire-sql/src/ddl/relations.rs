@@ -262,7 +262,7 @@ pub(crate) async fn create_view(
 
     let defaults = existing.as_ref().map(|old| old.defaults.clone()).unwrap_or_default();
     let id = existing.map_or_else(|| TableId(oids::new_oid()), |v| v.id);
-    let view = ViewDef { id, schema: schema.id, name, sql, columns, reads, defaults, options };
+    let view = ViewDef { id, schema: schema.id, name, sql, columns, reads, defaults, options, settings: None };
     views::check_options(&view, &cx.cell)?;
     transaction.change("CREATE VIEW", CatalogChange::CreateView { view, replace: create.or_replace })?;
     Ok(Response::Complete("CREATE VIEW".into()))

@@ -11,7 +11,9 @@ use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
 use quire_syntax::storage_parameters::{REFRESH_EVERY, given_twice};
-use quire_types::{CatalogChange, Rights, RightsTarget, SqlType, TableId, TriggerChange, ViewCheck, ViewDef, ViewOptions};
+use quire_types::{
+    CatalogChange, Rights, RightsTarget, RoleId, SqlType, TableId, TriggerChange, ViewCheck, ViewDef, ViewOptions, ViewSettings,
+};
 use quire_values::parse_text;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
@@ -20,6 +22,7 @@ use sqlparser::ast::{
 };
 
 use crate::SqlError;
+use crate::base::errors::client_error;
 use crate::ddl::indexes::index_options::named_values;
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::alter_table::alter_table_with;
@@ -37,6 +40,20 @@ const DAY_MS: i64 = 86_400_000;
 const REFRESH_MS_MIN: i64 = 100;
 /// The longest `refresh_every`. A view is refreshed whenever another node takes it over, so more would mean nothing.
 const REFRESH_MS_MAX: i64 = 366 * DAY_MS;
+/// The feature level of the log from which a materialized view keeps its settings.
+const SETTINGS_LEVEL_MIN: u32 = 11;
+
+/// Returns the session's settings for a materialized view of `owner` to keep, or `None` while the log cannot store them.
+pub(super) async fn settings_to_keep(
+    cx: &StatementContext,
+    owner: RoleId,
+    transaction: &Transaction,
+) -> Result<Option<ViewSettings>, SqlError> {
+    if cx.engine.client.level().await.map_err(client_error)? < SETTINGS_LEVEL_MIN {
+        return Ok(None);
+    }
+    cx.cell.as_caller(|caller| Some(caller.view_settings(owner, transaction.catalog())))
+}
 
 /// Parses the value of the option `refresh_every` to milliseconds. A month counts as 30 days.
 fn refresh_interval(cx: &StatementContext, text: &str) -> Result<u64, SqlError> {
@@ -85,6 +102,15 @@ fn alter_refresh_interval(
         transaction.change("ALTER MATERIALIZED VIEW", CatalogChange::CreateView { view, replace: true })?;
     }
     Ok(rest)
+}
+
+/// Stores the session's settings in a materialized view that has none, if the view now refreshes itself.
+async fn keep_settings_if_refreshing(cx: &StatementContext, table: TableId, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let query = query_of(transaction.catalog(), table).filter(|query| query.options.refresh_every_ms.is_some());
+    let Some(query) = query.cloned() else { return Ok(()) };
+    let settings = settings_to_keep(cx, transaction.catalog().owner_of(RightsTarget::Relation(table)), transaction).await?;
+    let view = ViewDef { settings, ..query.as_ref().clone() };
+    transaction.change("ALTER MATERIALIZED VIEW", CatalogChange::CreateView { view, replace: true })
 }
 
 /// Applies ALTER TABLE … RESET (…) to `refresh_every`, if the relation is a materialized view.
@@ -189,7 +215,11 @@ pub(crate) async fn alter_view(cx: &mut StatementContext, alter: &AlterView, tra
         Some(Relation::View(view)) if !alter.is_materialized => alter_plain_view(cx, what, &view, &alter.action, transaction)?,
         Some(Relation::MaterializedView(table)) if alter.is_materialized => {
             cx.require(RightsTarget::Relation(table.id), Rights::OWNERSHIP, transaction)?;
+            let before = query_of(transaction.catalog(), table.id).cloned();
             let action = alter_refresh_interval(cx, table.id, &alter.action, transaction)?;
+            if before.is_some_and(|query| query.settings.is_none() && query.options.refresh_every_ms.is_none()) {
+                keep_settings_if_refreshing(cx, table.id, transaction).await?;
+            }
             let (alter, further) = as_table(alter, &action);
             alter_table_with(cx, alter, &further, transaction).await?;
         }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use quire_settings::definer::Acting;
 use quire_settings::settings::EffectiveSettings;
-use quire_types::{Catalog, RoleId, SequenceDef};
+use quire_types::{Catalog, SequenceDef};
 
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
@@ -30,7 +31,7 @@ struct Inputs {
     /// The catalog with the current privileges and policies, if the snapshot may be older.
     newest: Option<Arc<Catalog>>,
     settings: Arc<EffectiveSettings>,
-    acting: Option<RoleId>,
+    acting: Option<Acting>,
     /// Set when the session reads as of an earlier LSN: whether that LSN is an imported snapshot.
     point: Option<bool>,
 }

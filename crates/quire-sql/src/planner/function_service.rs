@@ -15,10 +15,11 @@ use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_error::Notice;
 use quire_optimizer::contains_expression;
+use quire_settings::definer::Acting;
 use quire_settings::settings::SharedSettings;
 use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::{Properties, Property};
-use quire_types::{FunctionDef, FunctionVolatility, RoleId, SqlType, TableDef, TriggerDef};
+use quire_types::{FunctionDef, FunctionVolatility, SqlType, TableDef, TriggerDef};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
@@ -66,7 +67,7 @@ pub(crate) trait RunFunctions: Send + Sync {
     fn run_function(
         &mut self,
         call: FunctionCall,
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>>;
 
@@ -75,7 +76,7 @@ pub(crate) trait RunFunctions: Send + Sync {
         &'a mut self,
         call: &'a UserCall,
         arguments: &'a [RowValue],
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'a, Result<(RowValue, Transaction), SqlError>>;
 
@@ -83,7 +84,7 @@ pub(crate) trait RunFunctions: Send + Sync {
     fn run_trigger(
         &mut self,
         fired: FiredTrigger,
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(TriggerResult, Transaction), SqlError>>;
 

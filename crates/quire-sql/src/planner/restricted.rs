@@ -1,9 +1,9 @@
 //! Security-restricted operations: a statement runs an owner's definitions with the owner's privileges, and they leave no state in the
 //! session.
 //!
-//! An operation has a context of its own, with a copy of the session's settings and without its cursors. So nothing has to be restored
-//! afterwards, and a query that outlives a failed operation still runs as the owner. The functions that the operation calls share its
-//! settings, which tell them what to reject: see `ScopeCell::check_unrestricted`.
+//! An operation has a context of its own, with the settings of its `Definer` and without the session's cursors. So nothing has to be
+//! restored afterwards, and a query that outlives a failed operation still runs as the owner. The functions that the operation calls
+//! share its settings, which tell them what to reject: see `ScopeCell::check_unrestricted`.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use arrow::array::ArrayRef;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quire_settings::named_role::NamedRole;
-use quire_types::{RightsTarget, TableId};
+use quire_settings::definer::{Definer, Definition};
+use quire_types::TableDef;
 
 use crate::SqlError;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
@@ -23,21 +23,25 @@ use crate::transaction::state::Transaction;
 
 impl StatementContext {
     /// Creates the context for a security-restricted operation that runs as a table's owner, in the current scope.
-    pub(crate) fn as_owner_of(&self, table: TableId, transaction: &Transaction) -> Result<Box<StatementContext>, SqlError> {
-        let catalog = transaction.catalog();
-        let owner = catalog.owner_of(RightsTarget::Relation(table));
-        self.restricted_to(NamedRole::new(owner, catalog.access.name_of(owner)))
+    pub(crate) fn as_owner_of(&self, table: &TableDef, transaction: &Transaction) -> Result<Box<StatementContext>, SqlError> {
+        self.restricted_to(&self.cell.definer_of(Definition::Table(table), transaction.catalog())?)
     }
 
-    /// Creates the context for a security-restricted operation that runs as the current role, in the current scope.
+    /// Like [`StatementContext::as_owner_of`], but returns `None` if the definition may run in this context, because it is the owner's.
+    pub(crate) fn as_other_owner(&self, of: Definition<'_>, transaction: &Transaction) -> Result<Option<Box<StatementContext>>, SqlError> {
+        let definer = self.cell.definer_of(of, transaction.catalog())?;
+        if definer.is_caller(self.cell.identity()?.current) { Ok(None) } else { self.restricted_to(&definer).map(Some) }
+    }
+
+    /// Creates the context for a security-restricted operation that runs the statement's own text, in the current scope.
     pub(crate) fn restricted(&self) -> Result<Box<StatementContext>, SqlError> {
-        let role = self.cell.identity()?.current;
-        self.restricted_to(NamedRole::new(role, self.cell.catalog().access.name_of(role)))
+        self.restricted_to(&self.cell.as_caller(|caller| Definer::of_new(&self.cell.catalog(), caller))?)
     }
 
-    fn restricted_to(&self, owner: NamedRole) -> Result<Box<StatementContext>, SqlError> {
-        let acting = if owner.id == Some(self.cell.identity()?.current) { *self.cell.acting.lock() } else { owner.id };
-        let settings = self.settings.lock().restricted(owner);
+    /// Creates the context for a security-restricted operation of a definer, in the current scope.
+    pub(crate) fn restricted_to(&self, definer: &Definer) -> Result<Box<StatementContext>, SqlError> {
+        let (settings, owner) = self.settings.lock().restricted(definer);
+        let acting = if definer.is_caller(self.cell.identity()?.current) { *self.cell.acting.lock() } else { Some(owner) };
         let mut operation = self.engine.nested_sessions.restricted_context(self, Arc::new(Mutex::new(settings)))?;
         (operation.parameters, operation.is_in_block) = (self.parameters.clone(), self.is_in_block);
         *operation.cell.acting.lock() = acting;

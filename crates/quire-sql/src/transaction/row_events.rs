@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
-use quire_types::{Actions, RowId, TableDef, TableId};
+use quire_types::{Actions, RoleId, RowId, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
@@ -89,8 +89,8 @@ pub(crate) struct TransitionTables {
 }
 
 impl Transaction {
-    /// Makes transition tables readable by a trigger's statements, as temporary tables.
-    pub(crate) fn show(&mut self, tables: Vec<TransitionTable<'_>>, backend_pid: i32) -> TransitionTables {
+    /// Makes transition tables readable by a trigger's statements, which run as `role`, as temporary tables.
+    pub(crate) fn show(&mut self, tables: Vec<TransitionTable<'_>>, backend_pid: i32, role: RoleId) -> TransitionTables {
         let mut shown = TransitionTables { shown: vec![], hidden: vec![], is_first: !self.catalog().schemas.contains_key(&TEMP_SCHEMA) };
         for TransitionTable { name, table, rows } in tables {
             let schema = self.temp_schema(backend_pid).id;
@@ -105,7 +105,7 @@ impl Transaction {
             write.own.batches = rows.into_iter().filter(|rows| rows.num_rows() > 0).collect();
             shown.hidden.extend(self.hide_temporary(name));
             shown.shown.push(id);
-            self.add_temporary(def, write);
+            self.add_temporary(def, write, role);
         }
         shown
     }

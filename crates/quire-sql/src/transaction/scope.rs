@@ -14,6 +14,7 @@ use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
 use quire_node::open_sessions::{OpenSession, OpenSessions};
 use quire_node::progress::Progress;
+use quire_settings::definer::Acting;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
 use quire_table::page_reader::{PageColumns, widen};
@@ -24,6 +25,7 @@ use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, Tab
 
 use crate::SqlError;
 use crate::names::user_function::Calls;
+use crate::transaction::access::identity::RoleAndPath;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;
@@ -117,10 +119,9 @@ pub(crate) struct ScopeCell {
     sequences: Option<Arc<Sequences>>,
     own_sequences: Arc<Mutex<OwnSequences>>,
     /// The role whose privileges apply instead of the session's, such as the owner of a SECURITY DEFINER function.
-    pub(crate) acting: Mutex<Option<RoleId>>,
-    /// While a foreign key's action runs as a table's owner: the role override, such as a SECURITY DEFINER function's owner, that applied
-    /// to the statement that caused the action.
-    pub(super) acting_before_action: Mutex<Option<Option<RoleId>>>,
+    pub(crate) acting: Mutex<Option<Acting>>,
+    /// While a foreign key's action runs as a table's owner: the role override and search path of the statement that caused it.
+    pub(super) before_action: Mutex<Option<RoleAndPath>>,
     /// The verified privileges by which the current statement may open tables.
     pub(crate) permits: Permits,
     /// The last snapshot that the session has imported from an open transaction.
@@ -171,7 +172,7 @@ impl ScopeCell {
             sequences: None,
             own_sequences: Arc::default(),
             acting: Mutex::default(),
-            acting_before_action: Mutex::default(),
+            before_action: Mutex::default(),
             permits: Permits::default(),
             imported: Arc::default(),
             trigger_depth: Arc::default(),

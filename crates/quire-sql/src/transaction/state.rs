@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use parking_lot::Mutex;
-use quire_binder::names::TRANSITION_GRANT;
+use quire_binder::names::transition_grant;
 use quire_client::{PastPoint, SessionLocks, View};
 use quire_error::sqlstate;
 use quire_node::notifications::ListenCommand;
@@ -322,11 +322,11 @@ impl Transaction {
         Some(known)
     }
 
-    /// Adds a transition table with the given rows, which every role may read.
-    pub(crate) fn add_temporary(&mut self, def: TableDef, rows: PendingWrite) {
+    /// Adds a transition table with the given rows, which every role may read. The trigger's function runs as `role`.
+    pub(crate) fn add_temporary(&mut self, def: TableDef, rows: PendingWrite, role: RoleId) {
         self.writes.insert(def.id, rows);
         let catalog = Arc::make_mut(&mut self.catalog);
-        catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([TRANSITION_GRANT]));
+        catalog.access.grants.insert(RightsTarget::Relation(def.id), Arc::new([transition_grant(role)]));
         catalog.tables.insert(def.id, Arc::new(def));
     }
 

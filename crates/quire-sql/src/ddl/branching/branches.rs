@@ -20,6 +20,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;
+use crate::ddl::branching::unattended::{disarm_table, is_orphan, stop_refreshes};
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::{publications, text_objects};
 use crate::lower::environment::SessionEnvironment;
@@ -146,6 +147,7 @@ pub(crate) async fn branch(
     let mut objects = source.catalog.as_ref().clone();
     settle_public(&mut objects, transaction.catalog().owner_of(RightsTarget::Database(database)));
     settle_sequences(cx, &mut objects);
+    stop_refreshes(cx, &mut objects);
     objects.tables.values().try_for_each(|table| check_partition_key(table))?;
     let ids = Renumbering::of(&objects);
     let schema = |id: SchemaId| SchemaId(ids.get(id.0));
@@ -252,7 +254,11 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
             );
             row_security = RowSecurity { policies: vec![], ..row_security };
         }
-        objects.tables.insert(table.id, Arc::new(TableDef { row_security, ..table.as_ref().clone() }));
+        let mut copy = TableDef { row_security, ..table.as_ref().clone() };
+        if is_orphan(table.id, then, now) {
+            disarm_table(cx, &mut copy);
+        }
+        objects.tables.insert(table.id, Arc::new(copy));
     }
     for view in objects.views.clone().values() {
         let options = ViewOptions { unpopulated: view.options.unpopulated, ..now.views.get(&view.id).unwrap_or(view).options };

@@ -20,6 +20,7 @@ use quire_types::{
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::renumbering::Renumbering;
+use crate::ddl::branching::unattended::CopiedJobs;
 use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -42,10 +43,19 @@ pub(super) async fn clone_rows(
         let new = transaction.catalog().tables.get(&TableId(ids.get(old.id.0))).cloned();
         let new = new.ok_or_else(|| SqlError::internal("a clone has no definition"))?;
         let of_branch = Some(ids).filter(|_| old.schema != new.schema);
-        if of_branch.is_some() && values_change(old, &new, &source.catalog)? {
+        let mut jobs = CopiedJobs::of(&new, transaction.catalog());
+        let is_rewritten = jobs.is_some() || of_branch.is_some() && values_change(old, &new, &source.catalog)?;
+        let mut converted = |batches: Vec<RecordBatch>| {
+            let mut batches = renumbered(batches, &new, of_branch)?;
+            if let Some(jobs) = &mut jobs {
+                batches.iter_mut().try_for_each(|batch| jobs.stop(batch))?;
+            }
+            Ok::<_, SqlError>(batches)
+        };
+        if is_rewritten {
             for segment in cx.engine.source.rows(source, Permit::for_constraint(old)).await.map_err(scan_error)?.segments.iter() {
                 let batches = rows_of_segment(cx, old, segment, &rows.deleted).await?;
-                upload_rows(cx, &new, renumbered(batches, &new, of_branch)?, transaction).await?;
+                upload_rows(cx, &new, converted(batches)?, transaction).await?;
             }
         } else if rows.segments.ids().next().is_some() {
             shared.push((old, new.clone(), rows));
@@ -53,7 +63,8 @@ pub(super) async fn clone_rows(
         let delta = TableView { delta: rows.delta.clone(), next_row_id: rows.next_row_id, ..TableView::default() };
         let runs = cx.engine.source.delta_runs(old, &delta, source.lsn).await.map_err(scan_error)?;
         let batches = runs.iter().map(|run| live(&run.rows(), run.first(), &rows.deleted)).collect::<Result<_, _>>()?;
-        let batches = renumbered(batches, &new, of_branch)?;
+        let batches = converted(batches)?;
+        jobs.iter().for_each(|jobs| jobs.warn(cx));
         let bytes: usize = batches.iter().map(bytes_of_rows).sum();
         if logged_bytes + bytes > LOGGED_BYTES_MAX {
             upload_rows(cx, &new, batches, transaction).await?;

@@ -6,4 +6,5 @@ pub(super) mod clones;
 pub(super) mod renumbering;
 pub(super) mod rewind;
 mod rewound_sequences;
+mod unattended;
 pub(super) mod undrop;

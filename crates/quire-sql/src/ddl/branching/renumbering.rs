@@ -215,6 +215,8 @@ impl Renumbering {
         self.query(&mut view.sql, &mut view.reads);
         view.columns.iter_mut().for_each(|(_, ty)| self.ty(ty, None));
         view.defaults.values_mut().for_each(|sql| self.text(sql));
+        let schemas = view.settings.iter_mut().flat_map(|kept| &mut kept.search_path);
+        schemas.filter_map(|schema| schema.id.as_mut()).for_each(|id| id.0 = self.get(id.0));
         view
     }
 

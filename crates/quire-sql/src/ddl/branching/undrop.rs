@@ -15,6 +15,7 @@ use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::clone_rows;
 use crate::ddl::branching::clones::{definitions, relocated_tables, source_of};
 use crate::ddl::branching::renumbering::Renumbering;
+use crate::ddl::branching::unattended::{disarm_foreign_key, is_orphan};
 use crate::ddl::tables::alter_table::alter_table;
 use crate::dml::response::Response;
 use crate::names::inherited::constraint_above;
@@ -111,7 +112,11 @@ async fn restore_foreign_keys(
                 warn(cx, format!("foreign key \"{}\" is not restored, because its other table has been dropped", key.name));
                 continue;
             };
-            let definition = foreign_key_definition(&columns, key, &keys, &qualified(&parent));
+            let mut key = key.clone();
+            if is_orphan(old.id, then, &now) {
+                disarm_foreign_key(cx, &mut key);
+            }
+            let definition = foreign_key_definition(&columns, &key, &keys, &qualified(&parent));
             let sql = format!("ALTER TABLE {} ADD CONSTRAINT {} {definition}", qualified(&table), quoted(&key.name));
             let mut refusal = try_to_alter(cx, &sql, transaction).await?;
             if refusal.as_ref().is_some_and(|error| error.code == sqlstate::FOREIGN_KEY_VIOLATION) {

@@ -6,8 +6,9 @@ use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, SortKey, Test};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use quire_settings::definer::Definition;
 use quire_table::execution::errors::datafusion_error;
-use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, RightsTarget, TableDef};
+use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
 use sqlparser::ast;
 
 use crate::SqlError;
@@ -104,7 +105,13 @@ pub(crate) async fn check_existing_rows(
             check_no_nulls(cx, &new.def, *id).await?;
         }
         for constraint in new.new_constraints() {
-            let parent = check_constraint(cx, &new.def, constraint, transaction).await?;
+            // The table had such a check before, so the statement has not written it.
+            let is_stored =
+                matches!(constraint.kind, ConstraintKind::Check(_)) && new.old.constraints.iter().any(|c| c.name == constraint.name);
+            let mut operation = if is_stored { cx.as_other_owner(Definition::Table(&new.def), transaction)? } else { None };
+            let parent = check_constraint(operation.as_deref_mut().unwrap_or(&mut *cx), &new.def, constraint, transaction).await;
+            operation.iter_mut().for_each(|operation| cx.end_restricted(operation));
+            let parent = parent?;
             parents.extend(parent.filter(|_| !is_enforced(&new.def, constraint, transaction)));
         }
     }
@@ -205,7 +212,7 @@ async fn check_index(cx: &mut StatementContext, def: &TableDef, index: &Constrai
     if index.kind.index_form().is_none_or(|form| form.has_columns_only()) {
         return Box::pin(check_index_keys(cx, def, index)).await;
     }
-    let mut operation = cx.as_owner_of(def.id, transaction)?;
+    let mut operation = cx.as_owner_of(def, transaction)?;
     let checked = Box::pin(check_index_keys(&mut operation, def, index)).await;
     cx.end_restricted(&mut operation);
     checked
@@ -233,10 +240,13 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
         c.had_nulls = false;
     });
     cx.cell.set(transaction.scope());
+    // Only the statement's own expressions run as its role: USING, and the defaults of new columns.
+    let operation = cx.as_other_owner(Definition::Table(&def), transaction)?;
+    let reader = if keeps_equal { operation.as_deref().unwrap_or(cx) } else { &*cx };
     let targets: Vec<usize> =
         (0..def.columns.len()).filter(|at| old.column(def.columns[*at].id).is_some() && !is_stored(&def.columns[*at])).collect();
     let values = {
-        let env = SessionEnvironment::new(&cx.cell);
+        let env = SessionEnvironment::new(&reader.cell);
         let binder = &mut Binder::new(&env, Options::default(), vec![]);
         let rows = stored_rows(binder, &old);
         let mut values = vec![];
@@ -252,8 +262,8 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
         let order = def.clustering.iter().map_while(target).map(|key| SortKey { key, descending: false, nulls_first: false }).collect();
         Query { order, ..select(binder, values, vec![rows], None) }
     };
-    let planned = query::plan(&cx.context, &cx.cell, values).await?;
-    let (_, mut rows) = query::start(&cx.context, &planned).await?;
+    let planned = query::plan(&reader.context, &reader.cell, values).await?;
+    let (_, mut rows) = query::start(&reader.context, &planned).await?;
     let before = transaction.begin_rewrite(def.id);
     transaction.redefine("ALTER TABLE", def.clone(), &origins)?;
     cx.cell.set(transaction.scope());
@@ -261,10 +271,8 @@ pub(crate) async fn rewrite_rows(cx: &mut StatementContext, new: NewDefinition, 
     let fresh = PendingWrite::emptied(def.version);
     let mut checked = def.as_ref().clone();
     checked.constraints.retain(|constraint| !constraint.not_valid && !is_reordered);
-    // Only the statement's own expressions run as its role: USING, and the defaults of new columns.
-    let is_own = transaction.catalog().owner_of(RightsTarget::Relation(def.id)) == cx.cell.identity()?.current;
-    let operation = (!is_own).then(|| cx.as_owner_of(def.id, transaction)).transpose()?;
     let as_owner = operation.as_deref().unwrap_or(cx);
+    as_owner.cell.set(transaction.scope());
     let (generated, mut given) = (stored_columns(as_owner, &def)?, def.as_ref().clone());
     given.columns.iter_mut().filter(|column| is_stored(column)).for_each(|column| column.generated = None);
     // The rows need not satisfy a NOT NULL that is NOT VALID.

@@ -267,7 +267,7 @@ pub(crate) fn evaluate_constants(
     transaction: &Transaction,
 ) -> Result<(), SqlError> {
     let Some(form) = index.index_form().filter(|form| form.texts().next().is_some()) else { return Ok(()) };
-    let mut operation = cx.as_owner_of(table.id, transaction)?;
+    let mut operation = cx.as_owner_of(table, transaction)?;
     let state = operation.context.state_ref();
     let compile = |sql| compile_stored(&state.read(), &operation.cell, table, sql, Clause::IndexExpression).err();
     let error = form.texts().filter_map(compile).find(|error| !is_error_of_row(error));

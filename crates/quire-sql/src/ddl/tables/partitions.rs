@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use quire_binder::tree::Column;
 use quire_error::sqlstate;
+use quire_settings::definer::Definition;
 use quire_syntax::identifiers::not_a;
 use quire_table::execution::errors::datafusion_error;
 use quire_table::partitions::Partitions;
@@ -98,7 +99,8 @@ async fn check_rows_belong(
 ) -> Result<(), SqlError> {
     cx.cell.set(transaction.scope());
     for part in transaction.catalog().clone().with_rows(partition) {
-        let places = partition_constraints(cx, &part, transaction.catalog())?;
+        let operation = cx.as_other_owner(Definition::Table(&part), transaction)?;
+        let places = partition_constraints(operation.as_deref().unwrap_or(cx), &part, transaction.catalog())?;
         let all = compose(cx, |binder| {
             let rows = stored_rows(binder, &part);
             Ok(select(binder, rows.columns.iter().map(Column::expr).collect(), vec![rows], None))

@@ -6,6 +6,7 @@ use quire_binder::stored::Site;
 use quire_binder::tree::walk::replacing;
 use quire_binder::{Clause, Type};
 use quire_error::sqlstate;
+use quire_settings::definer::Definition;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::statements::user_types::{CreateDomain, DomainAction};
 use quire_types::{
@@ -55,6 +56,8 @@ fn add_check(domain: &str, name: Option<&Ident>, sql: String, checks: &mut Vec<(
 struct NewDomainChecks {
     forbids_null: bool,
     checks: Vec<String>,
+    /// Whether the domain had these checks before, so that they run as its owner.
+    are_stored: bool,
 }
 
 pub(crate) async fn create_domain(
@@ -191,6 +194,7 @@ fn altered_domain(
             let name = fold(name);
             let (_, sql) = domain.checks.iter().find(|(check, _)| *check == name).ok_or_else(|| missing(&name))?;
             asked.checks.push(sql.clone());
+            asked.are_stored = true;
         }
     }
     Ok(asked)
@@ -213,7 +217,10 @@ async fn alter_columns_of_domain(
         return Ok(());
     }
     for column in columns.iter().filter_map(|id| table.column(*id)) {
-        check_values(cx, table, column, asked).await?;
+        let mut operation = if asked.are_stored { cx.as_other_owner(Definition::Domain(domain), transaction)? } else { None };
+        let checked = check_values(operation.as_deref_mut().unwrap_or(&mut *cx), table, column, asked).await;
+        operation.iter_mut().for_each(|operation| cx.end_restricted(operation));
+        checked?;
     }
     // Statements that were planned with the old definition must be planned again.
     let mut def = TableDef { version: table.version + 1, ..table.clone() };

@@ -7,6 +7,7 @@ use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
 use futures::future::BoxFuture;
 use quire_binder::tree::Source;
+use quire_settings::definer::Definition;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnId, ConstraintKind, LockMode, ReferentialAction, RightsTarget, TableDef};
 
@@ -200,7 +201,10 @@ async fn apply_action(
     cx.cell.permits.add_owned(child.id);
     let staged = stage_keys(cx, child, columns, &gone.keys, gone.after.as_ref())?;
     let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
-    let _as_owner = (owner != cx.cell.identity()?.current).then(|| ActingAs::owner_in_action(&cx.cell, owner));
+    if owner == cx.cell.identity()?.current {
+        return Box::pin(run_action(cx, staged, action, transaction)).await;
+    }
+    let _as_owner = ActingAs::owner_in_action(&cx.cell, &cx.cell.definer_of(Definition::Table(child), transaction.catalog())?);
     Box::pin(run_action(cx, staged, action, transaction)).await
 }
 

@@ -14,6 +14,7 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Position};
 use quire_error::sqlstate;
+use quire_settings::definer::Acting;
 use quire_table::execution::held_rows::HeldRows;
 use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
@@ -365,8 +366,12 @@ async fn fire(
         let function = function.ok_or_else(|| SqlError::internal("the function of a trigger is gone"))?;
         let has_rows = old.as_ref().or(new.as_ref()).is_some();
         let schema = schema_name(transaction.catalog(), table.schema);
+        let mut shown = None;
+        if !transition_tables.is_empty() {
+            let role = Acting::of_function(&function, transaction.catalog()).map_or(cx.cell.identity()?.current, Acting::role);
+            shown = Some(transaction.show(transition_tables, cx.options.backend_pid, role));
+        }
         let fired = FiredTrigger { trigger: trigger.clone(), function, table: table.clone(), schema, operation, old, new, wanted };
-        let shown = (!transition_tables.is_empty()).then(|| transaction.show(transition_tables, cx.options.backend_pid));
         let given = cx.call_trigger(fired, transaction).await?;
         shown.into_iter().for_each(|shown| transaction.hide(shown));
         return Ok(given.filter(|_| has_rows && trigger.timing != TriggerTiming::After));

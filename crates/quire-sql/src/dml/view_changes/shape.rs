@@ -35,7 +35,7 @@ pub(super) struct Sums {
     pub(super) counts: Vec<Option<usize>>,
 }
 
-/// Returns the tables whose rows decide a query's result, or `None` if the result can change while they stay the same.
+/// Returns the tables whose rows decide a query's result, or `None` if the result can change while they and the settings stay the same.
 pub(crate) fn deciding_tables(query: &Query, catalog: &Catalog) -> Option<BTreeSet<TableId>> {
     let (mut tables, mut is_decided) = (BTreeSet::new(), true);
     query.walk(&mut |node| {
@@ -44,7 +44,7 @@ pub(crate) fn deciding_tables(query: &Query, catalog: &Catalog) -> Option<BTreeS
                 // The walk reaches the subqueries later.
                 let mut own = expr.clone();
                 own.walk_mut(&mut replacing(|part| matches!(part.kind, ExprKind::Subquery(..)).then(|| Expr::null(part.ty))));
-                is_decided &= own.volatility(catalog) == Volatility::Immutable;
+                is_decided &= own.is_immutable_under_fixed_settings(catalog);
                 return expr.has_subquery();
             }
             Node::Aggregate(aggregate) => is_decided &= aggregate.call.function.volatility() == Volatility::Immutable,

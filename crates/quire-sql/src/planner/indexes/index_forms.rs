@@ -11,9 +11,10 @@ use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::SessionStyle;
 use quire_segment::{CodeRun, Footer};
+use quire_settings::definer::Definer;
 use quire_settings::settings::Settings;
 use quire_table::indexes::computed_indexes::{FormSource, SearchedForms};
-use quire_table::indexes::index_settings::{IndexSettings, SettingValues};
+use quire_table::indexes::index_settings::IndexSettings;
 use quire_table::indexes::key_form::KeyForm;
 use quire_table::indexes::run_form::{IndexExpressions, RunForm, declared_indexes};
 use quire_table::indexes::run_forms::Forms;
@@ -24,7 +25,7 @@ use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SegmentMeta, SqlType
 use crate::SqlError;
 use crate::lower::definitions::{BoundRow, bind_over, if_still_valid};
 use crate::lower::environment::SessionEnvironment;
-use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_path, path_setting};
+use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_path};
 use crate::planner::indexes::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
@@ -32,8 +33,8 @@ use crate::transaction::scope::ScopeCell;
 /// Opens the scopes in which indexes call user-defined functions. A compiled index outlives the session that compiled it, so it cannot use
 /// that session's scope. The engine implements this trait.
 pub(crate) trait OpenIndexScope: Send + Sync {
-    /// Opens a scope with the privileges of the table's owner, and with these run-time parameters.
-    fn open_index_scope(&self, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError>;
+    /// Opens a scope with the privileges and the settings of a definer.
+    fn open_index_scope(&self, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError>;
 }
 
 /// The session configuration extension through which the compiler of indexes reaches the engine, once the engine has started.
@@ -173,13 +174,12 @@ fn compile_as_owner(
     let scopes = state.config().get_extension::<IndexScopes>();
     let engine =
         scopes.as_ref().and_then(|scopes| scopes.0.get()).ok_or_else(|| SqlError::internal("indexes cannot call functions yet"))?;
-    let parameters: SettingValues = std::iter::once(path_setting(&read.search_path)).chain(read.values.iter().cloned()).collect();
-    let planning = Settings::new("", &parameters)?.in_force().planning.clone();
+    let planning = Settings::new("", &read.values)?.in_force().planning.clone();
     let mut state = state.clone();
     let options = state.config_mut().options_mut();
     options.execution.time_zone = Some(planning.time_zone.to_string());
     options.extensions.insert(SessionStyle(planning.style));
-    row.compile(&state, &engine.open_index_scope(given.catalog.clone(), given.table, parameters)?)
+    row.compile(&state, &engine.open_index_scope(given.catalog.clone(), &Definer::of_index(given.table, &given.catalog, read))?)
 }
 
 /// Whether the topmost operation of an expression may raise an error. Only common operations are known not to.

@@ -63,7 +63,7 @@ impl<'a> SettingSource<'a> {
                 };
                 // The functions run as the owner, so no other role may choose which objects their names mean.
                 if !read.finds_same_objects(&self.catalog, &path)
-                    && has_rights_of(&self.catalog, self.cell.identity()?.current, self.owner())
+                    && self.cell.as_caller(|caller| caller.has_path_for(self.owner(), &self.catalog.access))?
                 {
                     values.push(path_setting(&path));
                 }
@@ -112,7 +112,7 @@ fn has_rights_of(catalog: &Catalog, role: RoleId, of: RoleId) -> bool {
     catalog.access.is_superuser(role) || catalog.access.has_rights_of(role, of)
 }
 
-pub(super) fn path_setting(schemas: &[String]) -> (String, String) {
+fn path_setting(schemas: &[String]) -> (String, String) {
     let quoted: Vec<String> = schemas.iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
     ("search_path".to_string(), quoted.join(", "))
 }

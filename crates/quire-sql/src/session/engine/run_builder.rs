@@ -16,9 +16,8 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
 use quire_segment::{CODE_ROWS_MIN, PlainRun, RUN_ROWS_MIN};
-use quire_settings::named_role::NamedRole;
+use quire_settings::definer::{Definer, Definition};
 use quire_settings::settings::Settings;
-use quire_table::indexes::index_settings::SettingValues;
 use quire_table::indexes::run_form::RunForm;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
@@ -59,8 +58,8 @@ pub(crate) fn start(engine: &Arc<Engine>) {
 }
 
 impl OpenIndexScope for Weak<Engine> {
-    fn open_index_scope(&self, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError> {
-        index_scope(&self.upgrade().ok_or_else(SqlError::cancelled)?, catalog, table, parameters)
+    fn open_index_scope(&self, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError> {
+        index_scope(&self.upgrade().ok_or_else(SqlError::cancelled)?, catalog, definer)
     }
 }
 
@@ -174,7 +173,8 @@ impl Job {
     fn forms(&self, view: &View, table: &TableDef) -> Result<Forms, SqlError> {
         let schema = view.catalog.schemas.get(&table.schema).ok_or_else(|| SqlError::internal("a table is in no schema"))?;
         let catalog = self.engine.databases.view(schema.database, view)?.catalog.clone();
-        owner_session(&self.engine, catalog, table, vec![])?.statement.run_forms(table)
+        let definer = Definer::unattended(Definition::Table(table), &catalog);
+        owner_session(&self.engine, catalog, &definer)?.statement.run_forms(table)
     }
 
     /// Builds a segment's runs as one statement of the table's owner.
@@ -221,21 +221,18 @@ fn read_error(error: quire_scan::ScanError) -> SqlError {
     SqlError::internal(error.to_string())
 }
 
-/// Opens an internal, security-restricted session as the owner of a table.
-fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<Session, SqlError> {
+/// Opens an internal, security-restricted session of a definer.
+fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer: &Definer) -> Result<Session, SqlError> {
     let gone = || SqlError::internal("a table has no owner or no database");
-    let owner = catalog.owner_of(RightsTarget::Relation(table.id));
-    let user = catalog.access.roles.get(&owner).ok_or_else(gone)?.name.clone();
+    let user = definer.role().id.and_then(|id| catalog.access.roles.get(&id)).ok_or_else(gone)?.name.clone();
     let database = catalog.databases.get(&catalog.database).ok_or_else(gone)?;
     let options = SessionOptions {
         login: Some(Login::new(&user, &catalog.access)),
-        user: user.clone(),
+        user,
         database: database.name.clone(),
-        parameters,
         ..SessionOptions::default()
     };
-    let settings =
-        Settings::at_login(&options, Some(database), &catalog)?.of_session(&options, database).restricted(NamedRole::new(owner, user));
+    let (settings, _) = Settings::at_login(&options, Some(database), &catalog)?.of_session(&options, database).restricted(definer);
     let session = Session::of(session_context(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
     session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
     Ok(session)
@@ -243,8 +240,8 @@ fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, 
 
 /// Creates the scope for evaluating index expressions. User-defined functions run read-only as the table's owner, with the given settings,
 /// on the node's newest read view.
-fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, table: &TableDef, parameters: SettingValues) -> Result<ScopeCell, SqlError> {
-    let owner = owner_session(engine, catalog.clone(), table, parameters)?.statement.cell.clone();
+fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError> {
+    let owner = owner_session(engine, catalog.clone(), definer)?.statement.cell.clone();
     let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
     cell.set(owner.get());
     cell.calls.set_read_only_runner(Arc::new(OwnerCalls { owner, client, catalog }));

@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_error::{Notice, sqlstate};
 use quire_kit::cancel;
+use quire_settings::definer::Acting;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{Settings, SharedSettings};
-use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, RequiredPrivilege, Rights, RightsTarget, RoleId};
+use quire_types::{FIRST_ROLE, FunctionDef, FunctionType, RequiredPrivilege, Rights, RightsTarget};
 use sqlparser::ast::Expr;
 
 use crate::SqlError;
@@ -41,7 +42,7 @@ const DEPTH_MAX: usize = 200;
 
 /// The role and settings that a session had before a function switched to its own.
 struct SavedRoleAndSettings {
-    acting: Option<RoleId>,
+    acting: Option<Acting>,
     settings: Option<Box<Settings>>,
 }
 
@@ -213,11 +214,10 @@ impl Session {
         let (settings, acting) = (&self.statement.settings, *self.statement.cell.acting.lock());
         let before = SavedRoleAndSettings { acting, settings: (!function.settings.is_empty()).then(|| Box::new(settings.lock().clone())) };
         let defined = self.statement.cell.point().map_or(Ok(()), |_| self.check_still_defined(function));
-        if function.security_definer {
-            let owner = self.statement.cell.catalog().owner_of(RightsTarget::Function(function.id));
+        if let Some(owner) = self.statement.cell.with(|scope| Acting::of_function(function, &scope.catalog)) {
             *self.statement.cell.acting.lock() = Some(owner);
         }
-        let set = defined.and_then(|()| self.statement.cell.set_for_function(&function.settings));
+        let set = defined.and_then(|()| self.statement.cell.set_for_function(function));
         if before.settings.is_some() {
             self.statement.cell.bind_roles(&self.statement.cell.catalog().access);
             self.apply_settings();
@@ -235,7 +235,7 @@ impl Session {
 
     /// Takes over the caller's transaction for the duration of a function call. Returns whether the transaction was already inside a
     /// statement's call.
-    fn enter_call(&mut self, acting: Option<RoleId>, mut transaction: Transaction, is_procedure: bool) -> bool {
+    fn enter_call(&mut self, acting: Option<Acting>, mut transaction: Transaction, is_procedure: bool) -> bool {
         *self.statement.cell.acting.lock() = acting;
         let was_within = transaction.is_within_statement;
         if !is_procedure {
@@ -302,7 +302,7 @@ impl RunFunctions for Session {
     fn run_function(
         &mut self,
         call: FunctionCall,
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(ArrayRef, Transaction), SqlError>> {
         async move {
@@ -317,7 +317,7 @@ impl RunFunctions for Session {
         &'a mut self,
         call: &'a UserCall,
         arguments: &'a [RowValue],
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'a, Result<(RowValue, Transaction), SqlError>> {
         let was_within = self.enter_call(acting, transaction, false);
@@ -335,7 +335,7 @@ impl RunFunctions for Session {
     fn run_trigger(
         &mut self,
         fired: FiredTrigger,
-        acting: Option<RoleId>,
+        acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(TriggerResult, Transaction), SqlError>> {
         async move {

@@ -9,6 +9,7 @@ use quire_client::LockHolder;
 use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, threads};
 use quire_node::open_sessions::{self, OpenSessions};
+use quire_settings::definer::unattended_path;
 use quire_settings::options::SessionOptions;
 use tokio::sync::Semaphore;
 
@@ -75,6 +76,10 @@ impl Run {
         metrics::histogram!("quire_sql_job_delay_seconds").record((clock::wall().as_secs_f64() - self.due as f64).max(0.0));
         let mut options = background_options(&engine, &self.database, &self.role, "pg_cron");
         options.backend_pid = self.pid;
+        let catalog = engine.known_catalog();
+        if let Some((role, database)) = catalog.access.role_named(&self.role).zip(catalog.database_named(&self.database)) {
+            options.parameters.extend(unattended_path(role.id, database, &catalog));
+        }
         options.parameters.push(("cron.due_time".into(), self.due.to_string()));
         let work = threads::spawn_on_workers("run a job", run_command(engine, options, self.command, self.claim).boxed());
         let end = tokio::select! {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use quire_client::View;
 use quire_node::open_sessions;
+use quire_settings::definer::{Definer, Definition};
 use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDef, TableId};
 
 use crate::SqlError;
@@ -50,16 +51,11 @@ impl Refreshed {
         let (old, new) = (&self.view.catalog, &view.catalog);
         // A function may call others, which the bound query does not show.
         let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
-        // Some immutable casts depend on settings, such as that of `bytea` to `text`.
-        let settings = |view: &View| {
-            let catalog = &view.catalog;
-            let owner = catalog.access.roles.get(&catalog.owner_of(RightsTarget::Relation(table)));
-            (owner.map(|role| role.settings.clone()), catalog.databases.get(&catalog.database).map(|database| database.settings.clone()))
-        };
+        let settings = |view: &View| view.catalog.tables.get(&table).map(|def| Definer::unattended(Definition::Table(def), &view.catalog));
         if tables.is_none() {
             Some("the query is not immutable")
         } else if settings(&self.view) != settings(view) {
-            Some("a setting of the owner or the database has changed")
+            Some("the owner or a setting has changed")
         } else if self.mark != RowsMark::of(view, table) {
             Some("another refresh has written the view")
         } else if !has_same_code || self.bound != *bound || self.tables.as_ref() != tables {
@@ -156,7 +152,10 @@ async fn in_transaction(
     cx.cell.set(transaction.scope());
     let (mut operation, prepared) = match kept.take() {
         Some((operation, prepared)) => (operation, Some(prepared)),
-        None => (Box::new(WriteContext::new(*cx.as_owner_of(table.id, &transaction)?)), None),
+        None => {
+            let definer = Definer::unattended(Definition::Table(table), transaction.catalog());
+            (Box::new(WriteContext::new(*cx.restricted_to(&definer)?)), None)
+        }
     };
     operation.cell.set(transaction.scope());
     let written = Box::pin(write_rows(&mut operation, table, prepared, last, &mut transaction)).await;

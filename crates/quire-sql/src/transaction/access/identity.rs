@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_settings::definer::{Acting, Caller, Definer, Definition};
 use quire_settings::named_role::NamedRole;
 use quire_settings::settings::EffectiveSettings;
-use quire_types::{Access, AccessChange, CatalogChange, FIRST_ROLE, Grant, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId};
+use quire_settings::settings::definitions::SavedPath;
+use quire_types::{
+    Access, AccessChange, Catalog, CatalogChange, FIRST_ROLE, Grant, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId,
+};
 
 use crate::SqlError;
 use crate::transaction::scope::ScopeCell;
@@ -67,7 +71,20 @@ impl ScopeCell {
             true => Identity { session: login, current: login },
             false => Identity::of(&self.catalog().access, self.login(), &set)?,
         };
-        Ok(Identity { current: acting.unwrap_or(own.current), ..own })
+        Ok(Identity { current: acting.map_or(own.current, Acting::role), ..own })
+    }
+
+    /// Calls `look` with the session's roles and settings. The settings are locked meanwhile.
+    pub(crate) fn as_caller<T>(&self, look: impl FnOnce(Caller<'_>) -> T) -> Result<T, SqlError> {
+        let current = self.identity()?.current;
+        let is_acting = self.acting.lock().is_some();
+        let outermost = if is_acting { self.session_role(&self.catalog().access)? } else { current };
+        Ok(look(Caller { current, outermost, settings: &self.settings().lock() }))
+    }
+
+    /// Returns the role and the settings under which the current statement runs a stored definition.
+    pub(crate) fn definer_of(&self, definition: Definition<'_>, catalog: &Catalog) -> Result<Definer, SqlError> {
+        self.as_caller(|caller| Definer::for_caller(definition, catalog, caller))
     }
 
     /// Resolves the names just assigned to the settings `role` and `session_authorization` to role ids.
@@ -116,39 +133,59 @@ impl ScopeCell {
     }
 }
 
+/// The role override and the search path that applied before a switch of roles. The path is `None` if the switch has not changed it.
+#[derive(Clone)]
+pub(crate) struct RoleAndPath {
+    acting: Option<Acting>,
+    path: Option<SavedPath>,
+}
+
 /// A guard that makes another role the current role until it is dropped.
 pub(crate) struct ActingAs {
     cell: Arc<ScopeCell>,
-    before: (Option<RoleId>, Option<Option<RoleId>>),
+    before: RoleAndPath,
+    before_action: Option<RoleAndPath>,
 }
 
 impl ActingAs {
+    /// Switches the role for SQL that is not stored: the statement's own text, or a script of Quire.
     pub(crate) fn role(cell: &Arc<ScopeCell>, role: RoleId) -> ActingAs {
-        ActingAs::begin(cell, Some(role))
+        ActingAs::begin(cell, Some(Acting::for_script(role)), None)
     }
 
-    /// Switches to the owner of the referencing table, for the action of a foreign key.
-    pub(crate) fn owner_in_action(cell: &Arc<ScopeCell>, owner: RoleId) -> ActingAs {
-        let acting = ActingAs::role(cell, owner);
-        cell.acting_before_action.lock().get_or_insert(acting.before.0);
-        acting
+    /// Switches to the owner of the referencing table and to that table's search path, for the action of a foreign key.
+    pub(crate) fn owner_in_action(cell: &Arc<ScopeCell>, definer: &Definer) -> ActingAs {
+        let (owner, path) = cell.settings().lock().enter_path(definer);
+        let guard = ActingAs::begin(cell, Some(owner), path);
+        let mut of_statement = cell.before_action.lock();
+        let of_statement = of_statement.get_or_insert_with(|| guard.before.clone());
+        if of_statement.path.is_none() {
+            of_statement.path.clone_from(&guard.before.path);
+        }
+        guard
     }
 
-    /// Switches back to the statement's role for AFTER triggers, if a foreign key's action is running as a table's owner.
+    /// Switches back to the statement's role and search path for AFTER triggers, if a foreign key's action is running as a table's owner.
     pub(crate) fn statement_role(cell: &Arc<ScopeCell>) -> Option<ActingAs> {
-        let acting = (*cell.acting_before_action.lock())?;
-        Some(ActingAs::begin(cell, acting))
+        let RoleAndPath { acting, path } = cell.before_action.lock().clone()?;
+        let replaced = path.map(|path| cell.settings().lock().swap_path(path));
+        Some(ActingAs::begin(cell, acting, replaced))
     }
 
-    fn begin(cell: &Arc<ScopeCell>, acting: Option<RoleId>) -> ActingAs {
-        let before = (std::mem::replace(&mut *cell.acting.lock(), acting), *cell.acting_before_action.lock());
-        ActingAs { cell: cell.clone(), before }
+    /// `path` is the search path that the caller has replaced.
+    fn begin(cell: &Arc<ScopeCell>, acting: Option<Acting>, path: Option<SavedPath>) -> ActingAs {
+        let before = RoleAndPath { acting: std::mem::replace(&mut *cell.acting.lock(), acting), path };
+        ActingAs { cell: cell.clone(), before, before_action: cell.before_action.lock().clone() }
     }
 }
 
 impl Drop for ActingAs {
     fn drop(&mut self) {
-        (*self.cell.acting.lock(), *self.cell.acting_before_action.lock()) = self.before;
+        *self.cell.acting.lock() = self.before.acting;
+        *self.cell.before_action.lock() = self.before_action.take();
+        if let Some(path) = self.before.path.take() {
+            self.cell.settings().lock().swap_path(path);
+        }
     }
 }
 

@@ -7,8 +7,7 @@
 use quire_settings::parameter::{Context, Parameter};
 use quire_settings::parameters::{parameter, superusers_parameter};
 use quire_settings::settings::start::has_effect;
-use quire_settings::stored_settings::Entry;
-use quire_types::Access;
+use quire_types::{Access, FunctionDef, RightsTarget};
 
 use crate::SqlError;
 use crate::transaction::access::earlier_rights::{history_denied, reads_history};
@@ -33,7 +32,7 @@ impl ScopeCell {
     /// Whether the current role may set or reset a superuser-only parameter. If not, fails with 42501 or returns `false` with a warning.
     pub(crate) fn may_set(&self, parameter: &Parameter, access: &Access) -> Result<bool, SqlError> {
         let acting = *self.acting.lock();
-        if access.is_superuser(acting.map_or_else(|| self.session_role(access), Ok)?) {
+        if access.is_superuser(acting.map_or_else(|| self.session_role(access), |acting| Ok(acting.role()))?) {
             return Ok(true);
         }
         self.settings().lock().deny(parameter).map(|()| false)
@@ -41,11 +40,14 @@ impl ScopeCell {
 
     /// Applies the SET clauses of a function. As in PostgreSQL, the role that the function runs as needs the privilege to set each
     /// parameter.
-    pub(crate) fn set_for_function(&self, stored: &[Entry]) -> Result<(), SqlError> {
-        for (name, value) in stored {
+    pub(crate) fn set_for_function(&self, function: &FunctionDef) -> Result<(), SqlError> {
+        for (name, value) in &function.settings {
             let restricted = needs_superuser(name).filter(|parameter| has_effect(parameter));
             if restricted.map_or(Ok(true), |parameter| self.may_set(parameter, &self.catalog().access))? {
-                self.settings().lock().set_stored(name, value)?;
+                let owner = self.catalog().owner_of(RightsTarget::Function(function.id));
+                let mut settings = self.settings().lock();
+                settings.set_stored(name, value)?;
+                settings.note_author(name, owner);
             }
         }
         Ok(())

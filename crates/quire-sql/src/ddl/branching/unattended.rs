@@ -1,0 +1,96 @@
+//! Switches off what would run in a copy although no role has asked for it there: refreshes, jobs, and the code of dropped roles.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch};
+use quire_error::{Notice, quoted, sqlstate};
+use quire_table::indexes::unique_key::arrow_error;
+use quire_types::{Catalog, ConstraintDef, ConstraintKind, ReferentialAction, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
+
+use crate::SqlError;
+use crate::base::builtin::PG_CRON;
+use crate::names::user_calls;
+use crate::planner::statement_context::StatementContext;
+use crate::postgres::oids::schema_name;
+
+/// The marks by which stored SQL names a function, or a type that may have checks.
+const CODE_MARKS: [&str; 3] = [user_calls::PREFIX, "domain:", "composite:"];
+
+fn warn(cx: &StatementContext, message: String, hint: Option<String>) {
+    cx.settings.lock().queue_notice(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint });
+}
+
+/// Removes the option `refresh_every` from the materialized views of a copy.
+pub(super) fn stop_refreshes(cx: &StatementContext, objects: &mut Catalog) {
+    for query in objects.views.clone().values() {
+        let table = query.rows_in().and_then(|id| objects.tables.get(&id));
+        let Some((table, every_ms)) = table.zip(query.options.refresh_every_ms) else { continue };
+        let name = format!("{}.{}", quoted(&schema_name(objects, table.schema)), quoted(&table.name));
+        let hint = format!("Start it with ALTER MATERIALIZED VIEW {name} SET (refresh_every = '{every_ms} ms').");
+        warn(cx, format!("materialized view {name} no longer refreshes itself"), Some(hint));
+        let options = ViewOptions { refresh_every_ms: None, ..query.options };
+        objects.views.insert(query.id, Arc::new(ViewDef { options, ..query.as_ref().clone() }));
+    }
+}
+
+/// Makes the jobs inactive in the rows that are copied into the table `cron.job`.
+pub(super) struct CopiedJobs {
+    /// The index of the column `active`.
+    column: usize,
+    stopped: usize,
+}
+
+impl CopiedJobs {
+    /// Returns `None` unless the table is the one from which a scheduler reads its jobs.
+    pub(super) fn of(table: &TableDef, catalog: &Catalog) -> Option<CopiedJobs> {
+        if table.name != "job" || !catalog.extensions.iter().any(|((_, name), def)| name == PG_CRON && def.schema == table.schema) {
+            return None;
+        }
+        Some(CopiedJobs { column: table.column_index("active")?, stopped: 0 })
+    }
+
+    pub(super) fn stop(&mut self, rows: &mut RecordBatch) -> Result<(), SqlError> {
+        let Some(active) = rows.column(self.column).as_boolean_opt() else { return Ok(()) };
+        self.stopped += active.true_count();
+        let mut columns: Vec<ArrayRef> = rows.columns().to_vec();
+        columns[self.column] = Arc::new(BooleanArray::from(vec![false; rows.num_rows()]));
+        *rows = RecordBatch::try_new(rows.schema(), columns).map_err(arrow_error)?;
+        Ok(())
+    }
+
+    pub(super) fn warn(&self, cx: &StatementContext) {
+        if self.stopped > 0 {
+            let message = format!("the jobs of pg_cron are now inactive (active before: {})", self.stopped);
+            warn(cx, message, Some("Start a job with cron.alter_job(jobid, active := true).".into()));
+        }
+    }
+}
+
+/// Whether a table of the earlier catalog `then` has been dropped together with its owner. Its copy belongs to a superuser.
+pub(super) fn is_orphan(table: TableId, then: &Catalog, now: &Catalog) -> bool {
+    !now.tables.contains_key(&table) && !now.access.roles.contains_key(&then.owner_of(RightsTarget::Relation(table)))
+}
+
+/// Removes from a dropped role's table what would run as the new owner: the actions of foreign keys, and indexes that call users' code.
+pub(super) fn disarm_table(cx: &StatementContext, table: &mut TableDef) {
+    let calls_code = |index: &mut ConstraintDef| {
+        let mut texts = index.kind.index_form().into_iter().flat_map(|form| form.texts());
+        texts.any(|sql| CODE_MARKS.iter().any(|mark| sql.contains(mark)))
+    };
+    for index in table.constraints.extract_if(.., calls_code) {
+        warn(cx, format!("index \"{}\" is not restored, because the owner of its table has been dropped", index.name), None);
+    }
+    table.constraints.iter_mut().for_each(|key| disarm_foreign_key(cx, key));
+}
+
+/// Replaces the actions of a foreign key that change rows by NO ACTION.
+pub(super) fn disarm_foreign_key(cx: &StatementContext, key: &mut ConstraintDef) {
+    let ConstraintKind::ForeignKey { on_delete, on_update, .. } = &mut key.kind else { return };
+    for action in [on_delete, on_update] {
+        if !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            *action = ReferentialAction::NoAction;
+            warn(cx, format!("foreign key \"{}\" gets NO ACTION, because the owner of its table has been dropped", key.name), None);
+        }
+    }
+    key.set_on_delete.clear();
+}
