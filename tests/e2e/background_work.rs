@@ -107,7 +107,8 @@ async fn the_build_of_an_index_is_a_statement() -> Result<()> {
     client.batch_execute("ALTER ROLE ann SET statement_timeout = '200ms'").await?;
     ensure!(lines(&client, &active("pg_cancel_backend(pid)", "quire index")).await? == ["t"]);
     logged(&mut quire, 0, "REINDEX TABLE public.t", CANCELLED).await?;
-    logged(&mut quire, 0, "REINDEX TABLE public.t", "canceling statement due to statement timeout").await
+    client.batch_execute("SET ROLE ann; CREATE TABLE u AS SELECT i FROM t; CREATE INDEX ON u (slow(i))").await?;
+    logged(&mut quire, 0, "REINDEX TABLE public.u", "canceling statement due to statement timeout").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
