@@ -325,12 +325,13 @@ impl Peers {
     }
 
     /// Builds the node list from a reply. If a new leader has not heard from all nodes yet, previously known nodes are kept, except
-    /// draining ones, which have most likely left.
+    /// expelled ones, and draining ones, which have most likely left.
     fn merged(&self, reply: v1::ReportReply) -> Arc<[Peer]> {
         let mut nodes: Vec<Peer> = reply.nodes.into_iter().map(Peer::from).collect();
         if !reply.is_complete {
             let known = self.known.borrow().clone();
-            let is_missing = |old: &&Peer| !old.is_draining && nodes.iter().all(|node| node.id != old.id && node.address != old.address);
+            let is_gone = |old: &Peer| old.is_draining || old.incarnation.is_some_and(|incarnation| reply.expelled.contains(&incarnation.0));
+            let is_missing = |old: &&Peer| !is_gone(old) && nodes.iter().all(|node| node.id != old.id && node.address != old.address);
             nodes.extend(known.iter().filter(is_missing).cloned().collect::<Vec<_>>());
         }
         nodes.into()

@@ -57,6 +57,8 @@ struct Directory {
     heard: Option<(Instant, Instant)>,
     /// The ids of the nodes that left most recently. A node's earlier report may arrive after its last one.
     left: VecDeque<u64>,
+    /// The incarnations that were expelled most recently.
+    expelled: VecDeque<u64>,
     totals: VecDeque<Bytes>,
     /// The secret with which compute nodes and proxies authenticate each other: the oldest that any node has reported, which all adopt. A
     /// new leader learns it from their next reports.
@@ -129,6 +131,7 @@ impl v1::directory_server::Directory for DirectoryService {
             totals: id.map(|id| directory.totals_for(id)).unwrap_or_default(),
             secret: directory.secret.clone(),
             incarnation,
+            expelled: if directory.is_complete() { vec![] } else { directory.expelled.iter().copied().collect() },
         }))
     }
 

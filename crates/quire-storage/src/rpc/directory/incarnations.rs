@@ -114,7 +114,10 @@ impl DirectoryService {
     /// Has the log expel incarnations, and then takes their nodes off the list, by which proxies learn of the loss.
     pub(super) async fn fence(&self, incarnations: Vec<Incarnation>) -> Result<(), ProposeError> {
         self.replica.propose_fence(incarnations.clone()).await?;
-        self.directory.lock().nodes.retain(|_, (node, _)| !incarnations.contains(&Incarnation(node.incarnation)));
+        let mut directory = self.directory.lock();
+        directory.nodes.retain(|_, (node, _)| !incarnations.contains(&Incarnation(node.incarnation)));
+        incarnations.iter().for_each(|incarnation| directory.expelled.push_front(incarnation.0));
+        directory.expelled.truncate(NODES_MAX);
         self.changed.notify_waiters();
         Ok(())
     }
