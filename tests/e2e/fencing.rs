@@ -129,7 +129,7 @@ async fn a_run_that_is_recorded_as_failed_commits_nothing() -> Result<()> {
     let mut cluster = two_nodes().storage_nodes(1).start().await?;
     let clients = [cluster.connect(0).await?, cluster.connect(1).await?];
     let setup = "CREATE EXTENSION pg_cron; CREATE TABLE ran (pid int);
-        SELECT cron.schedule('1 seconds', 'SELECT pg_sleep(2); INSERT INTO ran VALUES (pg_backend_pid())')";
+        SELECT cron.schedule('1 seconds', 'INSERT INTO ran VALUES (pg_backend_pid()); SELECT pg_sleep(2)')";
     clients[0].batch_execute(setup).await?;
     let running = "SELECT node FROM quire_sessions JOIN pg_stat_activity a USING (pid) WHERE a.application_name = 'pg_cron'";
     let node = loop {

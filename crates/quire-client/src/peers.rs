@@ -330,7 +330,8 @@ impl Peers {
         let mut nodes: Vec<Peer> = reply.nodes.into_iter().map(Peer::from).collect();
         if !reply.is_complete {
             let known = self.known.borrow().clone();
-            let is_gone = |old: &Peer| old.is_draining || old.incarnation.is_some_and(|incarnation| reply.expelled.contains(&incarnation.0));
+            let is_gone =
+                |old: &Peer| old.is_draining || old.incarnation.is_some_and(|incarnation| reply.expelled.contains(&incarnation.0));
             let is_missing = |old: &&Peer| !is_gone(old) && nodes.iter().all(|node| node.id != old.id && node.address != old.address);
             nodes.extend(known.iter().filter(is_missing).cloned().collect::<Vec<_>>());
         }

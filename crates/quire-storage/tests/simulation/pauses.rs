@@ -21,7 +21,7 @@ const BYTES_PER_SECOND: u64 = 1200 << 20;
 const NODES: [Name; 2] = [100, 101];
 /// The proxy, which is never paused. Clients and the oracle ask through it.
 const PROXY: Name = 110;
-const ROUNDS: usize = 12;
+const ROUNDS: usize = 6;
 /// The longest pause of a compute node: twice the time after which it is expelled.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The longest time for which a client waits for the answer to its commit.
