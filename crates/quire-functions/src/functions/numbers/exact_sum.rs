@@ -18,9 +18,8 @@ use datafusion::logical_expr::{
 use quire_values::exact::{self, Column, is_exact};
 
 use super::checked_sums::{self, may_overflow};
-use super::float_sums::{FloatGroupSums, FloatSum};
+use super::float_sums::{FloatDistinctSum, FloatGroupSums, FloatSum};
 use super::money::{self, MONEY};
-use crate::functions::aggregates::distinct_rows;
 use crate::functions::base::fold::{Fold, Rows, grouped, lists, single};
 use crate::functions::base::native::sql_error;
 
@@ -66,7 +65,8 @@ impl AggregateUDFImpl for Sum {
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
-            _ if *ty == DataType::Float64 => distinct_rows::accumulator(&args, Box::<FloatSum>::default()),
+            _ if *ty == DataType::Float64 && args.is_distinct => Ok(single(FloatDistinctSum)),
+            _ if *ty == DataType::Float64 => Ok(Box::<FloatSum>::default()),
             _ if *ty == MONEY => Ok(single(money::MoneySum { is_distinct: args.is_distinct })),
             _ if may_overflow(ty) && args.is_distinct => Ok(single(checked_sums::CheckedDistinctSum(ty.clone()))),
             _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedSum::new(ty))),
@@ -77,11 +77,6 @@ impl AggregateUDFImpl for Sum {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
-        if *args.return_field.data_type() == DataType::Float64
-            && let Some(fields) = distinct_rows::state_fields(&args)
-        {
-            return Ok(fields);
-        }
         match is_exact(args.return_field.data_type()) {
             true if args.is_distinct => {
                 let item = Arc::new(Field::new_list_field(DataType::LargeBinary, true));
@@ -103,7 +98,8 @@ impl AggregateUDFImpl for Sum {
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let ty = args.return_field.data_type();
         match is_exact(ty) {
-            _ if *ty == DataType::Float64 => distinct_rows::groups_accumulator(&args, Box::<FloatGroupSums>::default()),
+            _ if *ty == DataType::Float64 && args.is_distinct => Ok(grouped(FloatDistinctSum)),
+            _ if *ty == DataType::Float64 => Ok(Box::<FloatGroupSums>::default()),
             _ if *ty == MONEY => Ok(grouped(money::MoneySum { is_distinct: args.is_distinct })),
             _ if may_overflow(ty) && args.is_distinct => Ok(grouped(checked_sums::CheckedDistinctSum(ty.clone()))),
             _ if may_overflow(ty) => Ok(Box::new(checked_sums::CheckedGroupSums::new(ty))),

@@ -1,5 +1,6 @@
 //! Sums of floats. DataFusion's `Sum` overflows to infinity; these accumulators fail with 22003, as the operator `+` does.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
@@ -11,7 +12,7 @@ use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 use datafusion::physical_expr::NullState;
 use quire_error::{SqlError, sqlstate};
 
-use crate::functions::base::fold::left_out;
+use crate::functions::base::fold::{Fold, Rows, left_out, lists};
 use crate::functions::base::native::sql_error;
 
 /// Returns the error 22003 for a float that is too large.
@@ -62,6 +63,50 @@ impl Accumulator for FloatSum {
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
         self.update_batch(states)
+    }
+}
+
+/// The aggregate `sum(DISTINCT x)` of floats. Its input is canonical: equal values have equal bits.
+#[derive(Debug)]
+pub(crate) struct FloatDistinctSum;
+
+impl Fold for FloatDistinctSum {
+    type State = HashSet<u64>;
+
+    fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let values = values[0].as_primitive::<Float64Type>();
+        rows.each(values.nulls(), |seen, row| {
+            seen.insert(values.value(row).to_bits());
+            Ok(())
+        })
+    }
+
+    fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
+        let sets = partial[0].as_list::<i32>();
+        rows.each(sets.nulls(), |seen, row| {
+            seen.extend(sets.value(row).as_primitive::<Float64Type>().iter().flatten().map(f64::to_bits));
+            Ok(())
+        })
+    }
+
+    fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let values = Float64Array::from_iter_values(states.iter().flatten().copied().map(f64::from_bits));
+        Ok(vec![lists(states.iter().map(HashSet::len).collect(), Arc::new(values))?])
+    }
+
+    /// Adds each group's values in ascending order, as PostgreSQL does, so that the rounding is the same at each run.
+    fn results(&mut self, states: &[Self::State]) -> Result<ArrayRef> {
+        let sums = states.iter().map(|seen| {
+            let mut values: Vec<f64> = seen.iter().copied().map(f64::from_bits).collect();
+            values.sort_unstable_by(f64::total_cmp);
+            (!values.is_empty()).then(|| values.into_iter().try_fold(0.0, float_sum)).transpose()
+        });
+        Ok(Arc::new(sums.collect::<Result<Float64Array>>()?))
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        state.capacity() * size_of::<u64>()
     }
 }
 
