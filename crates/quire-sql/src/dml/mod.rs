@@ -14,6 +14,7 @@ pub(crate) mod modifying_ctes;
 mod new_ids;
 pub(crate) mod own_queries;
 pub(crate) mod prepared_change;
+mod query_rows;
 pub(crate) mod response;
 pub(crate) mod returning;
 pub(crate) mod row_expressions;

@@ -18,7 +18,7 @@ use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::found_rows::QueryProgress;
-use crate::dml::batches::query_rows::{as_batch, stored_types};
+use crate::dml::query_rows::{as_batch, stored_types};
 use crate::dml::modifying_ctes::{RemainingParts, change_found_rows, run_change};
 use crate::dml::own_queries::{batch_of, redirecting, stage};
 use crate::dml::response::{Response, change_result};

@@ -22,12 +22,12 @@ use crate::transaction::state::Transaction;
 pub(crate) type BatchStream = BoxStream<'static, Result<RecordBatch, DataFusionError>>;
 
 /// Returns the storage type of each column, or `None` if a column's type is known only after planning.
-pub(crate) fn stored_types(columns: &[Column], catalog: &Catalog) -> Option<Vec<SqlType>> {
+pub(super) fn stored_types(columns: &[Column], catalog: &Catalog) -> Option<Vec<SqlType>> {
     columns.iter().map(|column| column.ty.sql_type(catalog).filter(|_| !is_anonymous(column.ty) && column.ty != Type::UNKNOWN)).collect()
 }
 
 /// Converts rows of values to one Arrow batch with the given column types.
-pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType>) -> Result<RecordBatch, SqlError> {
+pub(super) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType>) -> Result<RecordBatch, SqlError> {
     let column =
         |(at, ty): (usize, SqlType)| Ok((Arc::new(ty.field("value", true)), RowValue::array_of(rows.iter().map(|row| &row[at]), ty)?));
     batch_of(types.into_iter().enumerate().map(column).collect::<Result<_, SqlError>>()?, rows.len())
@@ -35,7 +35,7 @@ pub(crate) fn as_batch(rows: &ValueRows, types: impl IntoIterator<Item = SqlType
 
 /// Runs a query without parameters in the interpreter for small queries, as a row program. Returns `None` if the query needs a DataFusion
 /// plan.
-pub(crate) async fn program_rows(
+pub(super) async fn program_rows(
     cx: &mut StatementContext,
     query: Query,
     transaction: &mut Transaction,

@@ -30,7 +30,7 @@ use crate::dml::batches::new_rows::NewRows;
 use crate::dml::batches::on_conflict::insert_on_conflict;
 use crate::dml::batches::part_changes::change_for_part;
 use crate::dml::batches::partition_rows::{RoutedRows, as_rows_of};
-use crate::dml::batches::query_rows::program_rows;
+use crate::dml::query_rows::program_rows;
 use crate::dml::batches::update_delete::change_rows;
 use crate::dml::batches::upserted_rows::Upserted;
 use crate::dml::batches::varying_queries::{count_nodes, varies};

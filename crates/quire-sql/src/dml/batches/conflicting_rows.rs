@@ -8,7 +8,7 @@ use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::UniqueKey;
 
 use crate::SqlError;
-use crate::dml::batches::query_rows::program_rows;
+use crate::dml::query_rows::program_rows;
 use crate::dml::constraints::index_keys::same_key;
 use crate::dml::own_queries::{
     Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, stage, whole_row_expansion,

@@ -19,7 +19,7 @@ use crate::base::wire_values::as_stored;
 use crate::dml::batches::change_queries::change_query_with_tables;
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
 use crate::dml::batches::found_rows::QueryProgress;
-use crate::dml::batches::query_rows::program_rows;
+use crate::dml::query_rows::program_rows;
 use crate::dml::batches::varying_queries::{count_nodes, varies};
 use crate::dml::new_ids::is_positioned;
 use crate::dml::own_queries::{batch_of, columns_of};

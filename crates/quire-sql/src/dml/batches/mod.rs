@@ -20,7 +20,6 @@ pub(crate) mod newer_versions;
 pub(crate) mod on_conflict;
 pub(super) mod part_changes;
 pub(crate) mod partition_rows;
-pub(crate) mod query_rows;
 pub(crate) mod row_sink;
 pub(crate) mod staged_rows;
 pub(crate) mod table_change;

@@ -15,7 +15,7 @@ use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::wire_values::as_stored;
 use crate::dml::batches::change_queries::change_query;
-use crate::dml::batches::query_rows::{BatchStream, as_batch, start_query, stored_types};
+use crate::dml::query_rows::{BatchStream, as_batch, start_query, stored_types};
 use crate::dml::own_queries::compose_after;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;

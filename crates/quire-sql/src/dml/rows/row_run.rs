@@ -15,7 +15,7 @@ use crate::base::builtin::TEMP_SCHEMA;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
 use crate::dml::batches::found_rows::QueryProgress;
-use crate::dml::batches::query_rows::{as_batch, stored_types};
+use crate::dml::query_rows::{as_batch, stored_types};
 use crate::dml::batches::table_writer::PILED_STATEMENT_BYTES_MAX;
 use crate::dml::change_errors::{merged_twice, modified_by_trigger};
 use crate::dml::constraints::row_checks::check_failed;
