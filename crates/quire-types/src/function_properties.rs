@@ -124,7 +124,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("mod div quire_exact_modulo quire_interval_divide quire_money_divide", &[FailsOnLastArgument]),
     ("ln log log10 sqrt power pow asin acos gamma lgamma to_number", &[FailsOnAnyArgument]),
     // Text
-    ("lower upper btrim ltrim rtrim quire_collation_key", &[NeverFails, Cheap]),
+    ("lower upper btrim ltrim rtrim quire_collation_key quire_uuid_text", &[NeverFails, Cheap]),
     ("left right md5", &[NeverFails]),
     ("substr substring", &[FailsOnLastArgument, FailsOnNegativeLength]),
     ("split_part", &[FailsOnLastArgument]),

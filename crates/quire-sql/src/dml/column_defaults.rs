@@ -12,9 +12,9 @@ use quire_types::function_properties::{Property, listed_functions};
 use quire_types::{ColumnDef, Generated, TableDef};
 
 use crate::SqlError;
-use crate::dml::query_rows::program_rows;
 use crate::dml::generated_columns::stored_columns;
 use crate::dml::own_queries::{batch_of, columns_of, compose, evaluate, hold_rows, numbered, numbered_rows, select, stage};
+use crate::dml::query_rows::program_rows;
 use crate::lower::definitions::{bind_default, compile_default};
 use crate::names::sequence_defaults::default_sequence;
 use crate::names::user_calls::PREFIX;

@@ -8,11 +8,11 @@ use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::UniqueKey;
 
 use crate::SqlError;
-use crate::dml::query_rows::program_rows;
 use crate::dml::constraints::index_keys::same_key;
 use crate::dml::own_queries::{
     Layers, compose_after, from_item, guarded, id_and_columns, new_columns, numbered, numbered_rows, stage, whole_row_expansion,
 };
+use crate::dml::query_rows::program_rows;
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;

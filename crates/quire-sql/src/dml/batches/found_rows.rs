@@ -8,8 +8,8 @@ use quire_table::execution::errors::datafusion_error;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::change_query;
-use crate::dml::query_rows::{BatchStream, planned_rows, program_rows};
 use crate::dml::batches::staged_rows::{StagedRows, staged_queries};
+use crate::dml::query_rows::{BatchStream, planned_rows, program_rows};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 

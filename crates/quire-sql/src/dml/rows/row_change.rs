@@ -10,11 +10,11 @@ use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, I
 use quire_types::Deferrable;
 
 use crate::dml::batches::change_queries::{change_query, change_query_with_tables, joined_columns, merged_values};
-use crate::dml::query_rows::stored_types;
 use crate::dml::batches::staged_rows::staged_queries;
 use crate::dml::change_kinds::{has_parts, operations_of};
 use crate::dml::new_ids::{is_positioned, returns_new_places};
 use crate::dml::own_queries::{unnamed_column, whole_row_expansion};
+use crate::dml::query_rows::stored_types;
 use crate::dml::row_expressions::{CompiledExpr, compile_over};
 use crate::dml::rows::prepared_partitions::PreparedPartitions;
 use crate::dml::rows::prepared_table::{PreparedTable, prepared_table};

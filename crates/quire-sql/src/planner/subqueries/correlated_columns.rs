@@ -98,7 +98,7 @@ impl Columns {
                     self.read.extend(condition.column_refs().into_iter().cloned());
                     if let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition {
                         let is_own_key = |side: &&Expr| {
-                            keyed_value(side).is_some()
+                            (keyed_value(side).is_some() || matches!(side, Expr::ScalarFunction(call) if call.name() == "quire_uuid_text"))
                                 && side.any_column_refs()
                                 && !side.contains_outer()
                                 && !may_fail(side)
