@@ -53,3 +53,20 @@ async fn an_index_is_not_searched_where_its_function_s_body_means_another_functi
     assert_eq!(lines(&at_18, "SELECT word FROM words WHERE folded(word) = 'word7'").await?, ["Word7"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_database_s_owner_replaces_a_later_function_only_in_the_sessions_of_ordinary_roles() -> Result<()> {
+    let quire = Quire::dev().await?;
+    each(&quire.connect().await?, &["CREATE ROLE dev LOGIN; CREATE ROLE app LOGIN", "CREATE DATABASE shop OWNER dev"]).await?;
+    let admin = quire.connect_in(0, "shop").await?;
+    let definer = "CREATE FUNCTION folded(t text) RETURNS text SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+        LANGUAGE sql AS 'SELECT casefold(t)'";
+    each(&admin, &[definer, "ALTER FUNCTION folded OWNER TO app"]).await?;
+    let dev = connect_with(quire.address(), "user=dev dbname=shop").await?;
+    dev.batch_execute("CREATE FUNCTION casefold(text) RETURNS text LANGUAGE sql RETURN 'own'").await?;
+    let app = connect_with(quire.address(), "user=app dbname=shop").await?;
+    for (client, answer) in [(&dev, "own|abc"), (&app, "own|abc"), (&admin, "abc|abc")] {
+        assert_eq!(lines(client, "SELECT casefold('ABC'), folded('ABC')").await?, [answer]);
+    }
+    Ok(())
+}

@@ -20,6 +20,9 @@ pub trait Environment {
     /// Whether `quire.postgres_version` is 18, so that the names of PostgreSQL 16 to 18 rank as they do there.
     fn is_version_18(&self) -> bool;
 
+    /// Whether the current role trusts a function's owner enough to call the function in place of a built-in one.
+    fn trusts(&self, function: &FunctionDef) -> bool;
+
     /// Returns the session's current role.
     fn role(&self) -> Result<RoleId>;
 

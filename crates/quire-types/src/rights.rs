@@ -358,14 +358,6 @@ impl Catalog {
             || !security.forced && self.access.has_rights_of(role, self.owner_of(on))
     }
 
-    /// Whether a role may run a function that it has not chosen by its schema: the function's owner has the role's privileges anyway, or
-    /// owns the database. A superuser does not trust a database's owner for that alone.
-    pub fn trusts(&self, role: RoleId, function: FunctionId) -> bool {
-        let owner = self.owner_of(RightsTarget::Function(function));
-        let owns_database = self.access.has_rights_of(owner, self.owner_of(RightsTarget::Database(self.database)));
-        self.access.has_rights_of(owner, role) || owns_database && !self.access.is_superuser(role)
-    }
-
     /// Whether the role in `need` holds one of the required privileges.
     pub fn allows(&self, need: &RequiredPrivilege) -> bool {
         !self.rights_of(need.role, need.on, need.any_of).is_empty()

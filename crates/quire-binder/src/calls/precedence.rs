@@ -10,7 +10,7 @@ use crate::builtins::Signature;
 
 /// Whether a user's function wins over a function or keyword that came with PostgreSQL 16 or later.
 pub(crate) fn wins_over_later(env: &dyn Environment, def: &FunctionDef) -> bool {
-    !env.is_version_18() && is_trusted(env, def)
+    !env.is_version_18() && env.trusts(def)
 }
 
 /// Whether a user's function wins over a built-in one that the search path does not put behind the user's. The function of a created
@@ -21,10 +21,6 @@ pub(crate) fn wins_over(env: &dyn Environment, def: &FunctionDef, builtin: &Sign
         _ if builtin.is_later => wins_over_later(env, def),
         // PostgreSQL has no such function in this database.
         Some(name) if env.catalog().extension(name).is_none() => true,
-        _ => is_trusted(env, def),
+        _ => env.trusts(def),
     }
-}
-
-fn is_trusted(env: &dyn Environment, def: &FunctionDef) -> bool {
-    env.role().is_ok_and(|role| env.catalog().trusts(role, def.id))
 }

@@ -124,6 +124,10 @@ impl Environment for Database {
         false
     }
 
+    fn trusts(&self, _: &FunctionDef) -> bool {
+        true
+    }
+
     fn role(&self) -> Result<RoleId> {
         Ok(FIRST_ROLE.0)
     }

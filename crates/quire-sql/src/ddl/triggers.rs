@@ -10,10 +10,7 @@ use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::triggers::{CreateTrigger, TriggerStatement};
-use quire_types::{
-    Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, RoleId, TableDef, TableId,
-    TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
-};
+use quire_types::{Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
@@ -102,8 +99,7 @@ fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Tran
     let found = resolver.functions(name, |function: &FunctionDef| function.given().count() == 0)?.into_iter().next();
     let shown = || split(name).map(|(_, name)| name).unwrap_or_default();
     let (schema, _) = split(name)?;
-    let role = cx.cell.identity()?.current;
-    match found.filter(|function| !is_hidden_by_builtin(function, schema.as_deref(), role, &resolver)) {
+    match found.filter(|function| !is_hidden_by_builtin(&cx.cell, function, schema.as_deref(), &resolver)) {
         Some(function) if function.returns == FunctionType::TRIGGER => Ok(function.id),
         Some(_) => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {} must return type trigger", shown()))),
         None => {
@@ -115,8 +111,8 @@ fn trigger_function(cx: &StatementContext, name: &ObjectName, transaction: &Tran
 }
 
 /// Whether the search path finds a built-in trigger function before a user's function of the same name. In an extension's own schema, a
-/// function that `role` trusts comes first.
-fn is_hidden_by_builtin(function: &FunctionDef, schema: Option<&str>, role: RoleId, resolver: &Resolver<'_>) -> bool {
+/// function that the current role trusts comes first.
+fn is_hidden_by_builtin(cell: &ScopeCell, function: &FunctionDef, schema: Option<&str>, resolver: &Resolver<'_>) -> bool {
     let catalog = resolver.catalog;
     let home = match function.name.as_str() {
         MODDATETIME => catalog.extension(MODDATETIME),
@@ -124,7 +120,7 @@ fn is_hidden_by_builtin(function: &FunctionDef, schema: Option<&str>, role: Role
     };
     let Some(home) = home else { return false };
     if home == function.schema {
-        return !catalog.trusts(role, function.id);
+        return !cell.trusts(function, catalog);
     }
     let builtins = if home == PG_CATALOG { "pg_catalog".to_string() } else { schema_name(catalog, home) };
     let users = schema_name(catalog, function.schema);

@@ -103,6 +103,10 @@ impl Environment for SessionEnvironment<'_> {
         self.literals.planning.postgres_version == PostgresVersion::V18
     }
 
+    fn trusts(&self, function: &FunctionDef) -> bool {
+        self.cell.trusts(function, &self.catalog)
+    }
+
     fn role(&self) -> Result<RoleId, SqlError> {
         Ok(self.cell.identity()?.current)
     }

@@ -8,7 +8,7 @@ use quire_settings::named_role::NamedRole;
 use quire_settings::settings::EffectiveSettings;
 use quire_settings::settings::definitions::SavedPath;
 use quire_types::{
-    Access, AccessChange, Catalog, CatalogChange, FIRST_ROLE, Grant, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId,
+    Access, AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionDef, Grant, RequiredPrivilege, Rights, RightsTarget, RoleId, TableId,
 };
 
 use crate::SqlError;
@@ -119,6 +119,23 @@ impl ScopeCell {
     pub(crate) fn session_role(&self, access: &Access) -> Result<RoleId, SqlError> {
         let set = self.settings().lock().in_force().clone();
         Ok(Identity::of(access, self.login(), &set)?.current)
+    }
+
+    /// Whether a user's function may take the current role's call of a built-in one: its owner has that role's privileges anyway.
+    ///
+    /// The database's owner sets the search path of sessions, so a role that is no superuser also trusts it. That does not hold for code
+    /// that runs as its owner, since any role that may branch the database could then take over that code.
+    pub(crate) fn trusts(&self, function: &FunctionDef, catalog: &Catalog) -> bool {
+        let Ok(Identity { current, .. }) = self.identity() else { return false };
+        let owner = catalog.owner_of(RightsTarget::Function(function.id));
+        if catalog.access.has_rights_of(owner, current) {
+            return true;
+        }
+        let is_acting = self.acting.lock().is_some();
+        if is_acting || self.is_in_restricted_operation() || catalog.access.is_superuser(current) {
+            return false;
+        }
+        catalog.access.has_rights_of(owner, catalog.owner_of(RightsTarget::Database(catalog.database)))
     }
 
     /// Fails with 42501 unless the current role has one of these privileges on the object.
