@@ -10,7 +10,10 @@ use quire_error::sqlstate;
 use quire_syntax::expressions::parse_sql_expression;
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::triggers::{CreateTrigger, TriggerStatement};
-use quire_types::{Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
+use quire_types::{
+    Catalog, CatalogChange, ColumnId, FunctionDef, FunctionId, FunctionType, Rights, RightsTarget, TableDef, TableId, TriggerChange,
+    TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming,
+};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
