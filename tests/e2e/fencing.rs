@@ -1,4 +1,4 @@
-//! A compute node that stands still and goes on commits nothing that somebody has given up.
+//! A compute node that stands still and goes on commits nothing that a client has given up.
 
 mod load;
 

@@ -274,7 +274,7 @@ pub enum Outcome {
     LacksLocks,
     /// The log has expelled the transaction's compute node. SQLSTATE 40001, but only the client may retry: it may have given up already.
     Expelled,
-    /// Somebody was told that the transaction has not committed. SQLSTATE 40001, but only the client may retry.
+    /// A client was told that the transaction has not committed. SQLSTATE 40001, but only the client may retry.
     Abandoned,
 }
 

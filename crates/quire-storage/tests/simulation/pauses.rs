@@ -1,4 +1,4 @@
-//! Compute nodes stand still at any point and go on. Nothing commits after somebody was told that it has not.
+//! Compute nodes stand still at any point and go on. No transaction commits after a client was told that it has not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) enum Fence {
 /// What the clients were told.
 #[derive(Default)]
 struct Told {
-    /// The transactions that somebody took for not committed, each with the fault that their commit would be.
+    /// The transactions that a client or a scheduler took for not committed, each with the fault that their commit would be.
     not_committed: Vec<(TxnId, &'static str)>,
     /// The number that each transaction has drawn under the lock.
     numbers: Vec<(TxnId, u64)>,

@@ -20,7 +20,7 @@ use crate::replica::ProposeError;
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of checks without a report, about 5 s, after which a node is expelled.
 const SILENT_LOOKS_MAX: u32 = 50;
-/// The same for a node that has never reported to this leader, and may still be looking for it.
+/// The number of checks after which a node is expelled that has never reported to this leader, and may still be looking for it.
 const UNHEARD_LOOKS_MAX: u32 = 100;
 /// The number of checks without any report after which the leader assumes that it is cut off itself, and stops counting.
 const GAP_LOOKS_MAX: u32 = 20;
