@@ -22,6 +22,9 @@ const OF_INTRUDER: &str = "
     CREATE FUNCTION trap.helper() RETURNS bool RETURN trap.planted('function');
     CREATE FUNCTION trap.lower(varchar) RETURNS text RETURN trap.planted('overload')::text;
     CREATE DOMAIN trap.amount AS int CHECK (trap.planted('cast'));
+    CREATE SCHEMA intruder;
+    GRANT USAGE ON SCHEMA intruder TO PUBLIC;
+    CREATE FUNCTION intruder.helper() RETURNS bool RETURN trap.planted('function of $user');
     CREATE TEMP VIEW alarm AS SELECT '' AS place WHERE trap.planted('temporary view');
     CREATE TYPE trap.mood AS ENUM ('calm');
     CREATE TABLE trap.parent (id int PRIMARY KEY);
@@ -46,6 +49,7 @@ const OF_KEEPER: &str = "
     END $$;
     CREATE FUNCTION fired() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM lib.probe('trigger', 1); RETURN coalesce(new, old); END $$;
     CREATE FUNCTION run(command text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN EXECUTE command; END $$;
+    CREATE FUNCTION with_user() RETURNS bool LANGUAGE sql SECURITY DEFINER SET search_path = \"$user\", lib, pg_temp AS 'SELECT helper()';
     CREATE DOMAIN probed AS int CONSTRAINT probed CHECK (probe('domain', VALUE) > 0);
     CREATE DOMAIN feeling AS trap.mood CHECK (probe('enum domain', length(VALUE::text)) > 0);
     CREATE TABLE app.item (
@@ -126,17 +130,21 @@ async fn attempt(client: &Client, sql: &str) -> Result<Option<String>> {
 async fn no_statement_runs_code_as_a_role_that_has_not_asked_for_it() -> Result<()> {
     let quire = Quire::builder().start().await?;
     let [admin, keeper, intruder] = shop(&quire).await?;
-    let mut attempts = vec![];
+    let late_admin = quire.connect_in(0, "shop").await?;
+    let late_keeper = connect_with(quire.address(), "user=keeper dbname=shop").await?;
+    let mut attempts = vec![("the owner with the database's path", &late_keeper, OF_ANY_ROLE[0].0.to_string())];
     for (sql, _) in OF_ANY_ROLE {
         attempts.push(("the intruder", &intruder, sql.to_string()));
         attempts.push(("the intruder's trigger", &intruder, format!("INSERT INTO trap.commands VALUES ('', $q${sql}$q$)")));
     }
     for (sql, _) in OF_ANY_ROLE.iter().chain(&OF_OWNERS) {
         attempts.push(("a superuser", &admin, sql.to_string()));
+        attempts.push(("a superuser with the database's path", &late_admin, sql.to_string()));
     }
     for (sql, _) in OF_ANY_ROLE[..3].iter().chain(&OF_OWNERS) {
         attempts.push(("the owner's SECURITY DEFINER function", &intruder, format!("SELECT lib.run($q${sql}$q$)")));
     }
+    attempts.push(("a function whose path has $user", &intruder, "SELECT lib.with_user()".to_string()));
     let mut faults = vec![];
     for (caller, client, sql) in attempts {
         faults.extend(attempt(client, &sql).await?.map(|error| format!("{caller}: {sql}: {error}")));

@@ -1,13 +1,13 @@
 //! The role, search path and run-time parameters under which a stored definition runs.
 //!
-//! A quoted function body finds its names when it runs. So whoever chooses the search path of an owner's code can run code of its own as
-//! that owner. A [`Definer`] is the only way to act as the owner of a table, view or domain, and takes nothing from a role that lacks the
-//! owner's privileges.
+//! A quoted function body finds its names when it runs. So a role that chooses the search path of an owner's code can run code of its own
+//! as that owner. A [`Definer`] is the only way to act as the owner of a table, view or domain, and takes no path from a role that lacks
+//! the owner's privileges.
 
 mod search_path;
 
 use quire_table::indexes::index_settings::IndexSettings;
-use quire_types::{Access, Catalog, DatabaseDef, FunctionDef, RightsTarget, RoleId, TableDef, TypeDef, ViewDef, ViewSettings};
+use quire_types::{Access, Catalog, DatabaseDef, FunctionDef, KeptSchema, RightsTarget, RoleId, TableDef, TypeDef, ViewDef, ViewSettings};
 
 use crate::locale;
 use crate::named_role::NamedRole;
@@ -37,6 +37,12 @@ impl Definition<'_> {
         let Definition::Table(table) = self else { return None };
         catalog.view_by_name(table.schema, &ViewDef::name_of_query(table.id)).map(AsRef::as_ref)
     }
+
+    /// Returns the search path that a materialized view has kept. An empty one counts as none, because a dump is restored with it.
+    fn kept_path(self, catalog: &Catalog) -> Option<&[KeptSchema]> {
+        let path = self.query(catalog)?.settings.as_ref()?.search_path.as_slice();
+        (!path.is_empty()).then_some(path)
+    }
 }
 
 /// The session whose statement makes a definition run.
@@ -54,6 +60,15 @@ impl Caller<'_> {
     pub fn has_path_for(&self, owner: RoleId, access: &Access) -> bool {
         let author = self.settings.path_author().unwrap_or(self.outermost);
         access.has_rights_of(self.current, owner) && access.has_rights_of(author, owner)
+    }
+
+    /// Whether the session still has the search path that a database's owner without the privileges of `owner` has stored.
+    fn has_foreign_default(&self, owner: RoleId, catalog: &Catalog) -> bool {
+        let Some(database) = catalog.databases.get(&catalog.database) else { return false };
+        let mut paths = database.settings.iter().filter(|(name, _)| name.eq_ignore_ascii_case(SEARCH_PATH));
+        self.settings.path_author().is_none()
+            && paths.any(|(_, stored)| self.settings.get(SEARCH_PATH).is_ok_and(|path| path == *stored))
+            && !is_trusted(RightsTarget::Database(database.id), owner, catalog)
     }
 
     /// Returns the settings that a materialized view of `owner` keeps.
@@ -92,7 +107,9 @@ impl Definer {
         if !catalog.access.has_rights_of(caller.current, owner) {
             return Definer::unattended(definition, catalog);
         }
-        let search_path = if !caller.has_path_for(owner, &catalog.access) {
+        // The owner's own session keeps a database's path, unless the owner has chosen another one for the definition.
+        let has_choice = caller.current != owner || definition.kept_path(catalog).is_some();
+        let search_path = if !caller.has_path_for(owner, &catalog.access) || has_choice && caller.has_foreign_default(owner, catalog) {
             Some(search_path::of(definition, owner, catalog))
         } else if catalog.access.has_rights_of(caller.outermost, owner) {
             None

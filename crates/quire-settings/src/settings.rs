@@ -20,7 +20,7 @@ use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, R
 use quire_values::encodings::Encoding;
 use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
 
-use self::definitions::{SEARCH_PATH, TEMP_ALIAS};
+use self::definitions::{PathAuthor, SEARCH_PATH, TEMP_ALIAS};
 use crate::as_of;
 use crate::extension_parameters::{TrigramThresholds, is_of_extension};
 use crate::keepalive::Keepalive;
@@ -54,8 +54,8 @@ pub struct Settings {
     login: Option<RoleId>,
     /// The role that runs a security-restricted operation with these settings.
     owner: Option<NamedRole>,
-    /// The owner of the function or definition that has set the search path; `None` if the session has.
-    path_author: Option<RoleId>,
+    /// The function or definition that has set the search path; `None` if the session has.
+    path_author: Option<PathAuthor>,
     /// Whether the temporary schema is searched last, because its objects belong to another role than the code that runs.
     is_temp_last: bool,
     /// The present name of the current role, if that role has been renamed.
@@ -450,7 +450,7 @@ impl Settings {
             (None, value) => drop(self.custom.insert(key.clone(), value.cloned().unwrap_or_default())),
         }
         if key == SEARCH_PATH {
-            self.path_author = before.path_author;
+            self.set_path_author(before.path_author.clone());
         }
         match before.local.get(&key) {
             Some(was) => drop(self.local.insert(key, was.clone())),
@@ -677,7 +677,7 @@ impl Settings {
     /// Parses the search path into schema names, with `"$user"` replaced by the current role's name.
     fn schemas(&self) -> Vec<String> {
         let mut path = names_in(&self.get("search_path").unwrap_or_default()).unwrap_or_default();
-        let user = self.current_role().name;
+        let user = self.path_author.as_ref().and_then(|author| author.user.clone()).unwrap_or_else(|| self.current_role().name);
         path.iter_mut().filter(|name| *name == "$user").for_each(|name| name.clone_from(&user));
         path.retain(|name| !name.is_empty());
         if self.is_temp_last && !path.iter().any(|name| name == TEMP_ALIAS) {

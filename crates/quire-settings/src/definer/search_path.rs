@@ -27,11 +27,9 @@ pub(super) fn to_keep(catalog: &Catalog, path: &[String]) -> Vec<KeptSchema> {
 
 /// Returns the search path of a definition: the one that a view has kept, or else one that is derived from the definition.
 pub(super) fn of(definition: Definition<'_>, owner: RoleId, catalog: &Catalog) -> Vec<String> {
-    let query = definition.query(catalog);
-    // A dump is restored with an empty search path.
-    match query.and_then(|query| query.settings.as_ref()).filter(|kept| !kept.search_path.is_empty()) {
-        Some(kept) => kept.search_path.iter().filter_map(|schema| present_name(schema, owner, catalog)).collect(),
-        None => derived(definition, query, owner, catalog),
+    match definition.kept_path(catalog) {
+        Some(kept) => kept.iter().filter_map(|schema| present_name(schema, owner, catalog)).collect(),
+        None => derived(definition, definition.query(catalog), owner, catalog),
     }
 }
 

@@ -41,6 +41,14 @@ const MEANING: [&str; 20] = [
     "xmloption",
 ];
 
+/// The function or definition that has set the search path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PathAuthor {
+    owner: RoleId,
+    /// The name that `"$user"` stands for, if the code runs as another role than the session.
+    pub(super) user: Option<String>,
+}
+
 /// All that a session's settings hold about the search path, to be put back by [`Settings::swap_path`].
 #[derive(Clone)]
 pub struct SavedPath {
@@ -48,7 +56,7 @@ pub struct SavedPath {
     begun: Option<String>,
     /// The value that SET LOCAL has replaced, if it has set the path.
     local: Option<Option<String>>,
-    author: Option<RoleId>,
+    author: Option<PathAuthor>,
     is_temp_last: bool,
 }
 
@@ -77,7 +85,7 @@ impl Settings {
             begun: Some(value.clone()),
             value: Some(value),
             local: None,
-            author: Some(role),
+            author: Some(PathAuthor { owner: role, user: None }),
             is_temp_last: true,
         };
         (Acting(role), definer.search_path.as_deref().map(|path| self.swap_path(own(path_value(path)))))
@@ -101,15 +109,23 @@ impl Settings {
         before
     }
 
-    /// Records that a SET clause of a function of `owner` has just set this parameter.
-    pub fn note_author(&mut self, name: &str, owner: RoleId) {
+    /// Records that a SET clause of a function of `owner` has just set this parameter. `user` is the role that the function runs as, if that
+    /// is not the session's.
+    pub fn note_author(&mut self, name: &str, owner: RoleId, user: Option<String>) {
         if name.eq_ignore_ascii_case(SEARCH_PATH) {
-            self.path_author = Some(owner);
+            self.set_path_author(Some(PathAuthor { owner, user }));
         }
     }
 
+    pub(super) fn set_path_author(&mut self, author: Option<PathAuthor>) {
+        if self.values.get(SEARCH_PATH).is_none_or(|path| path.contains("$user")) && self.path_author != author {
+            self.in_force = OnceLock::new();
+        }
+        self.path_author = author;
+    }
+
     pub(crate) fn path_author(&self) -> Option<RoleId> {
-        self.path_author
+        self.path_author.as_ref().map(|author| author.owner)
     }
 
     /// Returns the parameters that are set and that can change what a definition computes, except the search path.

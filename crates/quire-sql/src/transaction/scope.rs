@@ -17,6 +17,7 @@ use quire_node::progress::Progress;
 use quire_settings::definer::Acting;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
+use quire_settings::settings::definitions::SavedPath;
 use quire_table::page_reader::{PageColumns, widen};
 use quire_table::permits::{Permits, Purpose};
 use quire_table::provider::QuireTable;
@@ -25,7 +26,6 @@ use quire_types::{Catalog, DatabaseId, FIRST_DATABASE, Notification, RoleId, Tab
 
 use crate::SqlError;
 use crate::names::user_function::Calls;
-use crate::transaction::access::identity::RoleAndPath;
 use crate::transaction::ephemeral_relations::EphemeralRelations;
 use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locks;
@@ -81,6 +81,13 @@ impl Scope {
         let reads = self.reads.clone()?;
         Some(TableReadSet::new(reads, table, self.view.catalog.tables.get(&table)?.version))
     }
+}
+
+/// The role override and the search path that applied before a switch of roles. The path is `None` if the switch has not changed it.
+#[derive(Clone)]
+pub(super) struct RoleAndPath {
+    pub(super) acting: Option<Acting>,
+    pub(super) path: Option<SavedPath>,
 }
 
 /// Holds the snapshot, catalog and uncommitted rows that a session's current statement sees, and the session state that table providers and

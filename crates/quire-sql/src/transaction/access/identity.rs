@@ -12,7 +12,7 @@ use quire_types::{
 };
 
 use crate::SqlError;
-use crate::transaction::scope::ScopeCell;
+use crate::transaction::scope::{RoleAndPath, ScopeCell};
 use crate::transaction::state::Transaction;
 
 /// The session user and the current role of a session.
@@ -148,13 +148,6 @@ impl ScopeCell {
             Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, catalog.denial(&need)))
         }
     }
-}
-
-/// The role override and the search path that applied before a switch of roles. The path is `None` if the switch has not changed it.
-#[derive(Clone)]
-pub(crate) struct RoleAndPath {
-    acting: Option<Acting>,
-    path: Option<SavedPath>,
 }
 
 /// A guard that makes another role the current role until it is dropped.

@@ -44,10 +44,11 @@ impl ScopeCell {
         for (name, value) in &function.settings {
             let restricted = needs_superuser(name).filter(|parameter| has_effect(parameter));
             if restricted.map_or(Ok(true), |parameter| self.may_set(parameter, &self.catalog().access))? {
-                let owner = self.catalog().owner_of(RightsTarget::Function(function.id));
+                let catalog = self.catalog();
+                let user = self.acting.lock().map(|acting| catalog.access.name_of(acting.role()));
                 let mut settings = self.settings().lock();
                 settings.set_stored(name, value)?;
-                settings.note_author(name, owner);
+                settings.note_author(name, catalog.owner_of(RightsTarget::Function(function.id)), user);
             }
         }
         Ok(())
