@@ -7,12 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use quire_kit::{Shutdown, clock, random};
 use quire_log::Level;
 use quire_proto::v1;
-use quire_types::Incarnation;
+use quire_types::{Incarnation, Lsn};
 
-use super::{DirectoryService, NODES_MAX};
+use super::{DirectoryService, NODES_MAX, WAIT};
 use crate::raft::Leadership;
 use crate::replica::ProposeError;
 
@@ -24,6 +25,8 @@ const SILENT_LOOKS_MAX: u32 = 50;
 const UNHEARD_LOOKS_MAX: u32 = 100;
 /// The number of checks without any report after which the leader assumes that it is cut off itself, and stops counting.
 const GAP_LOOKS_MAX: u32 = 20;
+/// The interval at which a report checks whether a new log has reached its level.
+const LEVEL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What one leadership has heard of the incarnations that the log lists.
 #[derive(Default)]
@@ -80,10 +83,15 @@ impl DirectoryService {
     /// Records a report as a sign of life. If the node `wants` an incarnation that the log lists and has none, it gets one.
     pub(super) async fn hear_incarnation(&self, node: &mut v1::Peer, wants: bool) -> Result<(), ProposeError> {
         let reported = Incarnation(node.incarnation);
-        let may_admit = wants && self.replica.leadership().is_some() && self.replica.published().agreed().level() >= Level::ELEVENTH;
+        // A new log reaches its level within moments, and its first nodes are to be fenced from the start.
+        let began = clock::now();
+        while wants && !self.can_admit() && self.replica.view().lsn == Lsn(0) && clock::since(began) < WAIT {
+            clock::sleep(LEVEL_INTERVAL).await;
+        }
+        let may_admit = wants && self.can_admit();
         let listed = self.replica.published().incarnations();
         {
-            let mut liveness = self.liveness.lock();
+            let mut liveness = self.liveness();
             liveness.looks_since_report = 0;
             // The reply with a new incarnation may have been lost.
             let given = liveness.of_node(node.id).map(|(incarnation, _)| *incarnation);
@@ -97,7 +105,7 @@ impl DirectoryService {
         if may_admit && listed.len() < NODES_MAX {
             let incarnation = Incarnation(random::u64().max(1));
             self.replica.propose_admit(incarnation).await?;
-            self.liveness.lock().hear(incarnation, node);
+            self.liveness().hear(incarnation, node);
             node.incarnation = incarnation.0;
         }
         Ok(())
@@ -105,7 +113,7 @@ impl DirectoryService {
 
     /// Has the node with this id expelled soon, because it has stopped or hangs. Returns its name, if it has reported.
     pub(crate) fn give_up(&self, id: u64) -> Option<String> {
-        for (_, heard) in self.liveness.lock().of_node(id) {
+        for (_, heard) in self.liveness().of_node(id) {
             heard.is_given_up = true;
         }
         self.directory.lock().nodes.get(&id).map(|(node, _)| node.name.clone())
@@ -135,12 +143,22 @@ impl DirectoryService {
     }
 
     fn look(&self) -> Vec<Incarnation> {
+        let mut liveness = self.liveness();
+        if liveness.leadership.is_some() { liveness.look(&self.replica.published().incarnations()) } else { vec![] }
+    }
+
+    fn can_admit(&self) -> bool {
+        self.replica.leadership().is_some() && self.replica.published().agreed().level() >= Level::ELEVENTH
+    }
+
+    /// Locks what this leadership has heard, after dropping what an earlier one has.
+    fn liveness(&self) -> MutexGuard<'_, Liveness> {
         let leadership = self.replica.leadership();
         let mut liveness = self.liveness.lock();
         if liveness.leadership != leadership {
             *liveness = Liveness { leadership, ..Liveness::default() };
         }
-        if leadership.is_some() { liveness.look(&self.replica.published().incarnations()) } else { vec![] }
+        liveness
     }
 }
 
