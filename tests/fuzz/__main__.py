@@ -18,6 +18,7 @@ from .calls import CALL_TARGETS
 from .handover import HANDOVER_TARGETS
 from .load import LOAD_TARGETS
 from .migrate import MIGRATE_TARGETS
+from .nesting import nesting
 from .page_servers import PAGE_SERVER_TARGETS
 from .replication import replication
 from .samples import TABLES
@@ -38,7 +39,12 @@ WITH_OWN_PROCESSES = (
     | MIGRATE_TARGETS
     | TRACE_TARGETS
 )
-WITH_SESSIONS: dict[str, Callable[[Callable[..., Connection]], Case]] = {**TARGETS, "replication": replication, "vectors": vectors}
+WITH_SESSIONS: dict[str, Callable[[Callable[..., Connection]], Case]] = {
+    **TARGETS,
+    "nesting": nesting,
+    "replication": replication,
+    "vectors": vectors,
+}
 NAMES = [*WITH_SESSIONS, *WITH_OWN_PROCESSES]
 # Of one kind in one target; the first of them is kept.
 SHOWN_MAX = 20

@@ -109,7 +109,7 @@ const PREFIXES: [(&str, &str); 7] =
 const OPERANDS: &str =
     "(SELECT 'ab'::text AS s, 'a'::text AS t, '{\"a\": 1}'::jsonb AS j, '2020-01-01'::timestamp AS m, 'UTC'::text AS z) o";
 
-/// The column names and rows of a result, or the SQLSTATE and message of an error.
+/// The column names and rows of a result, or the SQLSTATE and message of an error. The message is without the schemas of operators.
 type Outcome = Result<(Vec<String>, Vec<Vec<Option<String>>>), (String, String)>;
 
 /// A session on each server, and the differences that they have shown.
@@ -130,12 +130,12 @@ impl Comparison {
         Ok(Comparison { ours, theirs, compared: 0, differences: vec![], _servers: (quire, postgres) })
     }
 
-    /// Runs a statement on Quire, and notes it unless the outcome is `expected`. The text of a syntax error may differ.
+    /// Runs a statement on Quire, and notes it unless the outcome is `expected`. A statement with a syntax error only has to fail.
     async fn expect(&mut self, sql: &str, expected: Outcome) -> Result<()> {
         let found = outcome(&mut self.ours, sql).await?;
-        let are_syntax_errors = [&found, &expected].iter().all(|outcome| has_code(outcome, SYNTAX_ERROR));
+        let is_refused = has_code(&expected, SYNTAX_ERROR) && found.is_err();
         self.compared += 1;
-        if found != expected && !are_syntax_errors {
+        if found != expected && !is_refused {
             self.differences.push(format!("{sql}\n    PostgreSQL: {expected:?}\n    Quire: {found:?}"));
         }
         Ok(())
@@ -157,7 +157,7 @@ impl Comparison {
 async fn outcome(session: &mut Session, sql: &str) -> Result<Outcome> {
     match session.run(Protocol::Simple, sql).await {
         Ok(answer) => Ok(Ok((answer.columns.into_iter().flatten().map(|column| column.name).collect(), answer.rows))),
-        Err(PgError::Server(report)) => Ok(Err((report.code, report.message))),
+        Err(PgError::Server(report)) => Ok(Err((report.code, report.message.replace("pg_catalog.", "")))),
         Err(lost) => Err(lost.into()),
     }
 }

@@ -118,6 +118,7 @@ impl Dialect for PgDialect {
             .or_else(|| sql_json::predicate(parser, expr))
             .or_else(|| at_local(parser, expr))
             .or_else(|| between(parser, expr))
+            .or_else(|| overlaps(parser, expr, precedence))
             .or_else(|| escaped_pattern(parser, expr))
             .or_else(|| among_subqueries(parser, expr))
             .or_else(|| quantified_match(parser, expr, precedence))
@@ -629,13 +630,39 @@ fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Parser
     Some(parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot)).map(|right| compared(copy(expr), Box::new(right))))
 }
 
-/// Parses BETWEEN. Its lower bound may be a comparison, which sqlparser refuses. `x BETWEEN SYMMETRIC a AND b` becomes two tests, one for
+/// Whether sqlparser can parse the lower bound that these tokens after BETWEEN begin with.
+fn is_plain_bound<'p>(tokens: impl Iterator<Item = &'p Token>) -> bool {
+    let mut depth = 0;
+    for token in tokens {
+        match (token, keyword(token)) {
+            (Token::LParen | Token::LBracket, _) | (_, Keyword::CASE) => depth += 1,
+            (Token::RParen | Token::RBracket, _) | (_, Keyword::END) if depth > 0 => depth -= 1,
+            _ if depth > 0 => {}
+            (Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq, _) | (_, Keyword::IS | Keyword::SYMMETRIC) => {
+                return false;
+            }
+            (Token::RParen | Token::Comma | Token::SemiColon, _) | (_, Keyword::AND | Keyword::BETWEEN) => break,
+            _ => {}
+        }
+    }
+    true
+}
+
+/// Parses the second row of OVERLAPS. sqlparser would apply a COLLATE after the row to the row.
+fn overlaps(parser: &mut Parser, row: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+    (precedence == OVERLAPS_PRECEDENCE && parser.parse_keyword(Keyword::OVERLAPS))
+        .then(|| Ok(Expr::BinaryOp { left: copy(row), op: BinaryOperator::Overlaps, right: Box::new(parser.parse_prefix()?) }))
+}
+
+/// Parses a BETWEEN whose lower bound is a comparison, which sqlparser refuses. `x BETWEEN SYMMETRIC a AND b` becomes two tests, one for
 /// each order of the bounds.
 fn between(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
-    let negated = parser.parse_keywords(&[Keyword::NOT, Keyword::BETWEEN]);
-    if !negated && !parser.parse_keyword(Keyword::BETWEEN) {
+    let negated = parser.peek_keyword(Keyword::NOT);
+    let words = 1 + usize::from(negated);
+    if keyword(&parser.peek_nth_token_ref(words - 1).token) != Keyword::BETWEEN || is_plain_bound(ahead(parser).skip(words)) {
         return None;
     }
+    (0..words).for_each(|_| parser.advance_token());
     let is_symmetric = parser.parse_keyword(Keyword::SYMMETRIC);
     let mut bounds = || {
         let low = parser.parse_subexpr(POSTGRES.prec_value(Precedence::UnaryNot))?;

@@ -14,7 +14,7 @@ use crate::depth_limit::PARSER_LEVELS;
 use crate::dialect::PgDialect;
 use crate::precedence::OperatorRule;
 use crate::walk::VisitMut;
-use crate::words::{at, is_word, keyword, word};
+use crate::words::{at, is, is_word, keyword, word};
 use crate::work_limit;
 
 /// The most times that sqlparser may have to read a subquery where it stands.
@@ -53,13 +53,29 @@ struct Parenthesis {
     start: usize,
     /// The most times that sqlparser reads the tokens within.
     readings: usize,
+    /// Whether the tokens within are known to be a query.
+    is_query: bool,
     /// Whether the tokens within are a subquery that is parsed apart.
     is_apart: bool,
 }
 
+impl Parenthesis {
+    /// Notes that the tokens within are a query. `before` are the tokens before the parenthesis.
+    fn holds_query(&mut self, before: &[TokenWithSpan]) {
+        self.is_query = true;
+        // Clauses follow the query of JSON_ARRAY within its parentheses.
+        if is_word(before.last(), "json_array") {
+            return;
+        }
+        let readings = self.readings * (2 + before.iter().rev().take_while(|token| token.token == Token::LParen).count());
+        self.is_apart = readings > READINGS_MAX;
+        self.readings = if self.is_apart { 1 } else { readings };
+    }
+}
+
 /// Parses statements or an expression, which may contain queries.
 pub(crate) fn parse_tree<T: VisitMut>(tokens: Vec<TokenWithSpan>, rule: OperatorRule, part: Part<'_, T>) -> Result<T> {
-    if !tokens.windows(2).any(|pair| pair[0].token == Token::LParen && begins_query(pair.last())) {
+    if !(1..tokens.len()).any(|at| shows_subquery(&tokens[..at], &tokens[at], tokens.get(at + 1))) {
         return parse_part(tokens, rule, part);
     }
     work_limit::as_one_text(|| {
@@ -69,8 +85,16 @@ pub(crate) fn parse_tree<T: VisitMut>(tokens: Vec<TokenWithSpan>, rule: Operator
     })
 }
 
-fn begins_query(token: Option<&TokenWithSpan>) -> bool {
-    matches!(keyword(token), Keyword::SELECT | Keyword::WITH)
+/// Whether a token shows that the parentheses around it hold a query: it is their first word, or begins a further part of a set operation.
+fn shows_subquery(before: &[TokenWithSpan], token: &TokenWithSpan, next: Option<&TokenWithSpan>) -> bool {
+    use Keyword as K;
+    let begins_part = || matches!(keyword(before.last()), K::UNION | K::INTERSECT | K::EXCEPT | K::ALL | K::DISTINCT);
+    match keyword(Some(token)) {
+        K::WITH => is(before.last(), &Token::LParen),
+        K::SELECT => is(before.last(), &Token::LParen) || begins_part(),
+        K::VALUES => is(next, &Token::LParen) && (is(before.last(), &Token::LParen) || begins_part()),
+        _ => false,
+    }
 }
 
 /// Parses the deep subqueries into `subqueries`, and returns the tokens with a placeholder for each.
@@ -88,13 +112,14 @@ fn without_deep_subqueries(
     let mut rest = tokens.into_iter().peekable();
     while let Some(token) = rest.next() {
         if token.token == Token::LParen {
-            let mut readings = open.last().map_or(1, |around| around.readings);
-            // Clauses follow the query of JSON_ARRAY within its parentheses.
-            if begins_query(rest.peek()) && !is_word(kept.last(), "json_array") {
-                readings *= 2 + kept.iter().rev().take_while(|before| before.token == Token::LParen).count();
-            }
-            let is_apart = readings > READINGS_MAX;
-            open.push(Parenthesis { start: kept.len() + 1, readings: if is_apart { 1 } else { readings }, is_apart });
+            let readings = open.last().map_or(1, |around| around.readings);
+            open.push(Parenthesis { start: kept.len() + 1, readings, is_query: false, is_apart: false });
+        } else if let Some(around) = open.last_mut()
+            && !around.is_query
+            && shows_subquery(&kept, &token, rest.peek())
+        {
+            let before = &kept[..around.start - 1];
+            around.holds_query(before);
         } else if token.token == Token::RParen
             && let Some(Parenthesis { start, is_apart: true, .. }) = open.pop()
         {

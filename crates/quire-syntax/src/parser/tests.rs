@@ -41,16 +41,18 @@ const EXPRESSIONS: [(&str, &str); 34] = [
     ("json_object('a': ", ")"),
     ("1 IN (", ")"),
     ("1 IN (VALUES (", "))"),
-    ("1 = ANY (", ")"),
+    ("1 = ANY ((", "))"),
     ("(", " IS DISTINCT FROM 1)"),
 ];
 
 /// Constructs that nest in FROM.
-const RELATIONS: [(&str, &str); 6] = [
+const RELATIONS: [(&str, &str); 8] = [
     ("(SELECT * FROM ", ") t"),
     ("((SELECT * FROM ", ")) t"),
     ("((SELECT * FROM ", ") t CROSS JOIN u)"),
     ("(((SELECT * FROM ", ") t JOIN u ON true) JOIN v ON true)"),
+    ("(((SELECT 1) UNION SELECT * FROM ", ")) t"),
+    ("((VALUES (1) UNION SELECT * FROM ", ") t CROSS JOIN u)"),
     ("(", " CROSS JOIN u)"),
     ("(u JOIN ", " ON true)"),
 ];

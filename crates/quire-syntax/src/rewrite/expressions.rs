@@ -233,13 +233,14 @@ fn fetch_as_limit(tokens: &[TokenWithSpan], fetch: usize, edits: &mut Edits) {
     edits.replace(rows..kind + 1, [at(span, Token::RParen)]);
 }
 
-/// Adds parentheses around grouping keys such as the one in `ROLLUP ((a + b) * 2)`. sqlparser reads a key that begins with a parenthesis as
+/// Adds parentheses around grouping keys such as a subquery, or the one in `ROLLUP ((a + b) * 2)`. sqlparser reads a key that begins with a parenthesis as
 /// a list of keys.
 fn keys_as_lists(tokens: &[TokenWithSpan], open: usize, edits: &mut Edits) {
     let Some(end) = closing_parenthesis(tokens, open) else { return };
     let mut first = open + 1;
     for key in split_at_commas(&tokens[open + 1..end]) {
-        if is(key.first(), &Token::LParen) && closing_parenthesis(key, 0) != Some(key.len() - 1) {
+        let is_subquery = matches!(keyword(key.get(1)), Keyword::SELECT | Keyword::WITH);
+        if is(key.first(), &Token::LParen) && (is_subquery || closing_parenthesis(key, 0) != Some(key.len() - 1)) {
             edits.insert(first, [at(key[0].span, Token::LParen)]);
             edits.insert(first + key.len(), [at(key[0].span, Token::RParen)]);
         }
@@ -260,8 +261,8 @@ fn quoted_distance(before: &[TokenWithSpan]) -> Option<usize> {
         K::AND => matches!(keyword(before.get(opening.checked_sub(1)?)), K::PRECEDING | K::FOLLOWING | K::ROW),
         other => matches!(other, K::ROWS | K::RANGE | K::GROUPS | K::BETWEEN),
     };
-    // In `BETWEEN 'a' AND following`, the AND comes first and follows no bound.
-    (is_bound && is_string(before.get(opening + 1)) && !is_operator(before.last())).then_some(opening + 1)
+    let is_quoted = is_string(before.get(opening + 1)) || is_type_alone(before.get(opening + 1)) && is_string(before.get(opening + 2));
+    (is_bound && is_quoted && !is_operator(before.last())).then_some(opening + 1)
 }
 
 /// Whether a token needs an operand after it, so that the next word is a name.

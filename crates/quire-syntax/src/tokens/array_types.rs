@@ -46,7 +46,7 @@ fn is_suffix(before: &[TokenWithSpan], after: &[TokenWithSpan], has_results: boo
     while let [rest @ .., TokenWithSpan { token: Token::Word(_), .. }, TokenWithSpan { token: Token::Period, .. }] = before {
         before = rest;
     }
-    let is_cast = is(before.last(), &Token::DoubleColon);
+    let is_cast = is(before.last(), &Token::DoubleColon) || keyword(before.last()) == K::AS && is(after.first(), &Token::RParen);
     let is_reserved = name.quote_style.is_none() && quire_error::is_reserved(&name.value.to_ascii_lowercase());
     if !is_cast && (is_reserved || precedes_value_or_name(name.keyword)) {
         return false;

@@ -31,6 +31,7 @@ pub(crate) fn rewrite(statement: &mut [TokenWithSpan]) {
                 let before = &statement[..at];
                 let after = &statement[at + 1..];
                 let is_name = is(before.last(), &Token::Period)
+                    || around.len() > 1 && is_no_statement(word.keyword, before)
                     || level.is_in_results && is_label(word.keyword, before, after, &level)
                     || (is_in_place_of_name(word.keyword, before, after)
                         || around.is_empty() && first_action.is_some_and(|first| is_altered_column(word.keyword, before, first)))
@@ -81,6 +82,16 @@ fn is_label(word: Keyword, before: &[TokenWithSpan], after: &[TokenWithSpan], le
     is_misread && level.open_cases == 0 && is_last && follows_value()
 }
 
+/// Whether a keyword that could begin a statement follows a parenthesis that is not that of a WITH query. sqlparser would try a statement
+/// there, as in `FROM ((DELETE FROM …`, and after an error try it again.
+fn is_no_statement(word: Keyword, before: &[TokenWithSpan]) -> bool {
+    use Keyword as K;
+    let [.., head, open] = before else { return false };
+    matches!(word, K::INSERT | K::UPDATE | K::DELETE | K::MERGE | K::VALUE)
+        && open.token == Token::LParen
+        && !matches!(keyword(Some(head)), K::AS | K::MATERIALIZED)
+}
+
 /// Whether a keyword stands where only a name can, provided that PostgreSQL does not reserve it.
 fn is_in_place_of_name(word: Keyword, before: &[TokenWithSpan], after: &[TokenWithSpan]) -> bool {
     use Keyword as K;
@@ -109,7 +120,7 @@ fn is_in_place_of_name(word: Keyword, before: &[TokenWithSpan], after: &[TokenWi
             let is_join = matches!(keyword(next), K::JOIN | K::LEFT | K::RIGHT | K::FULL | K::INNER | K::CROSS | K::NATURAL);
             let is_clause = is_join || is_reserved_word(next) && !matches!(keyword(next), K::NOT | K::WITH);
             let is_assigned = matches!(after.get(1).map(|token| &token.token), Some(Token::Eq | Token::LBracket | Token::Period));
-            ends_item(next) || is(back(1), &Token::DoubleColon) || is_clause && !is_assigned
+            ends_item(next) || is(next, &Token::LBracket) || is(back(1), &Token::DoubleColon) || is_clause && !is_assigned
         }
         // Only other databases have these keywords, and a name may stand wherever they do.
         (.., K::MATCH_CONDITION | K::MATCH_RECOGNIZE | K::OPENJSON | K::DATETIME64 | K::ENUM8 | K::ENUM16 | K::FIXEDSTRING) => true,
