@@ -7,7 +7,7 @@
 mod search_path;
 
 use quire_table::indexes::index_settings::IndexSettings;
-use quire_types::{Access, Catalog, DatabaseDef, FunctionDef, KeptSchema, RightsTarget, RoleId, TableDef, TypeDef, ViewDef, ViewSettings};
+use quire_types::{Catalog, DatabaseDef, FunctionDef, KeptSchema, RightsTarget, RoleId, TableDef, TypeDef, ViewDef, ViewSettings};
 
 use crate::locale;
 use crate::named_role::NamedRole;
@@ -56,10 +56,13 @@ pub struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Whether code that runs as `owner` may use the caller's search path: only roles with the owner's privileges have had a say in it.
-    pub fn has_path_for(&self, owner: RoleId, access: &Access) -> bool {
+    /// Whether code that runs as `owner` may use the caller's search path: only roles with the owner's privileges have had a say in it, or
+    /// it is the path of the owner's own session.
+    pub fn has_path_for(&self, owner: RoleId, catalog: &Catalog) -> bool {
         let author = self.settings.path_author().unwrap_or(self.outermost);
-        access.has_rights_of(self.current, owner) && access.has_rights_of(author, owner)
+        catalog.access.has_rights_of(self.current, owner)
+            && catalog.access.has_rights_of(author, owner)
+            && (self.current == owner || !self.has_foreign_default(owner, catalog))
     }
 
     /// Whether the session still has the search path that a database's owner without the privileges of `owner` has stored.
@@ -74,7 +77,7 @@ impl Caller<'_> {
     /// Returns the settings that a materialized view of `owner` keeps.
     pub fn view_settings(&self, owner: RoleId, catalog: &Catalog) -> ViewSettings {
         let mut search_path = vec![];
-        if self.has_path_for(owner, &catalog.access) {
+        if self.has_path_for(owner, catalog) {
             search_path = search_path::to_keep(catalog, &self.settings.search_path());
         }
         let mut values = self.settings.meaning();
@@ -107,9 +110,9 @@ impl Definer {
         if !catalog.access.has_rights_of(caller.current, owner) {
             return Definer::unattended(definition, catalog);
         }
-        // The owner's own session keeps a database's path, unless the owner has chosen another one for the definition.
-        let has_choice = caller.current != owner || definition.kept_path(catalog).is_some();
-        let search_path = if !caller.has_path_for(owner, &catalog.access) || has_choice && caller.has_foreign_default(owner, catalog) {
+        // A path that a view has kept is better than a database's, also in the owner's own session.
+        let prefers_kept = definition.kept_path(catalog).is_some() && caller.has_foreign_default(owner, catalog);
+        let search_path = if prefers_kept || !caller.has_path_for(owner, catalog) {
             Some(search_path::of(definition, owner, catalog))
         } else if catalog.access.has_rights_of(caller.outermost, owner) {
             None

@@ -63,7 +63,7 @@ impl<'a> SettingSource<'a> {
                 };
                 // The functions run as the owner, so no other role may choose which objects their names mean.
                 if !read.finds_same_objects(&self.catalog, &path)
-                    && self.cell.as_caller(|caller| caller.has_path_for(self.owner(), &self.catalog.access))?
+                    && self.cell.as_caller(|caller| caller.has_path_for(self.owner(), &self.catalog))?
                 {
                     values.push(path_setting(&path));
                 }
