@@ -166,7 +166,21 @@ impl Process {
 
     /// Suspends the process with SIGSTOP until [`Process::resume`]. Its connections stay open.
     pub fn pause(&self) -> Result<()> {
-        self.signal("STOP")
+        self.signal("STOP")?;
+        // The other threads go on until the one that takes the signal gets a processor.
+        let began = Instant::now();
+        while self.has_running_thread()? {
+            ensure!(began.elapsed() < STOP_TIMEOUT, "{} does not stand still", self.name);
+            std::thread::sleep(POLL / 20);
+        }
+        Ok(())
+    }
+
+    fn has_running_thread(&self) -> Result<bool> {
+        // A thread that has just ended has no state.
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.id()?))?.flatten();
+        let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+        Ok(stats.any(|stat| !stat.rsplit(')').next().unwrap_or_default().trim_start().starts_with(['T', 'Z', 'X'])))
     }
 
     /// Continues the process with SIGCONT after [`Process::pause`].
