@@ -67,9 +67,9 @@ impl Binder<'_> {
         let regrouped = bind(self);
         self.exprs.chains.grouping = None;
         // The expressions around this one would fail in the same way, so they make no attempt of their own.
-        regrouped.or_else(|_| {
+        regrouped.map_err(|_| {
             self.exprs.chains.attempts = 0;
-            Err(error)
+            error
         })
     }
 

@@ -77,7 +77,7 @@ fn has_a_day(cron: &Cron) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use chrono::{DateTime, Datelike, NaiveDate};
+    use chrono::DateTime;
     use chrono_tz::Tz;
 
     use super::Schedule;
