@@ -18,7 +18,7 @@ EXPRESSIONS = [
     *("sum(1) OVER (ORDER BY @)", "count(*) FILTER (WHERE @)", "t.a[@]", 'a[1:@] COLLATE "C"', "interval(@)", "current_time(@)"),
     *("position(1 IN (@))", "position(@, 1)", "substring(@ FROM 1)", "substring(@ SIMILAR 1 ESCAPE 2)", "substr(@, 1)", "trim(LEADING @, 1)"),
     *("overlay(@, 1, 2)", "overlay(@ PLACING 1 FROM 2)", "convert(@, 'a', 'b')", "ceil(@)", "floor(@, 1)", "extract(day FROM @)"),
-    *("json_object('a': @)", "json_value(@, 'a' RETURNING int)", "xmlexists(1 PASSING @)", "1 IN (@)", "1 IN (VALUES (@))", "1 = ANY (@)"),
+    *("json_object('a': @)", "json_value(@, 'a' RETURNING int)", "xmlexists(1 PASSING @)", "1 IN (@)", "1 IN (VALUES (@))", "1 = ANY ((@))"),
     *("(@ IS DISTINCT FROM 1)", "(@ IS JSON)", "((@) BETWEEN SYMMETRIC 1 AND 2)", "((@) LIKE 1 ESCAPE 2)", "(SELECT @)", "ARRAY(SELECT @)"),
     *("EXISTS (SELECT @)", "1 IN (((SELECT @)) + 1)", "((SELECT @) UNION SELECT 1)", "(SELECT 1 GROUP BY CUBE ((@) + 1))"),
 ]

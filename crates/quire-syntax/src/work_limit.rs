@@ -43,6 +43,8 @@ struct Run {
     /// The greatest position so far.
     furthest: usize,
     steps_at_furthest: usize,
+    /// Whether the parser has gone back since it reached the furthest position.
+    has_gone_back: bool,
     /// The errors of operands, by the index of their first token.
     failures: BTreeMap<usize, ParserError>,
 }
@@ -128,12 +130,31 @@ pub(crate) fn observe(parser: &Parser<'_>) {
     count(|run| {
         let read_again = run.position..position.min(run.furthest);
         run.steps += read_again.map(|at| weight(&parser.token_at(at).token)).sum::<usize>();
+        if position < run.position {
+            // After the hook at the furthest position, the parser may have read a long list before it failed again.
+            if run.has_gone_back && run.position == run.furthest {
+                run.steps += weight_of_rest(parser, run.furthest);
+            }
+            run.has_gone_back = true;
+        }
         run.position = position;
         if position > run.furthest {
             run.furthest = position;
             run.steps_at_furthest = run.steps;
+            run.has_gone_back = false;
         }
     });
+}
+
+/// Returns the weight of the tokens from `first` to the end of the parentheses around them. Closing parentheses at the start are skipped.
+fn weight_of_rest(parser: &Parser<'_>, first: usize) -> usize {
+    let mut depth = 0;
+    let is_within = |token: &&Token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        depth >= 0 && !matches!(token, Token::SemiColon | Token::EOF)
+    };
+    let tokens = (first..).map(|at| &parser.token_at(at).token);
+    tokens.skip_while(|token| **token == Token::RParen).take_while(is_within).map(weight).sum()
 }
 
 /// Parses an operand, unless it has failed before: then fails with the same error at once.

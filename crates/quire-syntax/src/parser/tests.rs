@@ -95,6 +95,13 @@ fn deep_relations_parse_or_have_a_syntax_error() {
     assert_eq!(code(&format!("SELECT * FROM {}", nested(("((DELETE FROM ", "))"), "t t t", LEVELS))).as_deref(), Some("42601"));
 }
 
+/// No hook sees the parser within a type's modifiers, and it reads them again for each combination of the readings around them.
+#[test]
+fn a_long_list_counts_each_time_that_it_is_read() {
+    let broken = format!("1::t({} +)", "x,".repeat(100_000));
+    assert_eq!(code(&format!("SELECT {}", nested(("1 IN (((SELECT 1) ORDER BY ", "))"), &broken, LEVELS))).as_deref(), Some("42601"));
+}
+
 #[test]
 fn the_error_is_where_the_text_is_broken() {
     for sql in

@@ -261,6 +261,10 @@ impl TokenReader<'_> {
         if !resets && !local && next_is("SESSION", 0) && !next_is("AUTHORIZATION", 1) {
             self.at += 1;
         }
+        // `role.name` is a custom parameter.
+        if self.tokens.get(self.at + 1).is_some_and(|token| token.token == Token::Period) {
+            return Ok(None);
+        }
         let what = if self.words(&["SESSION", "AUTHORIZATION"]) {
             Identity::SessionAuthorization
         } else if self.is("ROLE") || self.is("SESSION_AUTHORIZATION") {
