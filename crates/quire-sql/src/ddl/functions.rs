@@ -174,16 +174,21 @@ fn create_aggregate(cx: &mut StatementContext, create: &CreateAggregate, transac
     let schema = schema_for_routine(cx, &create.name, transaction)?;
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
-    let arguments = arguments_of(&create.arguments, false, &resolver)?;
-    let state = function_type(&create.state, &resolver)?;
+    let mut arguments = arguments_of(&create.arguments, false, &resolver)?;
+    let mut state = function_type(&create.state, &resolver)?;
     let called = |name: &ObjectName, types: &[FunctionType]| -> Result<Arc<FunctionDef>, SqlError> {
-        let found = resolver.functions(name, |function| function.signature() == types)?;
+        let found = resolver.functions_taking(name, types)?;
         let types = || types.iter().map(|ty| shown_type(resolver.catalog, &path, *ty)).collect::<Vec<_>>().join(", ");
         let missing = || SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {}({}) does not exist", name, types()));
         found.into_iter().next().ok_or_else(missing)
     };
     let taken: Vec<FunctionType> = std::iter::once(state).chain(arguments.iter().map(|argument| argument.ty)).collect();
     let transition = called(&create.transition, &taken)?;
+    // A transition function from an earlier release has `text[]` for `bpchar[]`, and the aggregate follows it.
+    if transition.signature() != taken {
+        state = state.bpchar_as_text();
+        arguments.iter_mut().for_each(|argument| argument.ty = argument.ty.bpchar_as_text());
+    }
     if transition.returns != state {
         return Err(SqlError::new(
             sqlstate::DATATYPE_MISMATCH,

@@ -161,6 +161,16 @@ impl Resolver<'_> {
         Ok(self.schemas(schema.as_deref()).iter().find_map(of_schema).unwrap_or_default())
     }
 
+    /// Returns the functions with this name and signature, or else those with `text[]` for `bpchar[]`, as releases before 0.5 stored them.
+    pub(crate) fn functions_taking(&self, name: &ObjectName, signature: &[FunctionType]) -> Result<Vec<Arc<FunctionDef>>, SqlError> {
+        let found = self.functions(name, |function| function.signature() == signature)?;
+        if !found.is_empty() || !signature.contains(&FunctionType::BPCHAR_ARRAY) {
+            return Ok(found);
+        }
+        let earlier: Vec<FunctionType> = signature.iter().map(|ty| ty.bpchar_as_text()).collect();
+        self.functions(name, |function| function.signature() == earlier)
+    }
+
     /// Finds the routine that a statement names. Fails with 42725 if several match, and with 42809 if it is of another kind.
     pub(crate) fn find_routine(&self, routine: &RoutineName) -> Result<Option<Arc<FunctionDef>>, SqlError> {
         let Some(arguments) = &routine.arguments else {
@@ -179,12 +189,7 @@ impl Resolver<'_> {
             let chosen = arguments.iter().filter(|argument| all || argument.mode.is_given());
             chosen.map(|argument| function_type(&argument.ty, self)).collect::<Result<Vec<_>, _>>()
         };
-        let signature = types(false)?;
-        let mut found = self.functions(&routine.name, |function| function.signature() == signature)?;
-        if found.is_empty() && signature.contains(&FunctionType::BPCHAR_ARRAY) {
-            let earlier: Vec<FunctionType> = signature.iter().map(|ty| ty.bpchar_as_text()).collect();
-            found = self.functions(&routine.name, |function| function.signature() == earlier)?;
-        }
+        let mut found = self.functions_taking(&routine.name, &types(false)?)?;
         if found.is_empty() {
             // A procedure's OUT arguments may be listed too.
             let all = types(true)?;

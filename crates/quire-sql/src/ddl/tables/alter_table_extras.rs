@@ -18,6 +18,7 @@ use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::relations::create_table;
 use crate::ddl::sequences::{alter_identity, drop_owned_sequences};
 use crate::ddl::tables::alter_table::{alter_table_with, set_schema};
+use crate::ddl::tables::altered_children::adopt_bpchar_types;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
 use crate::ddl::tables::cluster::mark_clustered;
@@ -120,7 +121,11 @@ pub(crate) async fn change_inheritance(
     let ExtendedAlterAction::Place(change) = action else { return Ok(false) };
     let path = cx.search_path();
     match change.as_ref() {
-        InheritanceChange::Attach { partition, bound } => Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?,
+        InheritanceChange::Attach { partition, bound } => {
+            let child = cx.resolver(transaction, &path).table(partition)?;
+            Box::pin(adopt_bpchar_types(cx, table, &child, transaction)).await?;
+            Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?;
+        }
         InheritanceChange::Detach { partition, concurrently } => {
             if *concurrently {
                 cx.check_not_in_block("ALTER TABLE ... DETACH CONCURRENTLY")?;
@@ -128,7 +133,11 @@ pub(crate) async fn change_inheritance(
             let partition = cx.resolver(transaction, &path).table(partition)?;
             Box::pin(detach_partition(cx, table, &partition, transaction)).await?;
         }
-        InheritanceChange::Inherit(parent) => Box::pin(add_parent(cx, table, parent, transaction)).await?,
+        InheritanceChange::Inherit(name) => {
+            let parent = cx.resolver(transaction, &path).table(name)?;
+            let child = Box::pin(adopt_bpchar_types(cx, &parent, table, transaction)).await?;
+            Box::pin(add_parent(cx, &child, name, transaction)).await?;
+        }
         InheritanceChange::NoInherit(parent) => {
             let parent = cx.resolver(transaction, &path).table(parent)?;
             if table.is_partition() {

@@ -9,10 +9,10 @@ use quire_syntax::identifiers::fold;
 use quire_syntax::marks;
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::sequence_options::serial_type;
-use quire_types::{Catalog, ConstraintKind, SqlType, TableDef, TableId};
+use quire_types::{Catalog, ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId};
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnOption, ColumnOptionDef, DataType, Ident, ObjectName,
-    TableConstraint,
+    AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnOption, ColumnOptionDef, DataType, Expr, Ident,
+    ObjectName, TableConstraint,
 };
 
 use crate::SqlError;
@@ -46,8 +46,7 @@ pub(crate) async fn alter_children(
             if below.is_empty() && further_below.is_empty() || !altered.insert(child.id) {
                 continue;
             }
-            let schema = transaction.catalog().schemas.get(&child.schema).map(|schema| schema.name.clone()).unwrap_or_default();
-            let name = ObjectName::from([&schema, &child.name].map(|part| Ident::with_quote('"', part)).to_vec());
+            let name = qualified_name(&child, transaction.catalog());
             let alter = AlterTable { name, operations: below.clone(), only: true, ..without_operations() };
             Box::pin(alter_table_from(cx, alter, &further_below, true, transaction)).await?;
             cx.cell.set(transaction.scope());
@@ -78,6 +77,45 @@ fn with_sequence_above(
         column_def.options.extend(options.map(|option| ColumnOptionDef { name: None, option }));
     }
     Ok(operation)
+}
+
+/// Converts the columns of a future child between `text` and `bpchar` where the parent has the other type, and returns the child.
+/// Releases before 0.5 stored both as `text`, so the same declaration can have given the two tables different types.
+pub(crate) async fn adopt_bpchar_types(
+    cx: &mut StatementContext,
+    parent: &TableDef,
+    child: &Arc<TableDef>,
+    transaction: &mut Transaction,
+) -> Result<Arc<TableDef>, SqlError> {
+    let mut operations = vec![];
+    for own in child.columns.iter().filter(|own| own.domain.is_none() && own.collation.is_none() && own.generated.is_none()) {
+        let Some(column) = parent.columns.iter().find(|column| column.name == own.name) else { continue };
+        if own.ty == column.ty || own.ty.bpchar_as_text() != column.ty.bpchar_as_text() {
+            continue;
+        }
+        // A cast would drop trailing blanks, which the output form keeps.
+        let column_name = Ident::with_quote('"', &own.name);
+        let ty = column.ty.name();
+        let using =
+            parse_sql_expression(&format!("CAST(CASE WHEN {column_name} IS NOT NULL THEN pg_catalog.concat({column_name}) END AS {ty})"))?;
+        let Expr::Cast { data_type, .. } = using.clone() else { unreachable!("the text is a cast") };
+        let op = AlterColumnOperation::SetDataType { data_type, using: Some(using), had_set: false };
+        operations.push(AlterTableOperation::AlterColumn { column_name, op });
+        cx.require(RightsTarget::Relation(child.id), Rights::OWNERSHIP, transaction)?;
+        let message = format!("converting column \"{}\" of table \"{}\" to type {ty}, which its parent has", own.name, child.name);
+        cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+    }
+    if !operations.is_empty() {
+        let alter = AlterTable { name: qualified_name(child, transaction.catalog()), operations, only: false, ..without_operations() };
+        Box::pin(alter_table_from(cx, alter, &[], false, transaction)).await?;
+        cx.cell.set(transaction.scope());
+    }
+    Ok(transaction.catalog().tables.get(&child.id).unwrap_or(child).clone())
+}
+
+fn qualified_name(table: &TableDef, catalog: &Catalog) -> ObjectName {
+    let schema = catalog.schemas.get(&table.schema).map(|schema| schema.name.clone()).unwrap_or_default();
+    ObjectName::from([&schema, &table.name].map(|part| Ident::with_quote('"', part)).to_vec())
 }
 
 fn without_operations() -> AlterTable {
