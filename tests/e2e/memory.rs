@@ -312,26 +312,28 @@ async fn the_copies_of_a_long_constant_count() -> Result<()> {
     quire.stop().await
 }
 
-/// Each statement makes over 100 MB of a few kilobytes.
+/// Each statement makes more than the limit of a few kilobytes. A cast reserves its result, so a whole batch would fail with 53200.
 #[tokio::test]
-async fn casts_that_enlarge_their_values_count() -> Result<()> {
+async fn casts_that_enlarge_their_values_run_in_small_batches() -> Result<()> {
     let mut quire = start("64MiB").await?;
     let client = quire.connect().await?;
-    let tables = "CREATE EXTENSION vector; CREATE TABLE dense (v vector);
-        CREATE TABLE sparse AS SELECT g, format('{%s:1}/16000', g)::sparsevec AS s FROM generate_series(1, 9000) g";
+    let tables = "SET quire.target_partitions = 2; CREATE EXTENSION vector; CREATE TABLE dense (v vector);
+        CREATE TABLE sparse AS SELECT g, format('{%s:1}/16000', g)::sparsevec AS s FROM generate_series(1, 2200) g";
     client.batch_execute(tables).await?;
-    for statement in [
-        "SELECT sum(vector_dims(s::vector)) FROM sparse",
-        "SELECT sum(vector_dims(s::halfvec(16000))) FROM sparse",
-        "SELECT sum(vector_dims(sparsevec_to_vector(s, -1, true))) FROM sparse",
-        "SELECT cardinality(array_agg(s)::vector[]) FROM sparse",
-        "INSERT INTO dense SELECT s FROM sparse",
-        "SELECT sum(length(g::bit(50000))) FROM sparse",
+    for (statement, answer) in [
+        ("SELECT sum(vector_dims(s::vector)) FROM sparse", "35200000"),
+        ("SELECT sum(vector_dims(s::halfvec(16000))) FROM sparse", "35200000"),
+        ("SELECT sum(vector_dims(sparsevec_to_vector(s, -1, true))) FROM sparse", "35200000"),
+        ("SELECT count(*) FROM sparse WHERE vector_dims(s::vector) > g AND random() < 2", "2200"),
+        ("SELECT g FROM sparse ORDER BY vector_dims(s::vector) - g LIMIT 1", "2200"),
+        ("SELECT count(*) FROM sparse a JOIN sparse b ON a.g = b.g AND vector_dims(a.s::vector) > b.g", "2200"),
+        ("SELECT sum(length(g::bit(50000))) FROM generate_series(1, 2200) g", "110000000"),
     ] {
-        runs_out_of_memory(&client, statement).await?;
+        assert_eq!(lines(&client, statement).await.context(statement)?, [answer], "{statement}");
     }
-    assert_eq!(lines(&client, "SELECT sum(vector_dims(s::vector)) FROM sparse WHERE g <= 100").await?, ["1600000"]);
-    assert_eq!(lines(&client, "SELECT count(s::sparsevec(16000)) FROM sparse").await?, ["9000"]);
+    assert_eq!(client.execute("INSERT INTO dense SELECT s FROM sparse WHERE g <= 1100", &[]).await?, 1100);
+    // One value cannot be made in parts.
+    runs_out_of_memory(&client, "SELECT cardinality(array_agg(s)::vector[]) FROM sparse").await?;
     quire.stop().await
 }
 

@@ -29,7 +29,7 @@ use quire_node::admission::{Admission, RunningQuery, Ticket};
 use quire_node::open_sessions::OpenSession;
 use quire_optimizer::contains_expression;
 use quire_table::execution::guarded_operators::union_order;
-use quire_table::execution::task_context::{task_context, with_runtime};
+use quire_table::execution::task_context::{task_context_for, with_runtime};
 use quire_table::scan_exec::begin_scans;
 
 use crate::SqlError;
@@ -75,7 +75,7 @@ pub(super) fn run(
     (plan, is_optimized): (&LogicalPlan, bool),
     physical: Arc<dyn ExecutionPlan>,
 ) -> Result<SendableRecordBatchStream> {
-    let task = task_context(&*context.state_ref().read());
+    let task = task_context_for(plan, &*context.state_ref().read())?;
     let Some(applicant) = task.session_config().get_extension::<AdmissionContext>() else { return union_order::execute(physical, task) };
     let (admission, cell) = (applicant.admission.clone(), applicant.cell.clone());
     let run = Run { context: context.clone(), plan: plan.clone(), is_optimized, admission, cell };
@@ -162,7 +162,7 @@ impl Run {
                 true => Box::pin(per_row_subqueries::of_optimized(&state, &self.plan)).await?,
                 false => Box::pin(per_row_subqueries::physical_plan(&state, &self.plan, &self.context.state_weak_ref())).await?.0,
             };
-            attempt = self.start(&physical, &task_context(&state), Some(ticket), false)?;
+            attempt = self.start(&physical, &task_context_for(&self.plan, &state)?, Some(ticket), false)?;
             self.session().iter().for_each(|session| session.costs.lock().plan = Some(physical.clone()));
         }
     }

@@ -10,3 +10,4 @@ pub mod held_rows;
 mod searching_join;
 pub mod spill_limits;
 pub mod task_context;
+pub mod wide_casts;

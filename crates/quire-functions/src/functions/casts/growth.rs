@@ -1,12 +1,30 @@
 //! Estimates the results of the casts that can be far larger than their arguments, so that their memory is reserved before they are made.
 
 use arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::logical_expr::ScalarUDF;
 use quire_types::{SqlType, VectorKind, bytes_of, list_items};
 use quire_values::Arrays;
 use quire_values::vectors::dimensions;
 
+use crate::functions::base::TypedCall;
+
 /// The usual length of a dense vector's element as text, with its comma.
 const ELEMENT_TEXT_BYTES: usize = 8;
+
+/// Returns the most bytes that [`result_bytes`] expects of one row, from the types of a planned cast alone. An array counts as one element.
+pub fn cast_row_bytes(cast: &ScalarUDF) -> usize {
+    let Some(call) = TypedCall::of(cast) else { return 0 };
+    let types = call.arguments().first().and_then(|from| SqlType::of_field(from)).zip(SqlType::of_field(call.result()));
+    let Some((from, to)) = types else { return 0 };
+    let dimensions = match (from.element().unwrap_or(from), to.element().unwrap_or(to)) {
+        (SqlType::Vector(given, _), SqlType::Vector(kind, _)) if kind == given => return 0,
+        (SqlType::Vector(_, given), SqlType::Vector(_, wanted)) => given.or(wanted),
+        (SqlType::Vector(_, dimensions), _) | (_, SqlType::Vector(_, dimensions)) => dimensions,
+        (_, SqlType::Bit(Some(length))) => return length as usize,
+        _ => return 0,
+    };
+    ELEMENT_TEXT_BYTES * dimensions.unwrap_or(u32::MAX).min(VectorKind::Single.dimensions_max()) as usize
+}
 
 /// Returns about how many bytes a cast from or to vectors, or to `bit(n)`, makes of a column. Returns 0 for other casts.
 pub(super) fn result_bytes(values: &ArrayRef, from: SqlType, to: SqlType) -> usize {

@@ -9,6 +9,7 @@ pub(crate) mod representations;
 pub(crate) mod term;
 
 pub use cast::{ASSIGN, CAST, cast_scalar, udf as cast_udf};
+pub use growth::cast_row_bytes;
 pub use representations::{BYTES_AS_CHARACTERS, CHAR_CODE, REPRESENT, WITH_MODIFIER, element_field};
 pub use term::TERM;
 

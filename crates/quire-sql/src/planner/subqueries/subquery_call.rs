@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_table::execution::task_context::task_context;
+use quire_table::execution::wide_casts;
 use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;
@@ -234,6 +235,9 @@ impl Apply {
         session.mark_start_execution();
         if many_runs::rows_of_tables(&self.plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN) {
             session.config_mut().options_mut().execution.target_partitions = 1;
+        }
+        if let Some(config) = wide_casts::config_for(&self.plan, &session)? {
+            *session.config_mut() = config;
         }
         let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;
         Ok(CallCache { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })

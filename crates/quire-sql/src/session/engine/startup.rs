@@ -33,6 +33,7 @@ use quire_table::execution::errors::datafusion_error;
 use quire_table::execution::guarded_operators::GuardOperators;
 use quire_table::execution::held_rows::HeldRows;
 use quire_table::execution::spill_limits::with_node_limit;
+use quire_table::execution::wide_casts;
 use quire_table::indexes::index_order::IndexOrder;
 use quire_table::join_keys::JoinKeys;
 use quire_table::page_reader::PageColumns;
@@ -220,6 +221,8 @@ fn physical_plan<'a>(
     session: &'a dyn PlannerSession,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, DataFusionError>> {
     async move {
+        let narrowed = with_smaller_batches(plan, session)?;
+        let session = narrowed.as_deref().map_or(session, |state| state as &dyn PlannerSession);
         let plan = pipeline::after_optimizer(plan.clone(), session.config_options())?;
         DefaultPhysicalPlanner::with_extension_planners(vec![
             Arc::new(quire_optimizer::OncePlanner),
@@ -230,6 +233,14 @@ fn physical_plan<'a>(
         .await
     }
     .boxed()
+}
+
+/// Returns a copy of the session with a lower batch size, if a plan's [wide casts](wide_casts) need one.
+fn with_smaller_batches(plan: &LogicalPlan, session: &dyn PlannerSession) -> Result<Option<Box<SessionState>>, DataFusionError> {
+    let Some(config) = wide_casts::config_for(plan, session)? else { return Ok(None) };
+    let mut state = Box::new(session.as_any().downcast_ref::<SessionState>().expect("every query is planned in a SessionState").clone());
+    *state.config_mut() = config;
+    Ok(Some(state))
 }
 
 impl QueryPlanner for Planner {
