@@ -4,12 +4,13 @@ mod load;
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, ClusterBuilder, connect, lines, sqlstate, until_lines};
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
 use crate::proxy::node_of;
+use crate::raw::{Raw, field, query};
 
 /// The leader's warning about a node that is paused while it holds locks.
 const SILENT: &str = "a compute node is silent and loses its locks";
@@ -145,5 +146,25 @@ async fn a_run_that_is_recorded_as_failed_commits_nothing() -> Result<()> {
     until_lines(other, "SELECT count(*) > 0 FROM cron.job_run_details WHERE status = 'succeeded'", &["t"]).await?;
     let misreported = lines(other, MISREPORTED_RUNS).await?;
     ensure!(misreported.is_empty(), "{misreported:?}");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_statement_that_has_committed_is_not_reported_as_rolled_back() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
+    let admin = cluster.connect(0).await?;
+    admin.batch_execute(PAYMENTS).await?;
+    // The result is larger than the buffers of the socket, so the node is still sending it after the commit.
+    let insert = "INSERT INTO payment (invoice) SELECT generate_series(1, 300) RETURNING repeat('x', 100000)";
+    for (function, last, rows) in [("pg_cancel_backend", b'Z', "300"), ("pg_terminate_backend", b'E', "600")] {
+        let mut writer = Raw::open_at(&cluster.addresses()[0]).await?;
+        writer.write(&query(insert)).await?;
+        until_lines(&admin, "SELECT count(*) FROM payment", &[rows]).await?;
+        let stop = format!("SELECT {function}(pid) FROM pg_stat_activity WHERE query LIKE 'INSERT%' AND state = 'active'");
+        ensure!(lines(&admin, &stop).await? == ["t"]);
+        let answers = writer.until(last).await?;
+        let (kind, body) = answers.iter().find(|(kind, _)| b"CE".contains(kind)).context("no answer")?;
+        ensure!(*kind == b'C' || field(body, b'C') == "08007", "{function} gives {}", field(body, b'C'));
+    }
     cluster.stop().await
 }

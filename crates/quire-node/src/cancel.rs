@@ -54,6 +54,21 @@ impl CancelHandle {
         self.running.lock().commits()
     }
 
+    /// Whether the running statement has committed, and only its answer is left to send.
+    pub fn has_committed(&self) -> bool {
+        self.running.lock().has_committed()
+    }
+
+    /// Whether an error that ends the running statement now would not mean that its transaction was rolled back.
+    pub(crate) fn may_have_committed(&self) -> bool {
+        self.running.lock().may_have_committed()
+    }
+
+    /// Records that the last statement's answer is complete.
+    pub(crate) fn note_answered(&self) {
+        self.running.lock().0.has_committed.store(false, Ordering::SeqCst);
+    }
+
     /// Marks the running statement's commit as on its way to the log, where it can no longer be cancelled, until the guard is dropped.
     pub fn committing(&self) -> CommitInProgress {
         let stop = self.running.lock().clone();
@@ -80,14 +95,23 @@ struct StopSignals {
     is_overdue: AtomicBool,
     /// Whether the statement's commit is on its way to the log.
     commits: AtomicBool,
+    /// Whether the statement's commit has succeeded, and its client has not been answered yet.
+    has_committed: AtomicBool,
 }
 
 /// A guard for a commit under way. While it lives, cancelling the statement does not mean that the transaction was rolled back.
 pub struct CommitInProgress(Stop);
 
+impl CommitInProgress {
+    /// Records that the commit has succeeded and completes the statement. A cancel or a timeout then comes too late.
+    pub fn complete_statement(self) {
+        self.0.0.has_committed.store(true, Ordering::SeqCst);
+    }
+}
+
 impl Drop for CommitInProgress {
     fn drop(&mut self) {
-        self.0.0.commits.store(false, Ordering::Relaxed);
+        self.0.0.commits.store(false, Ordering::SeqCst);
     }
 }
 
@@ -104,6 +128,7 @@ impl Default for Stop {
             cancel: new_flag(),
             is_overdue: AtomicBool::new(false),
             commits: AtomicBool::new(false),
+            has_committed: AtomicBool::new(false),
         }))
     }
 }
@@ -118,7 +143,10 @@ impl Stop {
     /// is not, because work that the last statement has left behind may still poll it.
     fn renewed(&mut self) -> Stop {
         match Arc::get_mut(&mut self.0) {
-            Some(signals) if !signals.stopped.is_triggered() => signals.cancel = new_flag(),
+            Some(signals) if !signals.stopped.is_triggered() => {
+                signals.cancel = new_flag();
+                *signals.has_committed.get_mut() = false;
+            }
             _ => *self = Stop::default(),
         }
         self.clone()
@@ -136,7 +164,15 @@ impl Stop {
     }
 
     fn commits(&self) -> bool {
-        self.0.commits.load(Ordering::Relaxed)
+        self.0.commits.load(Ordering::SeqCst)
+    }
+
+    fn has_committed(&self) -> bool {
+        self.0.has_committed.load(Ordering::SeqCst)
+    }
+
+    fn may_have_committed(&self) -> bool {
+        self.commits() || self.has_committed()
     }
 
     fn reason(&self) -> SqlError {
@@ -233,11 +269,11 @@ impl Lifetime {
         let done = tokio::select! {
             biased;
             done = &mut work => done,
-            error = self.stop.stopped() => match self.stop.commits() {
+            error = self.stop.stopped() => match self.stop.may_have_committed() {
                 false => Err(error),
                 true => match clock::timeout(OUTCOME_PATIENCE, work).await {
                     Ok(done) => done,
-                    Err(_) if self.stop.commits() => Err(unknown_outcome()),
+                    Err(_) if self.stop.may_have_committed() => Err(unknown_outcome()),
                     Err(_) => Err(error),
                 },
             },
@@ -249,12 +285,15 @@ impl Lifetime {
     }
 
     /// Wraps a statement's result stream so that it ends with an error on cancellation. Its items are computed in the statement thread
-    /// pool, unless `is_at_hand` says that they are ready.
+    /// pool, unless `is_at_hand` says that they are ready. The result of a statement that has committed cannot be cancelled.
     pub fn give<T: Send + 'static>(
         self,
         items: BoxStream<'static, Result<T, SqlError>>,
         is_at_hand: bool,
     ) -> BoxStream<'static, Result<T, SqlError>> {
+        if self.stop.has_committed() {
+            return Lifetime::default().give(items, is_at_hand);
+        }
         let items = match is_at_hand {
             true => items,
             false => self.stop.0.cancel.within(|| threads::stream_on_workers("result", phases::carried(items))).boxed(),

@@ -352,6 +352,7 @@ impl OpenSession {
 
     /// Records that the session is now idle in `state`. `cursors_since` is when its oldest open cursor was declared.
     pub fn rests(&self, state: State, cursors_since: Option<i64>) {
+        self.cancel.note_answered();
         let now = now();
         let mut doing = self.doing.lock();
         doing.cursors_since = cursors_since;
@@ -448,9 +449,9 @@ impl OpenSession {
     pub async fn is_to_end(&self) -> SqlError {
         self.is_to_end.triggered().await;
         let began = clock::now();
-        let mut commits = self.cancel.commits();
+        let mut commits = self.cancel.may_have_committed();
         while commits && began.elapsed() < COMMIT_PATIENCE {
-            commits = self.cancel.commits();
+            commits = self.cancel.may_have_committed();
             clock::sleep(LOOK_EVERY).await;
         }
         match commits {

@@ -482,18 +482,19 @@ impl Connection {
         }
     }
 
-    /// Returns the next item of a result stream. Fails with 57014 if a cancel request arrives first.
+    /// Returns the next item of a result stream. Fails with 57014 if a cancel request arrives first, unless the statement has committed.
     pub(crate) async fn next<T>(
         &mut self,
         stream: &mut BoxStream<'static, Result<T, SqlError>>,
     ) -> Result<Result<Option<T>, SqlError>, WireError> {
+        let has_committed = self.session.cancel_handle().has_committed();
         // Checking the flag is cheaper than registering a waiter, and most items are ready.
-        let is_wanted = !self.cancel.is_triggered();
+        let is_wanted = has_committed || !self.cancel.is_triggered();
         let next = tokio::select! {
             biased;
             error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
             next = AssertUnwindSafe(self.events.phases.during(stream.next())).catch_unwind(), if is_wanted => next,
-            () = self.cancel.triggered() => Ok(Some(Err(SqlError::cancelled()))),
+            () = self.cancel.triggered(), if !has_committed => Ok(Some(Err(SqlError::cancelled()))),
             () = self.wire.gone() => return Err(WireError::Io(std::io::ErrorKind::ConnectionReset.into())),
         };
         let next = next.map_or_else(|_| Err(self.panicked()), Option::transpose);

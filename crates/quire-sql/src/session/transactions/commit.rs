@@ -101,6 +101,10 @@ impl Session {
                 if !told.is_empty() {
                     Box::pin(self.await_own_notifications(&told, lsn)).await;
                 }
+                // A procedure goes on after its commit, and a background session has no client to answer.
+                if self.procedural.depth == 0 && !self.listed.is_background {
+                    committing.complete_statement();
+                }
                 return Ok(());
             }
             drop(committing);

@@ -7,6 +7,7 @@ use futures::FutureExt;
 use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_node::cancel::CommitInProgress;
 use quire_node::open_sessions::Wait;
 use quire_table::phases::{self, Phase};
 use quire_types::Outcome;
@@ -83,12 +84,12 @@ impl Session {
             true => async move { send(&client, &transaction).await.inspect(|_| node.statements.note_commit(clock::since(began))) }.boxed(),
             false => std::future::ready(Ok(Outcome::Committed(transaction.view().lsn))).boxed(),
         };
-        let (verdict, _committing) = (verdict.shared(), self.cancel.committing());
+        let (verdict, committing) = (verdict.shared(), self.cancel.committing());
         for guest in guests {
             // The guest's client may have disconnected.
             let _gone = guest.send(verdict.clone());
         }
-        if_committed(verdict, response).await
+        if_committed(verdict, committing, response).await
     }
 
     async fn as_guest(&mut self, guest: WaitingStatement, job: Job<'_>) -> Result<Option<Response>, SqlError> {
@@ -111,9 +112,9 @@ impl Session {
                 return Ok(None);
             }
         };
-        let _committing = self.cancel.committing();
+        let committing = self.cancel.committing();
         let Some(verdict) = offer.give_back().await else { return Ok(None) };
-        let done = if_committed(verdict, response).await?;
+        let done = if_committed(verdict, committing, response).await?;
         JOINT_STATEMENTS.increment(done.is_some().into());
         Ok(done)
     }
@@ -127,10 +128,14 @@ impl Session {
 
 /// Returns the response if the transaction that several sessions' autocommit statements share has committed. Otherwise returns `None`, and
 /// each statement finds its own error by running alone, because the rejection may concern another session's privileges.
-async fn if_committed(verdict: SharedOutcome, response: Response) -> Result<Option<Response>, SqlError> {
+async fn if_committed(verdict: SharedOutcome, committing: CommitInProgress, response: Response) -> Result<Option<Response>, SqlError> {
     let _phase = phases::enter(Phase::Commit);
     match verdict.await? {
         Outcome::Expelled => Err(outcome_error(&Outcome::Expelled, |_| None)),
-        outcome => Ok(outcome.committed().map(|_| response)),
+        Outcome::Committed(_) => {
+            committing.complete_statement();
+            Ok(Some(response))
+        }
+        _ => Ok(None),
     }
 }
