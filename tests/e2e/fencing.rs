@@ -168,3 +168,37 @@ async fn a_statement_that_has_committed_is_not_reported_as_rolled_back() -> Resu
     }
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn calls_that_commit_by_themselves_are_fenced_with_their_transaction() -> Result<()> {
+    let mut cluster = two_nodes().storage_nodes(1).start().await?;
+    let other = cluster.connect(1).await?;
+    other.batch_execute("SELECT pg_create_logical_replication_slot('kept', 'pgoutput')").await?;
+    other.batch_execute("CREATE SEQUENCE s; CREATE TABLE t AS SELECT 1 n").await?;
+    let mut open = vec![];
+    for call in [
+        "SELECT setval('s', 7)",
+        "SELECT pg_logical_emit_message(false, 'late', '')",
+        "SELECT pg_create_logical_replication_slot('late', 'pgoutput')",
+        "SELECT pg_replication_slot_advance('kept', pg_current_wal_lsn())",
+        "SELECT pg_drop_replication_slot('kept')",
+    ] {
+        let client = cluster.connect(0).await?;
+        client.batch_execute("BEGIN; SELECT 1").await?;
+        open.push((client, call));
+    }
+    cluster.compute(0).pause()?;
+    cluster.storage(0).logs_after(0, "a compute node is silent").await?;
+    cluster.compute(0).resume()?;
+    cluster.compute(0).logs_after(0, "the log had expelled this node").await?;
+
+    for (client, call) in &open {
+        let code = sqlstate(client, call).await.context(*call)?;
+        ensure!(code == "40001", "{call} gives {code}");
+    }
+    for (client, call) in &open {
+        client.batch_execute("ROLLBACK").await?;
+        client.batch_execute(call).await?;
+    }
+    cluster.stop().await
+}

@@ -60,7 +60,8 @@ impl Session {
         for message in others {
             let mut alone = Transaction::begin(transaction.view().clone(), Isolation::ReadCommitted, false, transaction.began());
             alone.messages.push(message)?;
-            let commit = alone.to_commit()?;
+            let mut commit = alone.to_commit()?;
+            commit.incarnation = transaction.locks().incarnation();
             let outcome = self.statement.engine.client.commit(commit).await.map_err(client_error)?;
             if outcome.committed().is_none() {
                 return Err(outcome_error(&outcome, |_| None));

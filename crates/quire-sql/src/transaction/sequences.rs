@@ -15,7 +15,10 @@ use parking_lot::Mutex;
 use quire_client::{IfLocked, StorageClient, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::task;
-use quire_types::{CatalogChange, Isolation, LockMode, LockName, Outcome, Rights, RightsTarget, SequenceDef, SequencePosition, TableId};
+use quire_types::{
+    CatalogChange, Commit, Incarnation, Isolation, LockMode, LockName, Outcome, Rights, RightsTarget, SequenceDef, SequencePosition,
+    TableId,
+};
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -141,8 +144,9 @@ impl Sequences {
         position
     }
 
-    /// Implements `setval` with a separate log entry, which invalidates the blocks that nodes have reserved.
-    async fn set(&self, seen: &SequenceDef, position: SequencePosition) -> Result<(), SqlError> {
+    /// Implements `setval` with a separate log entry, which invalidates the blocks that nodes have reserved. The entry names the
+    /// `incarnation` of the caller's transaction.
+    async fn set(&self, seen: &SequenceDef, position: SequencePosition, incarnation: Option<Incarnation>) -> Result<(), SqlError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.client.snapshot().await.map_err(client_error)?;
             let Some(old) = view.catalog.sequences.get(&seen.id).filter(|now| identity(now) == identity(seen)).cloned() else {
@@ -152,7 +156,7 @@ impl Sequences {
             let sequence = SequenceDef { position, epoch: old.epoch + 1, ..old.as_ref().clone() };
             let mut transaction = Transaction::begin(view, Isolation::ReadCommitted, false, 0);
             transaction.change("setval()", CatalogChange::ReplaceSequence { sequence, from: old.position })?;
-            match self.client.commit(transaction.to_commit()?).await.map_err(client_error)? {
+            match self.client.commit(Commit { incarnation, ..transaction.to_commit()? }).await.map_err(client_error)? {
                 Outcome::Committed(_) => {
                     // This statement's snapshot does not show it yet.
                     self.blocks.lock().forget(seen);
@@ -281,7 +285,7 @@ impl ScopeCell {
         check_settable(&sequence, value)?;
         let position = SequencePosition { last: value, called };
         if committed {
-            task::wait(self.sequences()?.set(&sequence, position))?;
+            task::wait(self.sequences()?.set(&sequence, position, scope.locks.incarnation()))?;
         } else {
             self.own_sequences().lock().uncommitted.insert(id, position);
         }

@@ -11,7 +11,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, LockSession, LocksLost, SessionLocks, StorageClient};
 use quire_kit::{Shutdown, clock, task};
-use quire_types::{Commit, DatabaseId, Isolation, Lsn, Outcome, Slot, SlotChange, StreamRequest, TxnId};
+use quire_types::{Commit, DatabaseId, Incarnation, Isolation, Lsn, Outcome, Slot, SlotChange, StreamRequest, TxnId};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
@@ -29,8 +29,13 @@ pub(crate) async fn active_slots(client: &StorageClient) -> Result<Vec<(u64, i32
     Ok(held.filter(|(lock, _)| lock.database == SLOT_LOCKS).map(|(lock, pid)| (lock.key as u64, pid)).collect())
 }
 
-/// Commits one change of a slot. The change takes effect at once, whatever becomes of the caller's transaction.
-pub(crate) async fn commit_slot_change(client: &StorageClient, change: SlotChange) -> Result<Outcome, SqlError> {
+/// Commits one change of a slot. The change takes effect at once, whatever becomes of the caller's transaction. A change that a
+/// client has asked for names an `incarnation` of the node.
+pub(crate) async fn commit_slot_change(
+    client: &StorageClient,
+    incarnation: Option<Incarnation>,
+    change: SlotChange,
+) -> Result<Outcome, SqlError> {
     let commit = Commit {
         txn_id: TxnId(quire_kit::random::u128()),
         snapshot: client.known_view().map_or(Lsn(0), |view| view.lsn),
@@ -41,15 +46,15 @@ pub(crate) async fn commit_slot_change(client: &StorageClient, change: SlotChang
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
-        incarnation: None,
+        incarnation,
         stream: StreamRequest { slots: vec![change], messages: vec![] },
     };
     Box::pin(client.commit(commit)).await.map_err(client_error)
 }
 
 /// Commits one change of a slot, and fails unless the log accepts the change.
-pub(crate) async fn change_slot(client: &StorageClient, change: SlotChange) -> Result<(), SqlError> {
-    match commit_slot_change(client, change).await? {
+pub(crate) async fn change_slot(client: &StorageClient, incarnation: Option<Incarnation>, change: SlotChange) -> Result<(), SqlError> {
+    match commit_slot_change(client, incarnation, change).await? {
         Outcome::Committed(_) => Ok(()),
         other => Err(outcome_error(&other, |_| None)),
     }
@@ -120,7 +125,7 @@ impl TemporarySlots {
         for (id, (name, lock)) in slots {
             let client = client.clone();
             task::spawn("drop a temporary slot", async move {
-                if let Err(error) = change_slot(&client, SlotChange::Drop { name, id }).await {
+                if let Err(error) = change_slot(&client, None, SlotChange::Drop { name, id }).await {
                     tracing::info!(%error, "a temporary replication slot is not dropped yet, trying again later");
                 }
                 drop(lock);
@@ -188,7 +193,7 @@ async fn drop_abandoned(client: &StorageClient) -> Result<(), SqlError> {
         if active.iter().all(|(id, _)| *id != slot.id)
             && let Some(_lock) = SlotLock::take(client, slot.id, 0, None).await?
         {
-            change_slot(client, SlotChange::Drop { name: slot.name.clone(), id: slot.id }).await?;
+            change_slot(client, None, SlotChange::Drop { name: slot.name.clone(), id: slot.id }).await?;
         }
     }
     Ok(())

@@ -182,7 +182,7 @@ impl Decoding {
 /// Invalidates a slot that still needs the entry at `lsn`, which cannot be sent. Returns the error for the consumer.
 async fn invalidate(client: &StorageClient, slot: &Slot, lsn: Lsn, loss: SlotLoss) -> Result<SqlError, SqlError> {
     let (name, detail) = (&slot.name, loss.detail.clone());
-    change_slot(client, SlotChange::Lose { name: name.clone(), id: slot.id, if_needs: Some(lsn), loss }).await?;
+    change_slot(client, None, SlotChange::Lose { name: name.clone(), id: slot.id, if_needs: Some(lsn), loss }).await?;
     let view = client.snapshot().await.map_err(client_error)?;
     Ok(match view.stream.slots.get(name).and_then(|slot| slot.loss.as_ref()) {
         Some(loss) => lost_slot(name, loss),

@@ -10,7 +10,7 @@ use quire_changes::Progress;
 use quire_client::{ClientError, StorageClient, View};
 use quire_error::sqlstate;
 use quire_kit::{clock, random};
-use quire_types::{Access, LogTime, RoleId, SLOTS_MAX, Slot, SlotChange, SlotLoss, StreamPosition};
+use quire_types::{Access, Incarnation, LogTime, RoleId, SLOTS_MAX, Slot, SlotChange, SlotLoss, StreamPosition};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
@@ -55,6 +55,8 @@ pub(crate) struct HeldSlot {
     /// The slot's state when it was acquired.
     pub(crate) slot: Arc<Slot>,
     client: StorageClient,
+    /// The incarnation of the node that the changes of the slot name.
+    incarnation: Option<Incarnation>,
     lock: SlotLock,
 }
 
@@ -64,7 +66,12 @@ impl HeldSlot {
     pub(crate) async fn confirm(&self, position: StreamPosition, restart: Option<Progress>) -> Result<(), SqlError> {
         let Slot { name, id, .. } = &*self.slot;
         let (restart, restart_at) = restart.map_or((self.slot.restart, self.slot.restart_at), |restart| (restart.lsn, restart.at));
-        change_slot(&self.client, SlotChange::Confirm { name: name.clone(), id: *id, confirmed: position, restart, restart_at }).await
+        change_slot(
+            &self.client,
+            self.incarnation,
+            SlotChange::Confirm { name: name.clone(), id: *id, confirmed: position, restart, restart_at },
+        )
+        .await
     }
 
     /// Returns the slot's state in a view of the log. Fails with 42704 if the slot has been dropped, and with 55000 if it is invalidated.
@@ -130,10 +137,11 @@ async fn add_slot(cx: &StatementContext, new: NewSlot<'_>, copy_of: Option<Strin
         return Err(client_error(ClientError::NotYet { reason }));
     }
     let id = random::u64();
+    let incarnation = incarnation_of(cx);
     let lock = SlotLock::take(client, id, cx.cell.backend_pid(), None).await?;
     let lock = lock.ok_or_else(|| SqlError::internal("the id of a new replication slot is locked"))?;
     let create = SlotChange::Create { name: name.to_string(), id, database: cx.cell.database(), is_temporary, has_failover, copy_of };
-    let outcome = commit_slot_change(client, create).await?;
+    let outcome = commit_slot_change(client, incarnation, create).await?;
     let view = client.snapshot().await.map_err(client_error)?;
     if outcome.committed().is_none() {
         check_room(&view, name)?;
@@ -143,7 +151,7 @@ async fn add_slot(cx: &StatementContext, new: NewSlot<'_>, copy_of: Option<Strin
     if is_temporary {
         cx.cell.advisory_locks.temporary_slots().insert(&slot, lock.clone());
     }
-    Ok((HeldSlot { slot, client: client.clone(), lock }, view))
+    Ok((HeldSlot { slot, client: client.clone(), incarnation, lock }, view))
 }
 
 /// Makes a slot active in order to read from it. Fails with 42704 if it does not exist, with 55006 if it is active, and with 55000 if it
@@ -165,7 +173,7 @@ pub(crate) async fn drop_slot(cx: &StatementContext, name: &str, waits: bool) ->
     if find_slot(cx, name).await?.id != id {
         return Err(missing_slot(name));
     }
-    change_slot(&held.client, SlotChange::Drop { name: name.to_string(), id }).await?;
+    change_slot(&held.client, held.incarnation, SlotChange::Drop { name: name.to_string(), id }).await?;
     cx.cell.advisory_locks.temporary_slots().remove(id);
     Ok(())
 }
@@ -177,12 +185,13 @@ async fn find_slot(cx: &StatementContext, name: &str) -> Result<Arc<Slot>, SqlEr
 
 async fn lock_slot(cx: &StatementContext, slot: Arc<Slot>, waits: bool) -> Result<HeldSlot, SqlError> {
     let (client, deadlock_timeout) = (cx.engine.client.clone(), waits.then(|| cx.in_force().deadlock_timeout));
+    let incarnation = incarnation_of(cx);
     if let Some(lock) = cx.cell.advisory_locks.temporary_slots().lock_of(slot.id) {
-        return Ok(HeldSlot { slot, client, lock });
+        return Ok(HeldSlot { slot, client, incarnation, lock });
     }
     loop {
         if let Some(lock) = SlotLock::take(&client, slot.id, cx.cell.backend_pid(), deadlock_timeout).await? {
-            return Ok(HeldSlot { slot, client, lock });
+            return Ok(HeldSlot { slot, client, incarnation, lock });
         }
         // If the holder has let go meanwhile, the lock is tried again.
         if let Some((_, pid)) = active_slots(&client).await?.into_iter().find(|(id, _)| *id == slot.id) {
@@ -190,6 +199,12 @@ async fn lock_slot(cx: &StatementContext, slot: Arc<Slot>, waits: bool) -> Resul
         }
         clock::sleep(RETRY_DELAY).await;
     }
+}
+
+/// Returns the incarnation of the node that the session's transaction names. A replication command may have no transaction.
+fn incarnation_of(cx: &StatementContext) -> Option<Incarnation> {
+    let locks = cx.cell.get().locks;
+    if locks.is_open() { locks.incarnation() } else { cx.cell.advisory_locks.incarnation() }
 }
 
 fn missing_slot(name: &str) -> SqlError {

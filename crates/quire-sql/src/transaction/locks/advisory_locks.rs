@@ -14,7 +14,7 @@ use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
 use quire_node::open_sessions::lost_advisory_locks;
 use quire_settings::settings::EffectiveSettings;
-use quire_types::LockName;
+use quire_types::{Incarnation, LockName};
 use tokio::sync::Notify;
 
 use crate::SqlError;
@@ -120,6 +120,11 @@ impl AdvisoryLocks {
     pub(crate) async fn holder(&self) -> Option<LockHolder> {
         let stream = self.shared.stream.lock().await;
         if self.are_held() { stream.as_ref()?.holder() } else { None }
+    }
+
+    /// Returns the incarnation of the node that a transaction of the session would name if it began now.
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        self.shared.locker.get()?.incarnation()
     }
 
     /// Makes all commits of the session depend on the advisory locks of another session.

@@ -245,6 +245,11 @@ impl Locks {
         self.0.as_ref().filter(|held| held.locker.client.has_locks()).map(|held| &held.owner)
     }
 
+    /// Whether these are the locks of a transaction that has not ended.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state().is_some_and(|state| !state.has_ended)
+    }
+
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.0.as_ref()?.incarnation
     }
