@@ -202,3 +202,22 @@ async fn calls_that_commit_by_themselves_are_fenced_with_their_transaction() -> 
     }
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn a_node_that_storage_does_not_list_still_commits() -> Result<()> {
+    let same = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let mut cluster = two_nodes().storage_nodes(1).compute_flag("--peer-advertise", &same.local_addr()?.to_string()).start().await?;
+    // Of two nodes with one address, storage lists the one that has started last.
+    cluster.compute(1).stop().await?;
+    cluster.compute(0).stop().await?;
+    cluster.compute(0).restart().await?;
+    let logged = cluster.compute(0).log()?.len();
+    cluster.compute(1).restart().await?;
+    cluster.compute(0).logs_after(logged, "storage does not list this node").await?;
+    let logged = cluster.storage(0).log()?.len();
+    cluster.compute(0).pause()?;
+    cluster.storage(0).logs_after(logged, "is expelled\",\"node\":\"c1\"").await?;
+    cluster.compute(0).resume()?;
+    cluster.connect(0).await?.batch_execute(PAYMENTS).await?;
+    cluster.stop().await
+}

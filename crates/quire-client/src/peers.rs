@@ -239,7 +239,7 @@ impl Peers {
             self.own.lock().load = load;
             let secret = self.secret.lock().clone();
             // A proxy commits nothing.
-            let wants_incarnation = !self.own.lock().group.is_empty();
+            let wants_incarnation = !is_refused && !self.own.lock().group.is_empty();
             let node = Some(v1::Peer { reader: self.client.inner.reader_name.clone(), ..v1::Peer::from(self.own()) });
             let [statement_times, commit_times] =
                 take_times().map(|counts| counts.into_iter().map(|(us, count)| v1::DurationCount { us, count }).collect::<Vec<_>>());
@@ -275,6 +275,9 @@ impl Peers {
                     if !std::mem::replace(&mut is_refused, true) {
                         tracing::info!(reason, "storage does not list this node: it works alone until storage does");
                     }
+                    // A refusal cannot bring a new incarnation, so the node could commit nothing once the log has expelled its last one.
+                    self.client.inner.incarnation.store(0, Ordering::Relaxed);
+                    self.own.lock().incarnation = None;
                     self.has_reported.trigger();
                     clock::sleep(REFUSED_PAUSE).await;
                 }
