@@ -141,7 +141,7 @@ async fn no_statement_runs_code_as_a_role_that_has_not_asked_for_it() -> Result<
         attempts.push(("a superuser", &admin, sql.to_string()));
         attempts.push(("a superuser with the database's path", &late_admin, sql.to_string()));
     }
-    for (sql, _) in OF_ANY_ROLE[..3].iter().chain(&OF_OWNERS) {
+    for (sql, _) in OF_ANY_ROLE[..8].iter().chain(&OF_OWNERS) {
         attempts.push(("the owner's SECURITY DEFINER function", &intruder, format!("SELECT lib.run($q${sql}$q$)")));
     }
     attempts.push(("a function whose path has $user", &intruder, "SELECT lib.with_user()".to_string()));

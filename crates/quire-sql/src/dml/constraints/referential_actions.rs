@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use quire_binder::tree::Source;
 use quire_settings::definer::Definition;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ColumnId, ConstraintKind, LockMode, ReferentialAction, RightsTarget, TableDef};
+use quire_types::{ColumnId, ConstraintKind, LockMode, ReferentialAction, TableDef};
 
 use crate::SqlError;
 use crate::dml::batches::changed_rows::row_ids;
@@ -200,11 +200,11 @@ async fn apply_action(
     cx.cell.set(newest_scope(child, transaction)?);
     cx.cell.permits.add_owned(child.id);
     let staged = stage_keys(cx, child, columns, &gone.keys, gone.after.as_ref())?;
-    let owner = transaction.catalog().owner_of(RightsTarget::Relation(child.id));
-    if owner == cx.cell.identity()?.current {
+    let definer = cx.cell.definer_of(Definition::Table(child), transaction.catalog())?;
+    if definer.is_caller(cx.cell.identity()?.current) {
         return Box::pin(run_action(cx, staged, action, transaction)).await;
     }
-    let _as_owner = ActingAs::owner_in_action(&cx.cell, &cx.cell.definer_of(Definition::Table(child), transaction.catalog())?);
+    let _as_owner = ActingAs::owner_in_action(&cx.cell, &definer);
     Box::pin(run_action(cx, staged, action, transaction)).await
 }
 
