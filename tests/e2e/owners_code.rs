@@ -234,6 +234,27 @@ async fn a_view_keeps_the_settings_of_its_creation() -> Result<()> {
     until_lines(&copy, "SELECT DISTINCT * FROM shown", &["02.01.2025|hi|east"]).await
 }
 
+#[tokio::test]
+async fn a_dropped_role_s_function_hides_no_built_in_one() -> Result<()> {
+    let quire = Quire::builder().start().await?;
+    quire.connect_to(0).await?.batch_execute("CREATE DATABASE shop").await?;
+    let client = quire.connect_in(0, "shop").await?;
+    let setup = "
+        CREATE ROLE gone;
+        GRANT CREATE ON SCHEMA public TO gone;
+        SET ROLE gone;
+        CREATE FUNCTION casefold(text) RETURNS text RETURN 'own';
+        CREATE FUNCTION json_scalar(int) RETURNS text RETURN 'own';
+        CREATE FUNCTION other() RETURNS text RETURN casefold('A');
+        RESET ROLE";
+    client.batch_execute(setup).await?;
+    let before = point(&client).await?;
+    each(&client, &["DROP OWNED BY gone; DROP ROLE gone", &format!("CREATE DATABASE branch TEMPLATE shop {before}")]).await?;
+    let branch = quire.connect_in(0, "branch").await?;
+    assert_eq!(lines(&branch, "SELECT casefold('A'), json_scalar(1), other()").await?, ["a|1|own"]);
+    Ok(())
+}
+
 /// Runs a statement in the database `postgres`, and returns its warnings in alphabetical order.
 async fn warnings(quire: &Quire, sql: &str) -> Result<Vec<String>> {
     let (client, mut connection) = tokio_postgres::connect(&format!("postgresql://quire@{}/postgres", quire.address()), NoTls).await?;

@@ -12,7 +12,7 @@ use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, ExtensionDef, FIRST_ROLE,
-    FunctionDef, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef,
+    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef,
     SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
@@ -20,7 +20,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;
-use crate::ddl::branching::unattended::{disarm_table, is_orphan, stop_refreshes};
+use crate::ddl::branching::unattended::{disarm_table, disarmed_function, is_orphan, stop_refreshes};
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::{publications, text_objects};
 use crate::lower::environment::SessionEnvironment;
@@ -228,18 +228,11 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
     }
     objects.access = access;
     objects.follow_extension_owners(now);
-    // A trigger would run such a function without any grant.
-    for (id, function) in objects.functions.0.clone().iter().filter(|(_, function)| function.security_definer) {
+    for (id, function) in objects.functions.0.clone().iter() {
         let on = RightsTarget::Function(*id);
         if !now.has_target(on) && !is_role(then.owner_of(on)) {
-            cx.notice(
-                "WARNING",
-                sqlstate::WARNING,
-                format!("function {} becomes SECURITY INVOKER, because its owner has been dropped", function.name),
-            );
-            Arc::make_mut(&mut objects.functions)
-                .0
-                .insert(*id, Arc::new(FunctionDef { security_definer: false, ..function.as_ref().clone() }));
+            let copy = disarmed_function(cx, function, objects);
+            Arc::make_mut(&mut objects.functions).0.insert(*id, Arc::new(copy));
         }
     }
     for table in objects.tables.clone().values() {

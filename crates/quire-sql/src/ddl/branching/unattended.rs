@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch};
+use quire_binder::builtins::functions_named;
 use quire_error::{Notice, quoted, sqlstate};
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{Catalog, ConstraintDef, ConstraintKind, ReferentialAction, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
+use quire_types::json::sql_json::JsonFunction;
+use quire_types::{Catalog, ConstraintDef, ConstraintKind, FunctionDef, ReferentialAction, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
 
 use crate::SqlError;
-use crate::base::builtin::PG_CRON;
+use crate::base::builtin::{MODDATETIME, PG_CRON};
 use crate::names::user_calls;
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::oids::schema_name;
@@ -69,6 +71,28 @@ impl CopiedJobs {
 /// Whether a table of the earlier catalog `then` has been dropped together with its owner. Its copy belongs to a superuser.
 pub(super) fn is_orphan(table: TableId, then: &Catalog, now: &Catalog) -> bool {
     !now.tables.contains_key(&table) && !now.access.roles.contains_key(&then.owner_of(RightsTarget::Relation(table)))
+}
+
+/// Returns the copy of a dropped role's function. The copy belongs to a superuser, so it must neither lend its owner's privileges nor take
+/// the calls of a built-in function, which yields to the functions of trusted owners.
+pub(super) fn disarmed_function(cx: &StatementContext, function: &FunctionDef, objects: &Catalog) -> FunctionDef {
+    let mut copy = FunctionDef { security_definer: false, ..function.clone() };
+    if function.security_definer {
+        warn(cx, format!("function {} becomes SECURITY INVOKER, because its owner has been dropped", function.name), None);
+    }
+    if names_yielding_builtin(&function.name, objects) {
+        copy.name = format!("{}_{}", function.name, function.id.0);
+        warn(cx, format!("function {} is renamed to {}, because its owner has been dropped", function.name, copy.name), None);
+    }
+    copy
+}
+
+/// Whether a built-in function of this name yields to a user's function only if the caller trusts that function's owner.
+fn names_yielding_builtin(name: &str, objects: &Catalog) -> bool {
+    let is_created = |extension: &str| objects.extension(extension).is_some();
+    functions_named(name).iter().any(|builtin| builtin.oid == 0 && builtin.extension.is_none_or(is_created))
+        || JsonFunction::named(name).is_some()
+        || name == MODDATETIME && is_created(MODDATETIME)
 }
 
 /// Removes from a dropped role's table what would run as the new owner: the actions of foreign keys, and indexes that call users' code.
