@@ -255,6 +255,22 @@ async fn a_dropped_role_s_function_hides_no_built_in_one() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_view_stops_refreshing_when_reassign_owned_gives_it_to_a_superuser() -> Result<()> {
+    let quire = Quire::builder().start().await?;
+    let client = quire.connect_in(0, "postgres").await?;
+    let setup = "
+        CREATE ROLE first; CREATE ROLE second;
+        CREATE MATERIALIZED VIEW fresh WITH (refresh_every = '1 h') AS SELECT 1;
+        ALTER MATERIALIZED VIEW fresh OWNER TO first";
+    each(&client, &[setup, "REASSIGN OWNED BY first TO second"]).await?;
+    let refreshing = "SELECT count(*) FROM quire_materialized_views";
+    assert_eq!(lines(&client, refreshing).await?, ["1"]);
+    assert_eq!(warnings(&quire, "REASSIGN OWNED BY second TO quire").await?, ["materialized view public.fresh no longer refreshes itself"]);
+    assert_eq!(lines(&client, refreshing).await?, ["0"]);
+    Ok(())
+}
+
 /// Runs a statement in the database `postgres`, and returns its warnings in alphabetical order.
 async fn warnings(quire: &Quire, sql: &str) -> Result<Vec<String>> {
     let (client, mut connection) = tokio_postgres::connect(&format!("postgresql://quire@{}/postgres", quire.address()), NoTls).await?;

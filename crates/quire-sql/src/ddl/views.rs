@@ -6,13 +6,13 @@ use arrow::array::AsArray;
 use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_binder::updatable::base_relation;
 use quire_binder::{Type, deparse, stored};
-use quire_error::sqlstate;
+use quire_error::{Notice, quoted, sqlstate};
 use quire_syntax::identifiers::{fold, not_a, split};
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
 use quire_syntax::storage_parameters::{REFRESH_EVERY, given_twice};
 use quire_types::{
-    CatalogChange, Rights, RightsTarget, RoleId, SqlType, TableId, TriggerChange, ViewCheck, ViewDef, ViewOptions, ViewSettings,
+    Catalog, CatalogChange, Rights, RightsTarget, RoleId, SqlType, TableId, TriggerChange, ViewCheck, ViewDef, ViewOptions, ViewSettings,
 };
 use quire_values::parse_text;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -33,6 +33,7 @@ use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
+use crate::postgres::oids::schema_name;
 use crate::transaction::state::Transaction;
 
 const DAY_MS: i64 = 86_400_000;
@@ -111,6 +112,18 @@ async fn keep_settings_if_refreshing(cx: &StatementContext, table: TableId, tran
     let settings = settings_to_keep(cx, transaction.catalog().owner_of(RightsTarget::Relation(table)), transaction).await?;
     let view = ViewDef { settings, ..query.as_ref().clone() };
     transaction.change("ALTER MATERIALIZED VIEW", CatalogChange::CreateView { view, replace: true })
+}
+
+/// Returns the query of a materialized view without the option `refresh_every`, and warns of that. Returns `None` if it has no such option.
+pub(super) fn stopped_refresh(cx: &StatementContext, query: &ViewDef, catalog: &Catalog) -> Option<ViewDef> {
+    let every_ms = query.options.refresh_every_ms?;
+    let table = catalog.tables.get(&query.rows_in()?)?;
+    let name = format!("{}.{}", quoted(&schema_name(catalog, table.schema)), quoted(&table.name));
+    let owner = catalog.access.name_of(catalog.owner_of(RightsTarget::Relation(table.id)));
+    let message = format!("materialized view {name} no longer refreshes itself");
+    let hint = format!("To run its query as role \"{owner}\": ALTER MATERIALIZED VIEW {name} SET (refresh_every = '{every_ms} ms').");
+    cx.settings.lock().queue_notice(Notice { severity: "WARNING", code: sqlstate::WARNING, message, detail: None, hint: Some(hint) });
+    Some(ViewDef { options: ViewOptions { refresh_every_ms: None, ..query.options }, ..query.clone() })
 }
 
 /// Applies ALTER TABLE … RESET (…) to `refresh_every`, if the relation is a materialized view.

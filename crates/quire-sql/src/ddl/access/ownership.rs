@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{missing_relation, not_a, split};
 use quire_syntax::statements::access::{OwnedObjectKind, RoleName};
-use quire_types::{Catalog, DEFAULT_SCHEMA, ExtensionDef, FIRST_ROLE, RightsTarget, RoleId};
+use quire_types::{Catalog, CatalogChange, DEFAULT_SCHEMA, ExtensionDef, FIRST_ROLE, RightsTarget, RoleId};
 use sqlparser::ast::{Ident, ObjectName};
 
 use crate::SqlError;
@@ -25,6 +25,7 @@ use crate::ddl::publications;
 use crate::ddl::sequences::drop_sequences;
 use crate::ddl::text_objects::{self, drop_text_objects};
 use crate::ddl::types::user_types::drop_types;
+use crate::ddl::views::stopped_refresh;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -136,12 +137,19 @@ pub(super) fn reassign_owned(
         }
         // Objects in other databases are not affected.
         let catalog = transaction.catalog();
-        let owned: Vec<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
-        for target in owned {
-            set_owner("REASSIGN OWNED", target, to, transaction)?;
+        let owned: BTreeSet<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
+        for target in &owned {
+            set_owner("REASSIGN OWNED", *target, to, transaction)?;
+        }
+        let catalog = transaction.catalog().clone();
+        if catalog.access.is_superuser(to) && !catalog.access.is_superuser(from) {
+            // The statement does not name these views, whose refreshes would run the old owner's code as a superuser.
+            let queries = catalog.views.values().filter(|view| view.rows_in().is_some_and(|id| owned.contains(&RightsTarget::Relation(id))));
+            for view in queries.filter_map(|query| stopped_refresh(cx, query, &catalog)) {
+                transaction.change("REASSIGN OWNED", CatalogChange::CreateView { view, replace: true })?;
+            }
         }
         // An extension without a stored owner has followed its database.
-        let catalog = transaction.catalog().clone();
         for (name, was) in catalog.extensions_in(catalog.database).filter(|(_, extension)| extension.owner == Some(from)) {
             transaction.change("REASSIGN OWNED", catalog.extension_change(name, Some(ExtensionDef { owner: Some(to), ..was })))?;
         }

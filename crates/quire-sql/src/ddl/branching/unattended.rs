@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch};
 use quire_binder::builtins::functions_named;
-use quire_error::{Notice, quoted, sqlstate};
+use quire_error::{Notice, sqlstate};
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::json::sql_json::JsonFunction;
-use quire_types::{Catalog, ConstraintDef, ConstraintKind, FunctionDef, ReferentialAction, RightsTarget, TableDef, TableId, ViewDef, ViewOptions};
+use quire_types::{Catalog, ConstraintDef, ConstraintKind, FunctionDef, ReferentialAction, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::{MODDATETIME, PG_CRON};
+use crate::ddl::views::stopped_refresh;
 use crate::names::user_calls;
 use crate::planner::statement_context::StatementContext;
-use crate::postgres::oids::schema_name;
 
 /// The marks by which stored SQL names a function, or a type that may have checks.
 const CODE_MARKS: [&str; 3] = [user_calls::PREFIX, "domain:", "composite:"];
@@ -25,13 +25,9 @@ fn warn(cx: &StatementContext, message: String, hint: Option<String>) {
 /// Removes the option `refresh_every` from the materialized views of a copy.
 pub(super) fn stop_refreshes(cx: &StatementContext, objects: &mut Catalog) {
     for query in objects.views.clone().values() {
-        let table = query.rows_in().and_then(|id| objects.tables.get(&id));
-        let Some((table, every_ms)) = table.zip(query.options.refresh_every_ms) else { continue };
-        let name = format!("{}.{}", quoted(&schema_name(objects, table.schema)), quoted(&table.name));
-        let hint = format!("Start it with ALTER MATERIALIZED VIEW {name} SET (refresh_every = '{every_ms} ms').");
-        warn(cx, format!("materialized view {name} no longer refreshes itself"), Some(hint));
-        let options = ViewOptions { refresh_every_ms: None, ..query.options };
-        objects.views.insert(query.id, Arc::new(ViewDef { options, ..query.as_ref().clone() }));
+        if let Some(view) = stopped_refresh(cx, query, objects) {
+            objects.views.insert(query.id, Arc::new(view));
+        }
     }
 }
 
