@@ -70,3 +70,17 @@ async fn a_database_s_owner_replaces_a_later_function_only_in_the_sessions_of_or
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn only_a_trusted_role_s_collation_hides_a_later_built_in_one() -> Result<()> {
+    const IGNORES_CASE: &str = "SELECT 'a' = 'A' COLLATE pg_c_utf8";
+    let quire = Quire::dev().await?;
+    let admin = quire.connect().await?;
+    let planted = "CREATE ROLE app; GRANT CREATE ON SCHEMA public TO app; SET ROLE app;
+        CREATE COLLATION pg_c_utf8 (provider = icu, locale = 'und-u-ks-level2', deterministic = false); RESET ROLE";
+    admin.batch_execute(planted).await?;
+    assert_eq!(lines(&admin, IGNORES_CASE).await?, ["f"]);
+    admin.batch_execute("ALTER COLLATION public.pg_c_utf8 OWNER TO quire").await?;
+    assert_eq!(lines(&admin, IGNORES_CASE).await?, ["t"]);
+    Ok(())
+}

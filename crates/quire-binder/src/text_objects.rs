@@ -3,7 +3,7 @@
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
 use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
-use quire_types::{BuiltinLocale, Catalog, Collation, TextObjectDef, TextObjectKind};
+use quire_types::{RightsTarget, BuiltinLocale, Catalog, Collation, TextObjectDef, TextObjectKind};
 use sqlparser::ast::ObjectName;
 
 use crate::names::{schema_named, searched};
@@ -24,9 +24,9 @@ impl TextNames<'_> {
     /// Looks up the oid of a collation or text search object by name.
     pub fn find(self, kind: TextObjectKind, schema: Option<&str>, name: &str) -> Option<u32> {
         let of_users = |schema: &str| Some(self.catalog.text_object_named(kind, schema_named(self.catalog, schema)?, name)?.oid);
-        // A user's collation comes before a built-in one that PostgreSQL 15 lacks.
+        // A collation of the database's owner or of a superuser comes before a built-in one that PostgreSQL 15 lacks.
         let is_later = kind == TextObjectKind::Collation && Collation::builtin(name).and_then(BuiltinLocale::of_predefined).is_some();
-        let first = is_later.then(|| searched(self.path, schema).find_map(of_users)).flatten();
+        let first = is_later.then(|| searched(self.path, schema).filter_map(of_users).find(|oid| self.is_trusted(*oid))).flatten();
         let unaccent = (kind == TextObjectKind::Dictionary && name == "unaccent").then_some(UNACCENT);
         let has_unaccent = |own: &str| schema_named(self.catalog, own).is_some_and(|id| self.catalog.extension("unaccent") == Some(id));
         let in_schema = |own: &str| match own {
@@ -36,6 +36,12 @@ impl TextNames<'_> {
         };
         // Like the functions of the extension `unaccent`, its dictionary is always available.
         first.or_else(|| searched(self.path, schema).find_map(in_schema)).or(unaccent)
+    }
+
+    /// Whether the owner of a user's object has the privileges of the database's owner.
+    fn is_trusted(self, oid: u32) -> bool {
+        let of_database = self.catalog.owner_of(RightsTarget::Database(self.catalog.database));
+        self.catalog.text_object(oid).is_some_and(|object| self.catalog.access.has_rights_of(object.owner, of_database))
     }
 
     /// Looks up the oid of a collation or text search object by its parsed name. Fails with 42704 if there is none.
