@@ -173,6 +173,7 @@ async fn no_secret_reaches_the_log_or_the_collector() -> Result<()> {
         CREATE EXTENSION pg_cron;
         CREATE FUNCTION fits(a text) RETURNS bool LANGUAGE sql AS $$SELECT crypt(a, gen_salt('bf')) = ''$$;
         CREATE FUNCTION log_in(a text) RETURNS bool LANGUAGE sql AS $$SELECT fits(a)$$;
+        CREATE FUNCTION \"sign in\"(a text) RETURNS bool RETURN fits(a);
         PREPARE p AS SELECT crypt($1, gen_salt('bf'))";
     client.batch_execute(setup).await?;
     let early =
@@ -186,6 +187,9 @@ async fn no_secret_reaches_the_log_or_the_collector() -> Result<()> {
         "EXECUTE p('hunter2')",
         "SET app.k = 'hunter2'",
         "SET app.k TO hunter2",
+        "SELECT 'a'; /* a comment */ SET SESSION app.k=hunter2",
+        "CREATE ROLE w; ALTER ROLE w SET app.k = \"hunter2\"",
+        "SELECT \"sign in\"('hunter2')",
         "SELECT set_config('app.k', 'hunter2', false)",
         "CREATE ROLE r; ALTER ROLE r SET app.k = 'hunter2'",
         "SELECT cron.schedule('1 seconds', $$SELECT pgp_sym_encrypt('a', 'hunter2') AS of_a_job$$)",

@@ -3,7 +3,7 @@
 use quire_error::{quoted, sqlstate};
 use quire_syntax::identifiers::split;
 use quire_types::text_search::{UNACCENT, builtin_configurations, builtin_dictionaries};
-use quire_types::{RightsTarget, BuiltinLocale, Catalog, Collation, TextObjectDef, TextObjectKind};
+use quire_types::{BuiltinLocale, Catalog, Collation, RightsTarget, TextObjectDef, TextObjectKind};
 use sqlparser::ast::ObjectName;
 
 use crate::names::{schema_named, searched};

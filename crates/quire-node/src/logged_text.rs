@@ -8,7 +8,7 @@ use quire_syntax::parse::summary;
 use quire_syntax::source_text::SourceText;
 
 use crate::secrets::{begins_with, mentions_secret};
-use crate::statement_shape::{Shape, without_constants};
+use crate::statement_shape::{Shape, without_assigned_words, without_constants};
 
 const NOT_LOGGED: &str = "(not logged: it may hold a password)";
 /// The most bytes of a text that are kept until its statement has ended.
@@ -83,6 +83,7 @@ impl LoggedText {
     /// Returns what a trace shows: the text without constants, and the error's message if it quotes no value.
     pub(crate) fn for_trace<'a>(&self, has_secret: bool, error: Option<&'a SqlError>) -> Shown<'a> {
         let Some(text) = self.readable_part(has_secret, error) else { return Shown::nothing() };
+        let text = if has_secret { without_assigned_words(&text) } else { text };
         let sql = Shape::of(&text).text.to_string();
         let error = error.filter(|error| {
             let is_about_names = error.code.starts_with(class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION);
@@ -119,7 +120,11 @@ impl Shown<'_> {
 
 /// Returns a whole query string that has been parsed, without its constants if one of its strings may be a secret.
 pub fn without_secrets(sql: &str) -> String {
-    if sql.contains(['\'', '$']) && mentions_secret(sql) { without_constants(sql) } else { sql.to_string() }
+    if !mentions_secret(sql) {
+        return sql.to_string();
+    }
+    let sql = without_assigned_words(sql);
+    if sql.contains(['\'', '$']) { without_constants(&sql) } else { sql }
 }
 
 /// Whether all that a message has in quotes is also in the text that is shown with it.

@@ -95,7 +95,7 @@ fn names_custom_parameter(after_set: &str) -> bool {
 #[derive(Default)]
 pub(crate) struct FunctionSecrets(Mutex<Arc<FunctionsByName>>);
 
-/// The users' functions of all databases, sorted by the hashes of their names.
+/// The users' functions of all databases, sorted by the hashes of the last words of their names.
 #[derive(Default)]
 struct FunctionsByName {
     source: Arc<UserFunctions>,
@@ -133,7 +133,8 @@ impl FunctionSecrets {
     fn index_of(&self, functions: &Arc<UserFunctions>) -> Arc<FunctionsByName> {
         let mut index = self.0.lock();
         if !Arc::ptr_eq(&index.source, functions) {
-            let mut sorted: Vec<_> = functions.0.values().map(|function| (name_hash(&function.name), function.clone())).collect();
+            let mut sorted: Vec<_> =
+                functions.0.values().map(|function| (name_hash(last_word(&function.name)), function.clone())).collect();
             sorted.sort_unstable_by_key(|(name, _)| *name);
             *index = Arc::new(FunctionsByName { source: functions.clone(), sorted });
         }
@@ -143,7 +144,12 @@ impl FunctionSecrets {
 
 /// Returns the word before each opening parenthesis of a text.
 fn called_names(text: &str) -> impl Iterator<Item = &str> {
-    text.split('(').filter_map(|before| before.trim_end().trim_end_matches('"').rsplit(|c: char| !c.is_alphanumeric() && c != '_').next())
+    text.split('(').map(|before| last_word(before.trim_end().trim_end_matches('"')))
+}
+
+/// Returns the letters, digits and underscores at the end of a text.
+fn last_word(text: &str) -> &str {
+    &text[text.trim_end_matches(|c: char| c.is_alphanumeric() || c == '_').len()..]
 }
 
 /// Hashes a name without regard to its case.

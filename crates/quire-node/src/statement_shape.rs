@@ -51,6 +51,34 @@ pub fn without_constants(text: &str) -> String {
     shown
 }
 
+/// Returns a text with an empty string in place of each word that SET assigns to a parameter such as `app.key`.
+pub(crate) fn without_assigned_words(text: &str) -> String {
+    let mut shown = String::new();
+    let mut rest = text;
+    // The offset behind the last SET, until its value begins.
+    let mut name_start = None;
+    let mut expects_value = false;
+    while let Some(first) = rest.chars().next() {
+        let (piece, length) = piece(rest, first, shown.as_bytes().last().copied());
+        let (token, after) = rest.split_at(length);
+        let is = |word: &str| token.eq_ignore_ascii_case(word);
+        let is_value = !matches!(piece, Piece::Blank) && std::mem::take(&mut expects_value);
+        if is("set") {
+            name_start = Some(text.len() - after.len());
+        } else if (is("=") || is("to"))
+            && let Some(start) = name_start.take()
+        {
+            // LOCAL or SESSION may stand before the name.
+            let words: Vec<&str> = text[start..text.len() - rest.len()].split_whitespace().collect();
+            expects_value = matches!(words[..], [name] | [_, name] if name.contains('.') && !name.starts_with("quire."));
+        }
+        let is_word = matches!(piece, Piece::Plain) && (first.is_alphabetic() || matches!(first, '_' | '"'));
+        shown.push_str(if is_value && is_word && !is("default") { "''" } else { token });
+        rest = after;
+    }
+    shown
+}
+
 /// Follows a statement's tokens to find the column positions in GROUP BY and ORDER BY, which are no constants.
 #[derive(Default)]
 struct KeyList {

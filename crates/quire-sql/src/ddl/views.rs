@@ -32,8 +32,8 @@ use crate::lower::environment::SessionEnvironment;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::scope::ScopeCell;
 use crate::postgres::oids::schema_name;
+use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
 
 const DAY_MS: i64 = 86_400_000;

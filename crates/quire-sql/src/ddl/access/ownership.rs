@@ -144,7 +144,8 @@ pub(super) fn reassign_owned(
         let catalog = transaction.catalog().clone();
         if catalog.access.is_superuser(to) && !catalog.access.is_superuser(from) {
             // The statement does not name these views, whose refreshes would run the old owner's code as a superuser.
-            let queries = catalog.views.values().filter(|view| view.rows_in().is_some_and(|id| owned.contains(&RightsTarget::Relation(id))));
+            let queries =
+                catalog.views.values().filter(|view| view.rows_in().is_some_and(|id| owned.contains(&RightsTarget::Relation(id))));
             for view in queries.filter_map(|query| stopped_refresh(cx, query, &catalog)) {
                 transaction.change("REASSIGN OWNED", CatalogChange::CreateView { view, replace: true })?;
             }

@@ -12,8 +12,8 @@ use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, ExtensionDef, FIRST_ROLE,
-    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef,
-    SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
+    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId,
+    SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
