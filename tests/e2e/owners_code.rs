@@ -246,6 +246,7 @@ async fn a_dropped_role_s_function_hides_no_built_in_one() -> Result<()> {
         CREATE FUNCTION casefold(text) RETURNS text RETURN 'own';
         CREATE FUNCTION json_scalar(int) RETURNS text RETURN 'own';
         CREATE FUNCTION other() RETURNS text RETURN casefold('A');
+        CREATE TABLE word AS SELECT 'A' AS word;
         RESET ROLE";
     client.batch_execute(setup).await?;
     let before = point(&client).await?;
