@@ -117,7 +117,7 @@ impl Drop for CommitInProgress {
 
 pub(crate) fn unknown_outcome() -> SqlError {
     SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, "the statement was stopped while its transaction was being committed")
-        .with_hint("The transaction may or may not have been committed; look before running it again.")
+        .with_hint("The transaction may have been committed, or may still be; ask quire_txn_status before running it again.")
 }
 
 impl Default for Stop {

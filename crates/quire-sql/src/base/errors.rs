@@ -11,7 +11,7 @@ pub(crate) fn client_error(error: ClientError) -> SqlError {
     let message = error.to_string();
     match error {
         ClientError::Unknown(_) => SqlError::new(sqlstate::TRANSACTION_RESOLUTION_UNKNOWN, message)
-            .with_hint("The transaction may or may not have been committed; look before running it again."),
+            .with_hint("The transaction may have been committed, or may still be; ask quire_txn_status before running it again."),
         ClientError::NotYet { .. } => SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_hint("\"quire admin status\" shows which node is to be upgraded."),
         ClientError::Unreadable { reason } => {
