@@ -221,3 +221,30 @@ async fn a_node_that_storage_does_not_list_still_commits() -> Result<()> {
     cluster.connect(0).await?.batch_execute(PAYMENTS).await?;
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn a_commit_that_is_cancelled_on_its_way_does_not_outlive_its_advisory_lock() -> Result<()> {
+    let mut cluster = two_nodes().allow_log("\"level\":\"WARN\"").start().await?;
+    let holder = cluster.connect(0).await?;
+    let keeper = cluster.connect(0).await?;
+    let rival = cluster.connect(1).await?;
+    rival.batch_execute(&format!("{PAYMENTS}; {NUMBERS}")).await?;
+    holder.batch_execute(&format!("BEGIN; {DRAW}")).await?;
+    keeper.batch_execute("SELECT pg_advisory_lock(8); BEGIN; INSERT INTO payment (invoice) VALUES (1)").await?;
+    for client in [&holder, &keeper] {
+        client.batch_execute("SET LOCAL statement_timeout = 200").await?;
+    }
+    let (leader, _) = cluster.leader_and_follower().await?;
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+
+    followers.iter().try_for_each(|node| cluster.storage(*node).pause())?;
+    let (kept, _) = tokio::try_join!(sqlstate(&keeper, "COMMIT"), sqlstate(&holder, "COMMIT"))?;
+    followers.iter().try_for_each(|node| cluster.storage(*node).resume())?;
+    rival.batch_execute(&format!("BEGIN; {DRAW}; COMMIT")).await?;
+
+    // The timeout may also come before the commit is sent.
+    ensure!(kept == "57014" || keeper.batch_execute("SELECT pg_advisory_unlock(8)").await.is_err(), "a lock outlasts {kept}");
+    until_at_rest(&cluster, 0).await?;
+    ensure!(lines(&rival, DRAWN_TWICE).await?.is_empty());
+    cluster.stop().await
+}

@@ -88,10 +88,10 @@ impl Session {
             let began = clock::now();
             let turn = client.admit(&commit, move || listed.shared().waits_for(Wait::StorageAdmission)).await;
             let committing = self.cancel.committing();
+            let undecided = self.advisory_locks.guard_undecided();
             let outcome = client.commit_holding(commit, transaction.locks().owner()).await;
-            if matches!(outcome, Err(ClientError::Unknown(_))) && self.advisory_locks.are_held() {
-                // The commit may still arrive, and must not pass after its locks were released one by one.
-                Box::pin(self.advisory_locks.give_up()).await;
+            if !matches!(outcome, Err(ClientError::Unknown(_))) {
+                undecided.settle();
             }
             let outcome = outcome.map_err(client_error)?;
             drop(turn);

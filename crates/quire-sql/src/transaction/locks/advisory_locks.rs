@@ -48,6 +48,29 @@ impl Drop for AdvisoryLocks {
     }
 }
 
+/// A guard for a commit under advisory locks. A commit whose outcome stays unknown may still arrive, and must not pass after its locks were
+/// released one by one. So the guard gives them all up at once: the leader then refuses the commit, or keeps the locks until it is decided.
+pub(crate) struct UndecidedCommit(Option<AdvisoryLocks>);
+
+impl UndecidedCommit {
+    /// Keeps the advisory locks, because the commit can have no further effect.
+    pub(crate) fn settle(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for UndecidedCommit {
+    fn drop(&mut self) {
+        let Some(locks) = &self.0 else { return };
+        let mut state = locks.shared.state.lock();
+        state.is_given_up = true;
+        // The locks of the transaction would have ended anyway.
+        state.is_lost |= state.counts.has_session_locks();
+        drop(state);
+        locks.send_if_free();
+    }
+}
+
 #[derive(Default)]
 struct Shared {
     /// The lock client of the top-level session.
@@ -72,6 +95,8 @@ struct State {
     /// Whether the advisory locks were lost, so that other sessions may hold locks which this session believes it has.
     is_lost: bool,
     is_closed: bool,
+    /// Whether the stream is to be closed, with all its locks.
+    is_given_up: bool,
 }
 
 /// The start of a statement's attempt, among the changes of advisory locks and among the calls that change replication slots.
@@ -143,10 +168,9 @@ impl AdvisoryLocks {
         own.iter().chain(self.shared.claim.get()).for_each(|holder| commit.rely_on(*holder));
     }
 
-    /// Releases all advisory locks as soon as no commit relies on them, and ends the session.
-    pub(crate) async fn give_up(&self) {
-        *self.shared.stream.lock().await = None;
-        self.shared.state.lock().is_lost = true;
+    /// Returns the guard for a commit that is about to be sent.
+    pub(crate) fn guard_undecided(&self) -> UndecidedCommit {
+        UndecidedCommit(self.are_held().then(|| self.share()))
     }
 
     /// Whether the session holds a session-level advisory lock, which outlasts its transaction.
@@ -294,7 +318,7 @@ impl AdvisoryLocks {
     fn send_unwanted(&self, stream: &mut Option<SessionLocks>) {
         let mut state = self.shared.state.lock();
         let unwanted = std::mem::take(&mut state.counts.unwanted);
-        if state.is_closed {
+        if std::mem::take(&mut state.is_given_up) || state.is_closed {
             *stream = None;
         } else if let Some(stream) = stream.as_mut().filter(|_| !unwanted.is_empty()) {
             stream.give_back(unwanted);
