@@ -337,6 +337,19 @@ async fn casts_that_enlarge_their_values_run_in_small_batches() -> Result<()> {
     quire.stop().await
 }
 
+/// An exchange gives each small batch a large string buffer, which the build side must not keep.
+#[tokio::test]
+async fn a_hash_join_fits_in_small_batches_too() -> Result<()> {
+    let mut quire = start("256MiB").await?;
+    let client = quire.connect().await?;
+    let table = "CREATE TABLE texts AS SELECT g::bigint * 1000 AS g, 'a text of some length ' || g AS t FROM generate_series(1, 200000) g";
+    client.batch_execute(table).await?;
+    client.batch_execute("SET quire.target_partitions = 2; SET quire.batch_rows = 128").await?;
+    assert_eq!(lines(&client, "SELECT count(*) FROM texts a JOIN texts b ON a.g = b.g AND a.t >= b.t").await?, ["200000"]);
+    ensure!(run_again(&mut quire).await? == 0, "the hash join did not fit");
+    quire.stop().await
+}
+
 /// Two calls with DISTINCT over different arguments need a set of values for each group.
 #[tokio::test]
 async fn distinct_arrays_of_a_group_count_only_their_own_bytes() -> Result<()> {

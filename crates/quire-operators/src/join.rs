@@ -35,6 +35,12 @@ pub use runtime_filter::KeyLookup;
 use runtime_filter::RuntimeFilter;
 use table::Table;
 
+use crate::sort::unshared;
+
+/// With a lower batch size, the batches of the build side are compacted. An exchange gives each batch a string buffer of up to 1 MiB,
+/// however few rows the batch has.
+const COMPACTED_BELOW_ROWS: usize = 4096;
+
 /// A future that several partitions of a join await.
 type SharedResult<T> = Shared<BoxFuture<'static, Result<T, Arc<DataFusionError>>>>;
 
@@ -170,9 +176,11 @@ impl HashJoin {
         let memory = MemoryConsumer::new(format!("HashJoinInput[{part}]")).register(context.memory_pool());
         let probing = if self.is_partitioned { 1 } else { self.right.output_partitioning().partition_count() };
         let (join, schema) = (self.join.clone(), self.left.schema());
+        let has_small_batches = context.session_config().batch_size() < COMPACTED_BELOW_ROWS;
         let build = async move {
             let (mut batches, mut buffers) = (vec![], RecordBatchMemoryCounter::new());
             while let Some(batch) = input.try_next().await? {
+                let batch = if has_small_batches { unshared(batch)? } else { batch };
                 memory.try_grow(buffers.count_batch(&batch))?;
                 batches.push(batch);
             }
