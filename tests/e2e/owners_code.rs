@@ -306,13 +306,14 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
         CREATE INDEX calling ON child (same(id));
         CREATE INDEX plain ON child (abs(id));
         CREATE MATERIALIZED VIEW fresh WITH (refresh_every = '1 h') AS SELECT same(1);
-        ALTER TABLE child OWNER TO gone";
+        CREATE MATERIALIZED VIEW orphan WITH (refresh_every = '1 h') AS SELECT same(2);
+        ALTER TABLE child OWNER TO gone; ALTER MATERIALIZED VIEW orphan OWNER TO gone";
     client.batch_execute(setup).await?;
     let before = point(&client).await?;
     let inactive = "SELECT (SELECT count(*) FROM quire_materialized_views), (SELECT string_agg(active::text, ',') FROM cron.job)";
     let disarmed = "SELECT (SELECT string_agg(indexname, ',') FROM pg_indexes WHERE tablename = 'child'), confdeltype FROM pg_constraint
         WHERE contype = 'f'";
-    each(&client, &["DROP TABLE child; DROP ROLE gone", "UNDROP TABLE child"]).await?;
+    each(&client, &["DROP TABLE child; DROP MATERIALIZED VIEW orphan; DROP ROLE gone", "UNDROP TABLE child"]).await?;
     assert_eq!(lines(&client, disarmed).await?, ["plain|a"]);
     let cloned = format!("CREATE TABLE cron.job CLONE cron.old {before}");
     each(&client, &["CREATE TABLE kept CLONE cron.job", "ALTER TABLE cron.job RENAME TO old", &cloned]).await?;
@@ -325,6 +326,7 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
         let expected = [
             "foreign key \"child_id_fkey\" gets NO ACTION, because the owner of its table has been dropped",
             "index \"calling\" is not restored, because the owner of its table has been dropped",
+            "materialized view \"orphan\" becomes a table, because its owner has been dropped",
             "materialized view public.fresh no longer refreshes itself",
             "the jobs of pg_cron are now inactive (active before: 1)",
         ];
@@ -334,6 +336,7 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
         let client = quire.connect_in(0, database).await?;
         assert_eq!(lines(&client, inactive).await?, ["0|false"], "{database}");
         assert_eq!(lines(&client, disarmed).await?, ["plain|a"], "{database}");
+        assert_eq!(lines(&client, "SELECT relkind, same FROM pg_class, orphan WHERE relname = 'orphan'").await?, ["r|2"], "{database}");
         let start = "ALTER MATERIALIZED VIEW fresh SET (refresh_every = '1 h'); SELECT cron.alter_job(jobid, active := true) FROM cron.job";
         client.batch_execute(start).await?;
         assert_eq!(lines(&client, inactive).await?, ["1|true"], "{database}");

@@ -20,7 +20,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
 use crate::ddl::branching::renumbering::Renumbering;
-use crate::ddl::branching::unattended::{disarm_table, disarmed_function, is_orphan, stop_refreshes};
+use crate::ddl::branching::unattended::{disarm_table, disarm_views, disarmed_function, is_orphan, stop_refreshes};
 use crate::ddl::databases::PUBLIC_COMMENT;
 use crate::ddl::{publications, text_objects};
 use crate::lower::environment::SessionEnvironment;
@@ -253,6 +253,7 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
         }
         objects.tables.insert(table.id, Arc::new(copy));
     }
+    disarm_views(cx, objects, then, now);
     for view in objects.views.clone().values() {
         let options = ViewOptions { unpopulated: view.options.unpopulated, ..now.views.get(&view.id).unwrap_or(view).options };
         objects.views.insert(view.id, Arc::new(ViewDef { options, ..view.as_ref().clone() }));

@@ -103,6 +103,18 @@ pub(super) fn disarm_table(cx: &StatementContext, table: &mut TableDef) {
     table.constraints.iter_mut().for_each(|key| disarm_foreign_key(cx, key));
 }
 
+/// Turns the materialized views of dropped roles into tables, if a refresh would run users' code or other views as the new owner.
+pub(super) fn disarm_views(cx: &StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
+    for query in objects.views.clone().values() {
+        let Some(table) = query.rows_in().and_then(|id| then.tables.get(&id)) else { continue };
+        let reads_view = query.reads.iter().any(|read| then.views.contains_key(&read.id));
+        if is_orphan(table.id, then, now) && (reads_view || CODE_MARKS.iter().any(|mark| query.sql.contains(mark))) {
+            warn(cx, format!("materialized view \"{}\" becomes a table, because its owner has been dropped", table.name), None);
+            objects.views.remove(&query.id);
+        }
+    }
+}
+
 /// Replaces the actions of a foreign key that change rows by NO ACTION.
 pub(super) fn disarm_foreign_key(cx: &StatementContext, key: &mut ConstraintDef) {
     let ConstraintKind::ForeignKey { on_delete, on_update, .. } = &mut key.kind else { return };
