@@ -52,8 +52,8 @@ impl Level {
     /// Adds the types of the extension `vector`, and its index methods `hnsw` and `ivfflat`.
     pub const TENTH: Level = Level(10);
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
-    /// Adds the type `bpchar`.
-    /// A materialized view keeps the settings of its creation.
+    /// Adds the type `bpchar`, owners of extensions, privileges on built-in functions, and the settings that a materialized view keeps. A
+    /// commit moves the stream's position by at least the bytes of its messages.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
