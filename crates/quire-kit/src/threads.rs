@@ -39,10 +39,10 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = named(name, future.boxed());
+    let future = future.boxed();
     match THREADS.get() {
-        Some(threads) => threads.serving.spawn(future),
-        None => tokio::spawn(future),
+        Some(threads) => threads.serving.spawn(named(name, future)),
+        None => crate::task::spawn(name, future),
     }
 }
 
