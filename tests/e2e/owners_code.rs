@@ -302,7 +302,7 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
         CREATE ROLE gone;
         CREATE FUNCTION same(x int) RETURNS int IMMUTABLE RETURN x;
         CREATE TABLE parent (id int PRIMARY KEY);
-        CREATE TABLE child (id int REFERENCES parent ON DELETE CASCADE);
+        CREATE TABLE child (id int REFERENCES parent ON DELETE CASCADE CHECK (same(id) > 0), twin int GENERATED ALWAYS AS (same(id)) STORED);
         CREATE INDEX calling ON child (same(id));
         CREATE INDEX plain ON child (abs(id));
         CREATE MATERIALIZED VIEW fresh WITH (refresh_every = '1 h') AS SELECT same(1);
@@ -324,6 +324,8 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
     let rewind = format!("REWIND DATABASE shop TO {}", before.strip_prefix("AS OF ").context("a point is a clause")?);
     for sql in [format!("CREATE DATABASE branch TEMPLATE shop {before}"), rewind] {
         let expected = [
+            "check \"child_id_check\" becomes NOT ENFORCED, because the owner of its table has been dropped",
+            "column \"twin\" is no longer generated, because the owner of its table has been dropped",
             "foreign key \"child_id_fkey\" gets NO ACTION, because the owner of its table has been dropped",
             "index \"calling\" is not restored, because the owner of its table has been dropped",
             "materialized view \"orphan\" becomes a table, because its owner has been dropped",

@@ -7,7 +7,7 @@ use quire_binder::builtins::functions_named;
 use quire_error::{Notice, sqlstate};
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::json::sql_json::JsonFunction;
-use quire_types::{Catalog, ConstraintDef, ConstraintKind, FunctionDef, ReferentialAction, RightsTarget, TableDef, TableId};
+use quire_types::{Catalog, ConstraintDef, ConstraintKind, FunctionDef, Generated, ReferentialAction, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::builtin::{MODDATETIME, PG_CRON};
@@ -91,16 +91,31 @@ fn names_yielding_builtin(name: &str, objects: &Catalog) -> bool {
         || name == MODDATETIME && is_created(MODDATETIME)
 }
 
-/// Removes from a dropped role's table what would run as the new owner: the actions of foreign keys, and indexes that call users' code.
+/// Removes from a dropped role's table what would run as the new owner: the actions of foreign keys, and the indexes, checks and generated
+/// columns that call users' code.
 pub(super) fn disarm_table(cx: &StatementContext, table: &mut TableDef) {
-    let calls_code = |index: &mut ConstraintDef| {
-        let mut texts = index.kind.index_form().into_iter().flat_map(|form| form.texts());
-        texts.any(|sql| CODE_MARKS.iter().any(|mark| sql.contains(mark)))
-    };
-    for index in table.constraints.extract_if(.., calls_code) {
+    let indexes_code = |index: &mut ConstraintDef| index.kind.index_form().is_some_and(|form| form.texts().any(|sql| calls_code(sql)));
+    for index in table.constraints.extract_if(.., indexes_code) {
         warn(cx, format!("index \"{}\" is not restored, because the owner of its table has been dropped", index.name), None);
     }
-    table.constraints.iter_mut().for_each(|key| disarm_foreign_key(cx, key));
+    for constraint in &mut table.constraints {
+        if !constraint.not_enforced && matches!(&constraint.kind, ConstraintKind::Check(sql) if calls_code(sql)) {
+            constraint.not_enforced = true;
+            constraint.not_valid = true;
+            warn(cx, format!("check \"{}\" becomes NOT ENFORCED, because the owner of its table has been dropped", constraint.name), None);
+        }
+        disarm_foreign_key(cx, constraint);
+    }
+    for column in &mut table.columns {
+        if column.generated.take_if(|generated| matches!(generated, Generated::Stored(sql) if calls_code(sql))).is_some() {
+            column.is_virtual = false;
+            warn(cx, format!("column \"{}\" is no longer generated, because the owner of its table has been dropped", column.name), None);
+        }
+    }
+}
+
+fn calls_code(sql: &str) -> bool {
+    CODE_MARKS.iter().any(|mark| sql.contains(mark))
 }
 
 /// Turns the materialized views of dropped roles into tables, if a refresh would run users' code or other views as the new owner.
@@ -108,7 +123,7 @@ pub(super) fn disarm_views(cx: &StatementContext, objects: &mut Catalog, then: &
     for query in objects.views.clone().values() {
         let Some(table) = query.rows_in().and_then(|id| then.tables.get(&id)) else { continue };
         let reads_view = query.reads.iter().any(|read| then.views.contains_key(&read.id));
-        if is_orphan(table.id, then, now) && (reads_view || CODE_MARKS.iter().any(|mark| query.sql.contains(mark))) {
+        if is_orphan(table.id, then, now) && (reads_view || calls_code(&query.sql)) {
             warn(cx, format!("materialized view \"{}\" becomes a table, because its owner has been dropped", table.name), None);
             objects.views.remove(&query.id);
         }
