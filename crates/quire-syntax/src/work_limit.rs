@@ -21,8 +21,10 @@ const STEPS_PER_TOKEN: usize = 8;
 const SPARE_STEPS: usize = 500_000;
 /// The bytes of a name or constant that count as one more token, since each reading copies them.
 const BYTES_PER_TOKEN: usize = 16;
-/// The pieces of a tree's printed form that count as one step when the tree is copied.
-const PIECES_PER_STEP: usize = 4;
+/// The bytes of a tree's printed form that count as one step when the tree is copied.
+const COPIED_BYTES_PER_STEP: usize = 8;
+/// The bytes that each piece of a printed form counts beyond its own, because a node is larger than its text.
+const PIECE_BYTES: usize = 2;
 /// A parser is stuck at a syntax error if it has taken this many times the steps that brought it to its furthest token. In a valid text it
 /// gets further whenever its work has doubled or tripled.
 const STUCK_FACTOR: usize = 16;
@@ -178,15 +180,15 @@ pub(crate) fn unless_failed(
 
 /// Copies a tree, and counts steps by its size. A hook only borrows its left operand, so a chain of operators copies it again and again.
 pub(crate) fn copy<T: Clone + Display>(tree: &T) -> Box<T> {
-    struct Pieces(usize);
-    impl Write for Pieces {
-        fn write_str(&mut self, _: &str) -> std::fmt::Result {
-            self.0 += 1;
+    struct Size(usize);
+    impl Write for Size {
+        fn write_str(&mut self, piece: &str) -> std::fmt::Result {
+            self.0 += PIECE_BYTES + piece.len();
             Ok(())
         }
     }
-    let mut pieces = Pieces(0);
-    write!(pieces, "{tree}").expect("counting does not fail");
-    count(|run| run.steps += pieces.0 / PIECES_PER_STEP);
+    let mut size = Size(0);
+    write!(size, "{tree}").expect("counting does not fail");
+    count(|run| run.steps += size.0 / COPIED_BYTES_PER_STEP);
     Box::new(tree.clone())
 }

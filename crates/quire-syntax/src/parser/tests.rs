@@ -115,7 +115,12 @@ fn the_error_is_where_the_text_is_broken() {
 
 #[test]
 fn operands_are_not_copied_without_end() {
-    assert_eq!(code(&format!("SELECT {}", nested(("(", " BETWEEN SYMMETRIC 1 AND 2)"), "1", LEVELS))).as_deref(), Some("54001"));
+    for operand in ["1".to_string(), format!("'{}'", "x".repeat(60_000)), format!("a::t({}1)", "1,".repeat(30_000))] {
+        // Twelve levels make 4,096 copies, which only the shortest operand may have.
+        let with_levels = |levels| code(&format!("SELECT {}", nested(("(", " BETWEEN SYMMETRIC 1 AND 2)"), &operand, levels)));
+        assert_eq!(with_levels(12).as_deref(), (operand != "1").then_some("54001"));
+        assert_eq!(with_levels(LEVELS).as_deref(), Some("54001"));
+    }
     let repeated = parse("SELECT (((((SELECT 7))))) BETWEEN SYMMETRIC 1 AND 2").expect("it is valid");
     assert_eq!(repeated[0].to_string().matches("SELECT 7").count(), 2);
 }
