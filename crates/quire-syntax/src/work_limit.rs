@@ -189,6 +189,11 @@ pub(crate) fn copy<T: Clone + Display>(tree: &T) -> Box<T> {
     }
     let mut size = Size(0);
     write!(size, "{tree}").expect("counting does not fail");
-    count(|run| run.steps += size.0 / COPIED_BYTES_PER_STEP);
+    let steps = size.0 / COPIED_BYTES_PER_STEP;
+    count(|run| {
+        run.steps += steps;
+        // Copies are no sign that the parser is stuck.
+        run.steps_at_furthest += steps;
+    });
     Box::new(tree.clone())
 }
