@@ -121,6 +121,8 @@ fn operands_are_not_copied_without_end() {
         assert_eq!(with_levels(12).as_deref(), (operand != "1").then_some("54001"));
         assert_eq!(with_levels(LEVELS).as_deref(), Some("54001"));
     }
+    let subquery = format!("(((SELECT f({}1))))", "1,".repeat(30_000));
+    assert_eq!(code(&format!("SELECT {}", nested(("(", " BETWEEN SYMMETRIC 1 AND 2)"), &subquery, 9))).as_deref(), Some("54001"));
     let repeated = parse("SELECT (((((SELECT 7))))) BETWEEN SYMMETRIC 1 AND 2").expect("it is valid");
     assert_eq!(repeated[0].to_string().matches("SELECT 7").count(), 2);
 }
