@@ -69,7 +69,7 @@ const SLOW: Duration = Duration::from_millis(100);
 const SLOW_GOES_ON_WITHIN: Duration = Duration::from_secs(30);
 /// The failure that each disabled safeguard causes, and the seed to try first. A change of the nodes' messages may change what a seed does.
 const FAULTS: &[(Cure, &str, u64)] =
-    &[(Cure::TimeForLargeEntries, "the group does not heal", 16), (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 11)];
+    &[(Cure::TimeForLargeEntries, "the group does not heal", 35), (Cure::NoteBesideTheLog, "lacks what was acknowledged before", 4)];
 /// The number of seeds within which the simulation must find the failure that a disabled safeguard causes.
 const FOUND_WITHIN: u64 = 40;
 

@@ -94,7 +94,7 @@ fn names_yielding_builtin(name: &str, objects: &Catalog) -> bool {
 /// Removes from a dropped role's table what would run as the new owner: the actions of foreign keys, and the indexes, checks and generated
 /// columns that call users' code.
 pub(super) fn disarm_table(cx: &StatementContext, table: &mut TableDef) {
-    let indexes_code = |index: &mut ConstraintDef| index.kind.index_form().is_some_and(|form| form.texts().any(|sql| calls_code(sql)));
+    let indexes_code = |index: &mut ConstraintDef| index.kind.index_form().is_some_and(|form| form.texts().any(calls_code));
     for index in table.constraints.extract_if(.., indexes_code) {
         warn(cx, format!("index \"{}\" is not restored, because the owner of its table has been dropped", index.name), None);
     }
