@@ -220,10 +220,12 @@ pub(crate) fn add_interval_in(micros: i64, span: IntervalMonthDayNano, zone: &mu
         return add_interval(micros, span).ok_or_else(range);
     }
     let mut moment = micros;
-    if span.months != 0 || span.days != 0 {
-        let days = IntervalMonthDayNano::new(span.months, span.days, 0);
-        let local = add_interval(zone.local(moment)?, days).ok_or_else(range)?;
-        moment = zone.utc(local)?;
+    // As in PostgreSQL, the months lead to a moment of their own: a local time that a change of the clocks skips moves on by that change.
+    for step in [IntervalMonthDayNano::new(span.months, 0, 0), IntervalMonthDayNano::new(0, span.days, 0)] {
+        if step != IntervalMonthDayNano::ZERO {
+            let local = add_interval(zone.local(moment)?, step).ok_or_else(range)?;
+            moment = zone.utc(local)?;
+        }
     }
     if is_infinite(moment) { Ok(moment) } else { moment.checked_add(span.nanoseconds / 1000).ok_or_else(range) }
 }
