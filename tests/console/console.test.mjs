@@ -241,7 +241,7 @@ describe('the console', () => {
       await server.psql('INSERT INTO salaries SELECT generate_series(1, 100)')
       await onPage(ADMIN, 'Cluster', async () => {
         const slot = rows('Replication slots').filter({ hasText: 'unread' })
-        await slot.getByRole('cell', { name: /^6\.\d+ KiB$/ }).waitFor()
+        await slot.getByRole('cell', { name: /^8\.\d+ KiB$/ }).waitFor()
         await slot.getByRole('cell', { name: 'inactive', exact: true }).waitFor()
       })
     } finally {
