@@ -115,7 +115,7 @@ checkout:
 
 hot-functions: setup-tests release ## profile small transactions and list their functions for the linker; needs perf
 	@scripts/bench.sh $(BIN) hot_functions
-	@touch crates/quire/src/main.rs
+	@touch crates/program/quire/src/main.rs
 
 ##@ Check
 

@@ -20,7 +20,7 @@ from decimal import Decimal
 import datafusion
 import duckdb
 
-BENCH = pathlib.Path(__file__).resolve().parent.parent / "crates/quire-bench"
+BENCH = pathlib.Path(__file__).resolve().parent.parent / "crates/program/quire-bench"
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(BENCH / "answers"))
 import make  # noqa: E402  the script of the reference answers: schema, canonical cells, hash

@@ -16,6 +16,6 @@ case " $* " in
 *" tests/"* | *" crates/"*"/examples/"* | *" --crate-name build_script_build "*) exec clippy-driver "$@" ;;
 # A linker from cargo's configuration stays: cc cannot link for another platform.
 *" -C linker="* | *" -Clinker="*) exec "$@" ;;
-*" crates/quire/src/main.rs "*) exec "$@" -C "linker=$(dirname "${BASH_SOURCE[0]}")/link-hot-first.sh" ;;
+*" crates/program/quire/src/main.rs "*) exec "$@" -C "linker=$(dirname "${BASH_SOURCE[0]}")/link-hot-first.sh" ;;
 *) exec "$@" ;;
 esac

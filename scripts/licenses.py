@@ -101,7 +101,7 @@ def main() -> int:
             if str(one) not in names:
                 names.append(str(one))
 
-    catalogs = (Path(metadata["workspace_root"]) / "crates/quire-binder/src/builtins/COPYRIGHT").read_text(encoding="utf-8").strip()
+    catalogs = (Path(metadata["workspace_root"]) / "crates/compute/quire-binder/src/builtins/COPYRIGHT").read_text(encoding="utf-8").strip()
     users[catalogs] = (catalogs, ["the rows of PostgreSQL's system catalogs"])
 
     print("quire is linked with these packages. Below the list are their licences and notices, each text once.\n")

@@ -18,7 +18,7 @@ fi
 rm -rf "$folder/programs" "$folder/console"
 mkdir "$folder/programs" "$folder/console"
 cp tests/applications/programs/*.mjs tests/console/*.mjs "$folder/programs"
-cp crates/quire/src/console/files/*.js "$folder/console"
+cp crates/program/quire/src/console/files/*.js "$folder/console"
 cd "$folder"
 cat >eslint.config.mjs <<'END'
 import js from '@eslint/js'

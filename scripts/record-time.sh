@@ -6,7 +6,7 @@
 set -uo pipefail
 
 case " $* " in
-*" crates/quire/src/main.rs "*" --crate-type bin "*) record=program ;;
+*" crates/program/quire/src/main.rs "*" --crate-type bin "*) record=program ;;
 *" extra-filename=-"*) [[ "$*" =~ extra-filename=-([0-9a-f]+) ]] && record=${BASH_REMATCH[1]} ;;
 *"/librocksdb-sys-"*" -c "*) record=rocksdb ;;
 *) exec "$@" ;;

@@ -1,4 +1,4 @@
-"""Whether two answers are the same: crates/quire-bench/src/answers.rs in Python, and with room for ties that a LIMIT cuts.
+"""Whether two answers are the same: crates/program/quire-bench/src/answers.rs in Python, and with room for ties that a LIMIT cuts.
 
 Rows are compared as a multiset, since ORDER BY leaves ties open; then each row's sort keys with those of the next. All is
 compared exactly but for averages and ratios.

@@ -1,4 +1,4 @@
-"""The eight tables as crates/quire-bench/src/schema.rs declares them, and how a file of one gets through COPY."""
+"""The eight tables as crates/program/quire-bench/src/schema.rs declares them, and how a file of one gets through COPY."""
 
 import pathlib
 import re

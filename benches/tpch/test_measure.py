@@ -81,7 +81,7 @@ class Unseen(unittest.TestCase):
         self.assertEqual(unseen_lanes(lanes, 0), [])
 
     def test_enough_patterns_displace_those_that_the_program_caches(self) -> None:
-        source = (BENCH.parent / "quire-functions/src/functions/text/regexp.rs").read_text()
+        source = (BENCH.parents[1] / "compute/quire-functions/src/functions/text/regexp.rs").read_text()
         self.assertIn(f"const RECENT_MAX: usize = {CACHED_PATTERNS};", source)
 
 

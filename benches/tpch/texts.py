@@ -5,13 +5,13 @@ import random
 import re
 from dataclasses import dataclass
 
-BENCH = pathlib.Path(__file__).resolve().parents[2] / "crates/quire-bench"
+BENCH = pathlib.Path(__file__).resolve().parents[2] / "crates/program/quire-bench"
 NUMBERS = range(1, 23)
 
 
 @dataclass(frozen=True)
 class Promise:
-    """What an answer promises, as in crates/quire-bench/src/queries.rs."""
+    """What an answer promises, as in crates/program/quire-bench/src/queries.rs."""
 
     # columns of ORDER BY; a minus sign (~column) is a descending one
     sort: tuple[int, ...] = ()

@@ -83,7 +83,7 @@ async fn refresh(url: &str, sets: &str, flags: &[&str]) -> Result<()> {
 async fn answers(client: &Client) -> Result<Vec<String>> {
     let mut answers = vec![];
     for query in 1..=22 {
-        let path = paths::package().join(format!("../crates/quire-bench/queries/q{query:02}.sql"));
+        let path = paths::package().join(format!("../crates/program/quire-bench/queries/q{query:02}.sql"));
         let sql = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
         // query 11's fraction is 0.0001 / scale
         let messages = client.simple_query(&sql.replace("{fraction}", "0.01")).await.with_context(|| format!("query {query}"))?;

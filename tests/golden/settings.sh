@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Writes crates/quire-settings/src/postgres_parameters.txt: the run-time parameters of a running PostgreSQL 15.
+# Writes crates/compute/quire-settings/src/postgres_parameters.txt: the run-time parameters of a running PostgreSQL 15.
 #
 #     tests/golden/settings.sh postgres://SUPERUSER@HOST:PORT/DATABASE
 set -euo pipefail
 
 url=${1:?the URL of a PostgreSQL 15}
-out="$(dirname "${BASH_SOURCE[0]}")/../../crates/quire-settings/src/postgres_parameters.txt"
+out="$(dirname "${BASH_SOURCE[0]}")/../../crates/compute/quire-settings/src/postgres_parameters.txt"
 {
     echo "# The run-time parameters of PostgreSQL 15: name, context, type, default, unit, least and greatest value, values of an enum."
     echo "# Written by tests/golden/settings.sh."

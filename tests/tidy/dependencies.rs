@@ -6,6 +6,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::repository::{Package, code, files, has_word, none, packages, root};
 
+/// The folders of `crates/`, each with the other folders whose crates it may use.
+const FOLDERS: &[(&str, &[&str])] =
+    &[("shared", &[]), ("storage", &["shared"]), ("compute", &["shared"]), ("program", &["compute", "storage", "shared"])];
+
 /// Our crates from the lowest floor up: each with its floor and the crates of ours that it may use. `quire-types` is open
 /// to all and not listed. `docs/internals/architecture.md` has the same table in words.
 const FLOORS: &[(&str, u8, &[&str])] = &[
@@ -212,9 +216,6 @@ fn a_crate_uses_only_crates_on_lower_floors() -> Result<()> {
     }
     for (name, floor, may_use) in FLOORS {
         let package = packages.get(*name).with_context(|| format!("{name} is gone"))?;
-        if *name != "quire-tests" && package.directory != root().join("crates").join(name) {
-            breaches.push(format!("{name} is not in crates/{name}"));
-        }
         for used in may_use.iter() {
             let lower =
                 FLOORS.iter().find(|(n, ..)| n == used).is_some_and(|(_, f, _)| f < floor || (*name == "quire-storage" && f == floor));
@@ -225,6 +226,26 @@ fn a_crate_uses_only_crates_on_lower_floors() -> Result<()> {
         for used in package.uses.iter().filter(|u| packages.contains_key(*u) && *u != "quire-types") {
             if !may_use.contains(&used.as_str()) {
                 breaches.push(format!("{name} uses {used}"));
+            }
+        }
+    }
+    none(&breaches)
+}
+
+#[test]
+fn a_crate_uses_only_crates_of_the_folders_that_its_folder_may_use() -> Result<()> {
+    let mut packages = packages()?;
+    packages.remove("quire-tests");
+    let find_folder = |name: &str| {
+        let directory = &packages.get(name)?.directory;
+        FOLDERS.iter().find(|(folder, _)| *directory == root().join("crates").join(folder).join(name))
+    };
+    let mut breaches = Vec::new();
+    for (name, package) in &packages {
+        let (folder, may_use) = find_folder(name).with_context(|| format!("{name} is in none of the folders of crates/"))?;
+        for used in &package.uses {
+            if find_folder(used).is_some_and(|(other, _)| other != folder && !may_use.contains(other)) {
+                breaches.push(format!("{name} of crates/{folder} uses {used}"));
             }
         }
     }
@@ -298,13 +319,15 @@ fn sqlparser_is_not_reached_through_datafusion() -> Result<()> {
 fn protobuf_types_stop_in_client_and_in_the_edges_of_storage() -> Result<()> {
     // Beside the rpc module: Raft's transport and its snapshots, what the state machine and the archive write down, and the wiring of the services.
     let edges = ["rpc/", "rpc.rs", "raft/", "persist", "archive/", "node.rs", "replica.rs", "tests"]
-        .map(|edge| format!("crates/quire-storage/src/{edge}"));
+        .map(|edge| format!("crates/storage/quire-storage/src/{edge}"));
     let mut breaches = Vec::new();
     for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {
-        let at_home =
-            ["crates/quire-proto/", "crates/quire-client/", "crates/quire-storage/tests/"].iter().any(|home| path.starts_with(home));
+        let at_home = ["crates/shared/quire-proto/", "crates/compute/quire-client/", "crates/storage/quire-storage/tests/"]
+            .iter()
+            .any(|home| path.starts_with(home));
         // Plans travel between compute nodes in DataFusion's messages, which two files read and write.
-        let has_plans = ["calls.rs", "codec.rs"].iter().any(|file| path.strip_prefix("crates/quire-distributed/src/") == Some(file));
+        let has_plans =
+            ["calls.rs", "codec.rs"].iter().any(|file| path.strip_prefix("crates/compute/quire-distributed/src/") == Some(file));
         if !at_home && !edges.iter().any(|edge| path.starts_with(edge)) {
             let named = code(text).filter(|(_, line)| has_word(line, "quire_proto") || has_word(line, "prost") && !has_plans);
             breaches.extend(named.map(|(number, _)| format!("{path}:{number}")));

@@ -10,7 +10,7 @@ type Words = BTreeSet<String>;
 
 /// Returns the keywords of a table whose category, as `pg_get_keywords` gives it, is one of these letters.
 fn in_catalog(table: &str, categories: &[&str]) -> Result<Words> {
-    let text = std::fs::read_to_string(root().join("crates/quire-sql/src/postgres/rows").join(table))?;
+    let text = std::fs::read_to_string(root().join("crates/compute/quire-sql/src/postgres/rows").join(table))?;
     let rows = text.lines().filter_map(|row| row.split('\t').next().zip(row.split('\t').nth(1)));
     Ok(rows.filter(|(_, category)| categories.contains(category)).map(|(word, _)| word.to_string()).collect())
 }
@@ -35,12 +35,12 @@ fn same(listed: &Words, expected: &Words) -> Result<()> {
 
 #[test]
 fn names_are_quoted_by_the_keywords_of_postgres_15() -> Result<()> {
-    let names = "crates/quire-error/src/names.rs";
+    let names = "crates/compute/quire-error/src/names.rs";
     same(&in_source(names, &["RESERVED", "RESERVED_IN_POSTGRES"])?, &in_catalog("keywords.tsv", &["R", "T"])?)?;
     same(&in_source(names, &["COLUMN_NAMES"])?, &in_catalog("keywords.tsv", &["C"])?)
 }
 
 #[test]
 fn loaded_files_avoid_the_reserved_words_of_postgres_18() -> Result<()> {
-    same(&in_source("crates/quire-import/src/load/names.rs", &["RESERVED"])?, &in_catalog("keywords_18.tsv", &["R", "T"])?)
+    same(&in_source("crates/program/quire-import/src/load/names.rs", &["RESERVED"])?, &in_catalog("keywords_18.tsv", &["R", "T"])?)
 }

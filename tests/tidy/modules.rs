@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::repository::{code, files, none};
+use crate::repository::{code, files, none, package_of};
 
 /// The folders of quire-sql from the lowest up, each with those that it may use beside itself.
 const FOLDERS: &[(&str, &[&str])] = &[
@@ -57,7 +57,8 @@ const CIRCLE_MAX: usize = 10;
 fn a_folder_of_quire_sql_has_few_files() -> Result<()> {
     let files = files()?;
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for (folder, _) in files.iter().filter(|(path, _)| path.starts_with("crates/quire-sql/")).filter_map(|(path, _)| path.rsplit_once('/'))
+    for (folder, _) in
+        files.iter().filter(|(path, _)| path.starts_with("crates/compute/quire-sql/")).filter_map(|(path, _)| path.rsplit_once('/'))
     {
         *counts.entry(folder).or_default() += 1;
     }
@@ -68,7 +69,7 @@ fn a_folder_of_quire_sql_has_few_files() -> Result<()> {
 
 #[test]
 fn a_folder_of_quire_sql_uses_only_those_below_it() -> Result<()> {
-    let inside = "crates/quire-sql/src/";
+    let inside = "crates/compute/quire-sql/src/";
     let mut breaches = Vec::new();
     for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with(inside) && path.ends_with(".rs")) {
         let Some((folder, _)) = path[inside.len()..].split_once('/') else { continue };
@@ -96,7 +97,9 @@ fn a_module_of_kernels_uses_only_those_below_it() -> Result<()> {
     let mut breaches = Vec::new();
     let mut uses = 0;
     for (path, text) in &files()? {
-        let Some(module) = path.strip_prefix("crates/quire-functions/src/").and_then(|path| path.strip_suffix(".rs")) else { continue };
+        let Some(module) = path.strip_prefix("crates/compute/quire-functions/src/").and_then(|path| path.strip_suffix(".rs")) else {
+            continue;
+        };
         let own: Vec<&str> = module.strip_suffix("/mod").unwrap_or(module).split('/').collect();
         let ["functions", user, ..] = own[..] else { continue };
         let own_floor = floor(user).with_context(|| format!("{path} is in no module that tests/tidy/modules.rs knows"))?;
@@ -166,7 +169,7 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
 fn few_files_need_each_other() -> Result<()> {
     let (mut modules, mut imports) = (0, 0);
     for name in ["sql", "table", "values", "functions"] {
-        let (its_modules, its_imports) = check_circles(&format!("crates/quire-{name}/src/"))?;
+        let (its_modules, its_imports) = check_circles(&format!("crates/compute/quire-{name}/src/"))?;
         ensure!(its_imports > its_modules, "the files of quire-{name} name hardly any others");
         (modules, imports) = (modules + its_modules, imports + its_imports);
     }
@@ -226,15 +229,15 @@ fn an_inherent_impl_is_in_the_folder_of_its_type() -> Result<()> {
 #[test]
 fn a_misplaced_impl_is_found() {
     let sources = [
-        ("crates/a/src/plan/node.rs", "pub(crate) struct Node<T>(T);\nimpl<T> Node<T> {}"),
-        ("crates/a/src/plan/rules/push.rs", "impl Node<u8> {}"),
-        ("crates/a/src/planner/run.rs", "impl<F: Fn() -> u8> plan::Node<F>\nwhere\n    F: for<'a> From<&'a u8>,\n{\n}"),
-        ("crates/a/src/lib.rs", "impl<T> Display\n    for Node<T> {}\nimpl Node<u16> {}"),
-        ("crates/b/src/lib.rs", "enum Node {}\nimpl Node {}"),
+        ("crates/compute/a/src/plan/node.rs", "pub(crate) struct Node<T>(T);\nimpl<T> Node<T> {}"),
+        ("crates/compute/a/src/plan/rules/push.rs", "impl Node<u8> {}"),
+        ("crates/compute/a/src/planner/run.rs", "impl<F: Fn() -> u8> plan::Node<F>\nwhere\n    F: for<'a> From<&'a u8>,\n{\n}"),
+        ("crates/compute/a/src/lib.rs", "impl<T> Display\n    for Node<T> {}\nimpl Node<u16> {}"),
+        ("crates/compute/b/src/lib.rs", "enum Node {}\nimpl Node {}"),
     ];
     let breaches = misplaced_impls(&sources.map(|(path, text)| (path.to_string(), text.to_string())));
     let places: Vec<&str> = breaches.iter().filter_map(|breach| breach.split(": ").next()).collect();
-    assert_eq!(places, ["crates/a/src/planner/run.rs:1", "crates/a/src/lib.rs:3"]);
+    assert_eq!(places, ["crates/compute/a/src/planner/run.rs:1", "crates/compute/a/src/lib.rs:3"]);
 }
 
 /// Lists the inherent `impl` blocks that are neither in the folder that defines their type nor below it.
@@ -257,11 +260,6 @@ fn misplaced_impls(sources: &[(String, String)]) -> Vec<String> {
         }
     }
     breaches
-}
-
-/// The name of the directory of the package that contains a file.
-fn package_of(path: &str) -> &str {
-    path.strip_prefix("crates/").unwrap_or(path).split('/').next().unwrap_or(path)
 }
 
 /// The name of the type or trait whose definition begins in a line.

@@ -57,6 +57,11 @@ pub(crate) fn files() -> Result<Vec<(String, String)>> {
     Ok(files)
 }
 
+/// Returns the name of the directory of the package that contains a file.
+pub(crate) fn package_of(path: &str) -> &str {
+    path.split('/').nth(if path.starts_with("crates/") { 2 } else { 0 }).unwrap_or(path)
+}
+
 /// Lines with their numbers, line comments cut off.
 pub(crate) fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.lines().enumerate().map(|(i, line)| (i + 1, line.split("//").next().unwrap_or(line)))

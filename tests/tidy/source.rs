@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 
-use crate::repository::{code, files, has_word, none, packages};
+use crate::repository::{code, files, has_word, none, package_of, packages};
 
 /// The only dependencies that `quire-log` may have, because the log's meaning must be the same on every replica and in every version.
 const LOG_USES: &[&str] = &["quire-types", "bytes", "thiserror", "roaring"];
@@ -62,7 +62,7 @@ fn the_log_has_no_clock_no_dice_no_async_and_no_float() -> Result<()> {
     // what its tests use decides nothing
     let allowed = |name: &str| LOG_USES.contains(&name) || name == "proptest";
     let mut breaches: Vec<String> = log.uses.iter().filter(|u| !allowed(u)).map(|u| format!("quire-log uses {u}")).collect();
-    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/quire-log/src/") && !path.contains("/tests")) {
+    for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/storage/quire-log/src/") && !path.contains("/tests")) {
         for (number, line) in code(text) {
             breaches.extend(LOG_WORDS.iter().filter(|w| has_word(line, w)).map(|w| format!("{path}:{number}: {w}")));
         }
@@ -74,7 +74,7 @@ fn the_log_has_no_clock_no_dice_no_async_and_no_float() -> Result<()> {
 fn clock_dice_and_tasks_are_had_from_the_kit_only() -> Result<()> {
     let mut breaches = Vec::new();
     for (path, text) in files()? {
-        let product = path.starts_with("crates/") && path.ends_with(".rs") && !path.starts_with("crates/quire-kit/");
+        let product = path.starts_with("crates/") && path.ends_with(".rs") && !path.starts_with("crates/shared/quire-kit/");
         if product {
             for (number, line) in code(&text) {
                 breaches.extend(WORLD.iter().filter(|w| line.contains(**w)).map(|w| format!("{path}:{number}: {w}")));
@@ -88,7 +88,7 @@ fn clock_dice_and_tasks_are_had_from_the_kit_only() -> Result<()> {
 fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
     let mut breaches = Vec::new();
     for (path, text) in files()? {
-        if path.ends_with(".rs") && SIMULATED.iter().any(|package| path.starts_with(&format!("crates/{package}/"))) {
+        if path.ends_with(".rs") && SIMULATED.contains(&package_of(&path)) {
             let lines: Vec<(usize, &str)> = code(&text).collect();
             let draws = lines.windows(2).filter(|pair| pair[0].1.contains("select! {") && pair[1].1.trim() != "biased;");
             breaches.extend(draws.map(|pair| format!("{path}:{}: select! without `biased;`", pair[0].0)));
@@ -103,7 +103,7 @@ fn what_is_simulated_leaves_nothing_to_the_machine() -> Result<()> {
 #[test]
 fn the_check_of_clauses_names_every_field_and_variant() -> Result<()> {
     let mut breaches = Vec::new();
-    let checks: Vec<_> = files()?.into_iter().filter(|(path, _)| path.starts_with("crates/quire-syntax/src/clauses/")).collect();
+    let checks: Vec<_> = files()?.into_iter().filter(|(path, _)| path.starts_with("crates/compute/quire-syntax/src/clauses/")).collect();
     ensure!(!checks.is_empty(), "the check of clauses has moved");
     for (path, text) in &checks {
         for (number, line) in code(text) {

@@ -67,7 +67,7 @@ const WORDS: [&[&str]; 2] = [&["special", "pending", "unusual", "express"], &["p
 
 /// Returns a TPC-H query's text with the specification's validation parameters.
 pub(super) fn text(number: u64) -> Result<String> {
-    let text = read(&format!("../crates/quire-bench/queries/q{number:02}.sql"))?;
+    let text = read(&format!("../crates/program/quire-bench/queries/q{number:02}.sql"))?;
     // 0.0001 / scale
     Ok(text.trim_end().replace("{fraction}", "0.01"))
 }

@@ -149,7 +149,7 @@ fn definitions_keep_their_grouping() {
 #[test]
 fn the_comparison_with_postgres_has_all_of_sqlparsers_keywords() {
     let listed: Vec<String> =
-        include_str!("../../../../tests/random/sqlparser_keywords.txt").split_whitespace().map(str::to_uppercase).collect();
+        include_str!("../../../../../tests/random/sqlparser_keywords.txt").split_whitespace().map(str::to_uppercase).collect();
     let words: Vec<&str> = ALL_KEYWORDS.iter().copied().filter(|keyword| !keyword.contains('-')).collect();
     assert_eq!(listed, words);
 }

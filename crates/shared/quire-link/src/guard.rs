@@ -138,13 +138,13 @@ mod tests {
     #[test]
     fn every_call_of_the_protocol_has_its_callers() {
         let protocol = [
-            include_str!("../../../proto/admin.proto"),
-            include_str!("../../../proto/locks.proto"),
-            include_str!("../../../proto/members.proto"),
-            include_str!("../../../proto/pages.proto"),
-            include_str!("../../../proto/peers.proto"),
-            include_str!("../../../proto/raft.proto"),
-            include_str!("../../../proto/storage.proto"),
+            include_str!("../../../../proto/admin.proto"),
+            include_str!("../../../../proto/locks.proto"),
+            include_str!("../../../../proto/members.proto"),
+            include_str!("../../../../proto/pages.proto"),
+            include_str!("../../../../proto/peers.proto"),
+            include_str!("../../../../proto/raft.proto"),
+            include_str!("../../../../proto/storage.proto"),
         ];
         let mut calls = vec![];
         for file in protocol {

@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_packaged_file_of_the_proxy_is_valid_with_every_line_that_it_offers() {
-        let packaged = include_str!("../../../deploy/systemd/proxy.toml");
+        let packaged = include_str!("../../../../deploy/systemd/proxy.toml");
         let lines: Vec<&str> = packaged.lines().filter(|line| !line.starts_with("# ")).map(|line| line.trim_start_matches('#')).collect();
         let crate::cli::Command::Proxy(args) = parse(&["proxy"], &lines.join("\n")).expect("it parses").command else {
             panic!("another command")
