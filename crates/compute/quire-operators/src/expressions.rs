@@ -24,7 +24,7 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
 use quire_segment::unpack;
-use quire_vector::Numbers;
+use quire_simd::Numbers;
 use quire_walk::Walk;
 
 use arithmetic::Term;

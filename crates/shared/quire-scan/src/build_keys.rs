@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use arrow::array::{Array, ArrayRef};
 use arrow::buffer::{BooleanBuffer, Buffer};
 use parking_lot::Mutex;
-use quire_vector::Integers;
+use quire_simd::Integers;
 
 use crate::morsel::Keys;
 

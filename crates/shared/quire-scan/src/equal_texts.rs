@@ -31,7 +31,7 @@ pub(crate) fn rows(condition: &Arc<dyn PhysicalExpr>, batch: &RecordBatch) -> Op
 fn equal(texts: &StringViewArray, text: &str) -> BooleanBuffer {
     let (views, wanted) = (&texts.views()[..], make_view(text.as_bytes(), 0, 0));
     if text.len() <= MAX_INLINE_VIEW_LEN as usize {
-        return quire_vector::equal_views(views, wanted);
+        return quire_simd::equal_views(views, wanted);
     }
     let alike = BooleanBuffer::collect_bool(views.len(), |row| views[row] as u64 == wanted as u64);
     let mut rows = BooleanBufferBuilder::new(views.len());

@@ -10,8 +10,8 @@ use arrow::buffer::BooleanBuffer;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion_common::cast::as_boolean_array;
 use quire_segment::unpack;
+use quire_simd::gather;
 use quire_types::RowSet;
-use quire_vector::gather;
 
 use crate::packed_test::PackedTest;
 use crate::tabulate::{CurrentPredicate, PredicateCache};
@@ -108,7 +108,7 @@ impl Survivors {
     /// Returns the positions of the selected rows from the start of the range, or `None` if all rows are selected.
     pub(crate) fn positions(&mut self) -> Option<UInt32Array> {
         if let Form::Mask(mask) = &self.form {
-            self.form = Form::Positions(quire_vector::positions(mask));
+            self.form = Form::Positions(quire_simd::positions(mask));
         }
         if let Form::Positions(positions) = &self.form { Some(positions.clone()) } else { None }
     }
@@ -118,8 +118,8 @@ impl Survivors {
     pub(crate) fn for_copying(self) -> Form {
         let is_dense = self.count as f64 > self.range.len() as f64 * COPIES_RUNS_ABOVE;
         match self.form {
-            Form::Mask(mask) if !is_dense || quire_vector::runs(&mask) * RUN_ROWS_MIN > self.count => {
-                Form::Positions(quire_vector::positions(&mask))
+            Form::Mask(mask) if !is_dense || quire_simd::runs(&mask) * RUN_ROWS_MIN > self.count => {
+                Form::Positions(quire_simd::positions(&mask))
             }
             form => form,
         }
@@ -141,12 +141,12 @@ impl Survivors {
             Form::Mask(mask) => mask & &passed,
             Form::Positions(positions) => {
                 let positions: &[u32] = positions.values();
-                let kept: UInt32Array = quire_vector::positions(&passed).unary(|at| positions[at as usize]);
+                let kept: UInt32Array = quire_simd::positions(&passed).unary(|at| positions[at as usize]);
                 (self.count, self.form) = (kept.len(), Form::Positions(kept));
                 return;
             }
         };
-        self.count = quire_vector::count(&mask);
+        self.count = quire_simd::count(&mask);
         self.form = if self.count == self.range.len() { Form::All } else { Form::Mask(mask) };
     }
 }

@@ -12,7 +12,7 @@ use datafusion_physical_expr::PhysicalExpr;
 use datafusion_physical_expr::expressions::{BinaryExpr, Column, IsNotNullExpr, IsNullExpr, Literal};
 use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
 use quire_segment::unpack;
-use quire_vector::{Integers, rows_of_entries};
+use quire_simd::{Integers, rows_of_entries};
 
 use crate::mask::truth;
 

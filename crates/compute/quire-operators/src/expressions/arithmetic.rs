@@ -8,7 +8,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{CaseExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quire_vector::{Numbers, Operation};
+use quire_simd::{Numbers, Operation};
 
 use super::{Expr, Expressions, NodeId, Values, once};
 use crate::decimals::binary_of;

@@ -185,7 +185,7 @@ impl Buckets {
 
 /// Gathers rows of a column and compacts its strings in the new order, so that a bucket's strings are adjacent or few.
 fn copied(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
-    let taken = quire_vector::gather(column, rows)?;
+    let taken = quire_simd::gather(column, rows)?;
     Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
         (Some(texts), _) if !texts.data_buffers().is_empty() => Arc::new(compacted(texts)),
         (_, Some(bytes)) if !bytes.data_buffers().is_empty() => Arc::new(compacted(bytes)),

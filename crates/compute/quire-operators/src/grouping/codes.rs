@@ -10,7 +10,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::compute::take;
 use datafusion::common::Result;
 use quire_segment::unpack;
-use quire_vector::Numbers;
+use quire_simd::Numbers;
 
 use super::table::{Table, hashes};
 use crate::expressions::{NodeId, Values};
@@ -85,7 +85,7 @@ impl Codes {
         if all_bits != usize::MAX {
             return Ok(Some(groups));
         }
-        let unknown = quire_vector::positions(&BooleanBuffer::collect_bool(groups.len(), |row| groups[row] == usize::MAX));
+        let unknown = quire_simd::positions(&BooleanBuffer::collect_bool(groups.len(), |row| groups[row] == usize::MAX));
         let mut missed = vec![];
         for row in unknown.values() {
             if std::mem::replace(&mut known[codes[*row as usize] as usize], ASKED) == 0 {

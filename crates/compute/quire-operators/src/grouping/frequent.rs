@@ -27,7 +27,7 @@ use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use foldhash::HashSet;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use quire_vector::Integers;
+use quire_simd::Integers;
 use tokio::sync::Barrier;
 
 use super::aggregation::Aggregation;
@@ -325,7 +325,7 @@ impl Sieve {
         let (_timer, hashes) = (self.step.time.timer(), &groups.hashes);
         let full = self.full_cells.get_or_init(|| self.cells.lock().iter().map(|sum| *sum >= reached).collect());
         let kept = BooleanBuffer::collect_bool(hashes.len(), |row| full[cell(hashes[row], full.len())]);
-        groups.at(&quire_vector::positions(&kept))
+        groups.at(&quire_simd::positions(&kept))
     }
 }
 
@@ -337,7 +337,7 @@ fn cell(hash: u64, cells: usize) -> usize {
 
 /// Returns the positions of the highest counts that are above 1 and reach `count_min`, at most `most` of them, in any order.
 fn largest(counts: &[i64], count_min: i64, most: usize) -> Vec<u32> {
-    let mut rows = quire_vector::positions(&Integers::Int64(counts).between(count_min.max(2).into(), i64::MAX.into())).values().to_vec();
+    let mut rows = quire_simd::positions(&Integers::Int64(counts).between(count_min.max(2).into(), i64::MAX.into())).values().to_vec();
     if rows.len() > most {
         rows.select_nth_unstable_by_key(most, |row| -counts[*row as usize]);
         rows.truncate(most);

@@ -85,7 +85,7 @@ impl Limit {
             })
         };
         match *self.hash_max.get_or_init(choose) {
-            Some(hash_max) => groups.at(&quire_vector::positions(&up_to(&groups.hashes, hash_max))),
+            Some(hash_max) => groups.at(&quire_simd::positions(&up_to(&groups.hashes, hash_max))),
             None => Ok(groups),
         }
     }

@@ -52,7 +52,7 @@ pub(super) struct Groups {
 impl Groups {
     /// Returns the groups at the given positions.
     pub(super) fn at(&self, rows: &UInt32Array) -> Result<Groups> {
-        let columns = self.batch.columns().iter().map(|column| quire_vector::gather(column, rows)).collect::<Result<_, _>>()?;
+        let columns = self.batch.columns().iter().map(|column| quire_simd::gather(column, rows)).collect::<Result<_, _>>()?;
         let hashes = rows.values().iter().map(|row| self.hashes[*row as usize]).collect();
         Ok(Groups { batch: RecordBatch::try_new(self.batch.schema(), columns)?, hashes, reason: self.reason })
     }

@@ -4,7 +4,7 @@
 use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
 use arrow::buffer::BooleanBuffer;
 use datafusion::common::Result;
-use quire_vector::Integers;
+use quire_simd::Integers;
 
 /// The runs of equal keys in a batch. Adjacent runs may still have equal keys.
 pub(super) struct Repeats {
@@ -20,7 +20,7 @@ impl Repeats {
         for key in keys {
             let own = changes(key)?;
             let changes = all.as_ref().map_or_else(|| own.clone(), |all| all | &own);
-            if 2 * quire_vector::count(&changes) >= changes.len() {
+            if 2 * quire_simd::count(&changes) >= changes.len() {
                 return None;
             }
             all = Some(changes);
@@ -31,9 +31,9 @@ impl Repeats {
     /// Returns the keys of each run.
     pub(super) fn keys(&self, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
         let mut starts = vec![0_u32];
-        starts.extend(quire_vector::positions(&self.changes).values().iter().map(|row| row + 1));
+        starts.extend(quire_simd::positions(&self.changes).values().iter().map(|row| row + 1));
         let starts = UInt32Array::from(starts);
-        keys.iter().map(|key| Ok(quire_vector::gather(key, &starts)?)).collect()
+        keys.iter().map(|key| Ok(quire_simd::gather(key, &starts)?)).collect()
     }
 
     /// Returns the group of each row, given the group of each run.

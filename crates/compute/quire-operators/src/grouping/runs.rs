@@ -13,7 +13,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
-use quire_vector::Integers;
+use quire_simd::Integers;
 
 use super::aggregation::{Accumulators, Aggregation, Batches};
 
@@ -77,7 +77,7 @@ impl Runs {
                 }
             }
             self.count = count;
-            let starts = quire_vector::positions(&starts);
+            let starts = quire_simd::positions(&starts);
             for (pieces, key) in self.keys.iter_mut().zip(&keys).filter(|_| !starts.is_empty()) {
                 pieces.push(take(key, &starts, None)?);
             }

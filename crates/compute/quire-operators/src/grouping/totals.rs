@@ -9,7 +9,7 @@ use datafusion::common::cast::as_decimal128_array;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use quire_vector::Numbers;
+use quire_simd::Numbers;
 
 /// Whether an aggregate function is a plain count, or a sum of integers or numerics. Its partial state equals its value.
 pub(super) fn is_total(function: &AggregateFunctionExpr) -> bool {

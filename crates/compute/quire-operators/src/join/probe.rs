@@ -17,7 +17,7 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::joins::utils::ColumnIndex;
 use datafusion::physical_plan::metrics::BaselineMetrics;
 use futures::TryStreamExt;
-use quire_vector::{count, gather, positions};
+use quire_simd::{count, gather, positions};
 
 use super::table::{NONE, Table};
 use super::{BuildSide, Join, evaluated};

@@ -26,7 +26,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitio
 use futures::FutureExt;
 use futures::channel::oneshot::{self, Receiver, Sender};
 use parking_lot::Mutex;
-use quire_vector::gather;
+use quire_simd::gather;
 use quire_walk::Walk;
 
 use super::hash_filter::{HashFilter, may_match};

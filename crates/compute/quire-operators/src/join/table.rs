@@ -10,7 +10,7 @@ use arrow::buffer::NullBuffer;
 use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::MemoryReservation;
 use foldhash::quality::RandomState;
-use quire_vector::{Integers, RankedSet};
+use quire_simd::{Integers, RankedSet};
 
 use crate::sort::check_cancelled;
 

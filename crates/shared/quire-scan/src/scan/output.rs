@@ -10,7 +10,7 @@ use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_segment::unpack;
-use quire_vector::gather;
+use quire_simd::gather;
 
 use super::Reader;
 use crate::ScanError;
