@@ -1,5 +1,5 @@
-# For a tag such as v0.4.0: builds the tarball, the .deb, the wheel and the image, tries each, and attaches them to a draft release.
-# A maintainer publishes the draft. Nothing goes to a package index or an image registry.
+# For a tag such as v0.4.0: builds the tarball, the .deb, the wheel and the image, tries each, and attaches them to a draft release
+# once `make test` and `make nightly` have passed. A maintainer publishes the draft. Nothing goes to a package index or an image registry.
 name: release
 
 on:
@@ -23,6 +23,14 @@ jobs:
           grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
           grep -Fx "version: ${GITHUB_REF_NAME#v}" deploy/helm/quire/Chart.yaml
           grep -Fx "appVersion: \"${GITHUB_REF_NAME#v}\"" deploy/helm/quire/Chart.yaml
+
+  test:
+    needs: version
+    uses: ./.github/workflows/test.yml
+
+  nightly:
+    needs: version
+    uses: ./.github/workflows/nightly.yml
 
   packages:
     needs: version
@@ -64,13 +72,14 @@ jobs:
           if-no-files-found: error
 
   draft:
-    needs: [packages, image]
+    needs: [test, nightly, packages, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:
       - uses: actions/download-artifact@v5
         with:
+          pattern: "{packages,image}"
           merge-multiple: true
       - name: Create the draft release
         env:
