@@ -164,6 +164,10 @@ fn the_readme_begins_with_what_to_type() -> Result<()> {
     for command in ["make demo", "make test"] {
         ensure!(beginning.contains(command), "the first 40 lines of README.md do not say `{command}`");
     }
+    let first_screen: String = readme.lines().take(50).collect::<Vec<_>>().join("\n");
+    for (part, text) in [("the drawing", "──► compute"), ("a psql session", "```psql"), ("a link to the tour", "](docs/tour.md)")] {
+        ensure!(first_screen.contains(text), "the first 50 lines of README.md lack {part}");
+    }
     Ok(())
 }
 
