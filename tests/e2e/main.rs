@@ -56,6 +56,7 @@ mod load;
 mod locking_clauses;
 mod long_statements;
 mod lost_locks;
+mod manual;
 mod many_statements;
 mod members;
 mod memory;
