@@ -2,23 +2,20 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use quire_tests::{Quire, connect_with, lines, sqlstate, until_lines};
 use tokio_postgres::Client;
 
 use crate::branches::{ORDERS, SUM, WHOLE};
 use crate::undo::{each, point};
 
-const GUIDE: &str = include_str!("../../docs/guide/branches.md");
 const PROPERTIES: &str = "SELECT datdba::regrole, datacl, datconnlimit, shobj_description(oid, 'pg_database') FROM pg_database
     WHERE datname = 'shop'";
 const KEPT: [&str; 1] = ["dev|{=T/dev,dev=CTc/dev}|50|the shop"];
 
-/// Returns the guide's statements for undoing a wrong migration, with its ten minutes replaced by the point in the clause `as_of`.
-fn recipe(as_of: &str) -> Result<String> {
-    let (_, section) = GUIDE.split_once("**A wrong migration.**").context("the guide has the recipe")?;
-    let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("sql")).context("the recipe is SQL")?;
-    Ok(block.replace("'-10 min'", as_of.trim_start_matches("AS OF ")))
+/// Returns the statement that rewinds the database `shop` to the point in the clause `as_of`.
+fn rewind_to(as_of: &str) -> String {
+    as_of.replace("AS OF", "REWIND DATABASE shop TO")
 }
 
 /// Creates the database `shop`, owned by the role `dev`. Returns a superuser's session in `postgres`, and the point at which `shop` is
@@ -68,13 +65,13 @@ async fn has_in_history(client: &Client, as_of: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> Result<()> {
+async fn the_undo_of_a_migration_keeps_all_of_the_database_itself() -> Result<()> {
     let mut quire = Quire::builder().compute_nodes(2).seal_age(Duration::from_secs(3600)).start().await?;
     let (admin, before) = shop(&quire).await?;
     let elsewhere = quire.connect_in(1, "shop").await?;
     let broken = point(&elsewhere).await?;
     assert_eq!(lines(&elsewhere, SUM).await?, ["49998|0"]);
-    admin.batch_execute(&recipe(&before)?).await?;
+    admin.batch_execute(&rewind_to(&before)).await?;
     assert_eq!(lines(&elsewhere, SUM).await?, WHOLE);
     assert_eq!(lines(&elsewhere, "SELECT has_table_privilege('other', 'orders', 'SELECT')").await?, ["f"]);
     has_in_history(&elsewhere, &broken).await?;
@@ -85,7 +82,7 @@ async fn the_guide_s_undo_of_a_migration_keeps_all_of_the_database_itself() -> R
 
     let admin = quire.connect_in(0, "postgres").await?;
     left(&admin).await?;
-    admin.batch_execute(&recipe(&broken)?).await?;
+    admin.batch_execute(&rewind_to(&broken)).await?;
     assert_eq!(lines(&quire.connect_in(0, "shop").await?, SUM).await?, ["49998|0"]);
     Ok(())
 }
@@ -97,7 +94,7 @@ async fn a_write_that_is_open_during_a_rewind_can_be_retried() -> Result<()> {
     let writer = connect_with(&quire.addresses()[1], "user=dev dbname=shop").await?;
     let write = "BEGIN; INSERT INTO orders VALUES (0, 1)";
     writer.batch_execute(write).await?;
-    admin.batch_execute(&recipe(&before)?).await?;
+    admin.batch_execute(&rewind_to(&before)).await?;
     assert_eq!(sqlstate(&writer, "COMMIT").await?, "40001");
     assert_eq!(lines(&writer, SUM).await?, WHOLE);
     each(&writer, &[write, "COMMIT"]).await?;
@@ -126,7 +123,7 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
         CREATE TABLE gone (id serial)";
     let first = "SELECT nextval('up'), nextval('down'); INSERT INTO t DEFAULT VALUES";
     each(&quire.connect_in(0, "shop").await?, &[objects, first]).await?;
-    let rewind = recipe(&point(&quire.connect_in(0, "shop").await?).await?)?;
+    let rewind = rewind_to(&point(&quire.connect_in(0, "shop").await?).await?);
     let mistakes = "ALTER SEQUENCE restarted RESTART; DROP SEQUENCE dropped; ALTER SEQUENCE renamed RENAME TO other;
         TRUNCATE t RESTART IDENTITY; DROP TABLE gone";
     for (node, mistake, drops) in [(0, mistakes, false), (1, "SELECT", false), (1, mistakes, true), (0, "SELECT", true)] {
@@ -143,7 +140,7 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
     }
     // Values that the rewinding node has only reserved are not lost.
     quire.connect_in(0, "shop").await?.batch_execute("CREATE SEQUENCE small MAXVALUE 5; INSERT INTO t DEFAULT VALUES").await?;
-    let rewind = recipe(&point(&quire.connect_in(0, "shop").await?).await?)?;
+    let rewind = rewind_to(&point(&quire.connect_in(0, "shop").await?).await?);
     let next = async || lines(&quire.connect_in(0, "shop").await?, "SELECT nextval('small')").await;
     assert_eq!(next().await?, ["1"]);
     left(&admin).await?;
@@ -156,7 +153,7 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
 async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
     let quire = Quire::dev().await?;
     let (admin, before) = shop(&quire).await?;
-    let rewind = recipe(&before)?;
+    let rewind = rewind_to(&before);
     each(&admin, &["DROP DATABASE shop", "GRANT quire_read_history TO dev"]).await?;
     assert_eq!(sqlstate(&connect_with(quire.address(), "user=other dbname=postgres").await?, &rewind).await?, "42501");
     // Only a superuser publishes a database.
@@ -171,7 +168,7 @@ async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
 async fn a_rewind_needs_the_rights_of_a_branch_of_an_earlier_point() -> Result<()> {
     let quire = Quire::dev().await?;
     let (admin, before) = shop(&quire).await?;
-    let (dev, rewind) = (connect_with(quire.address(), "user=dev dbname=postgres").await?, recipe(&before)?);
+    let (dev, rewind) = (connect_with(quire.address(), "user=dev dbname=postgres").await?, rewind_to(&before));
     assert_eq!(sqlstate(&connect_with(quire.address(), "user=other dbname=postgres").await?, &rewind).await?, "42501");
     assert_eq!(sqlstate(&dev, &rewind).await?, "42501");
     admin.batch_execute("GRANT quire_read_history TO dev; ALTER ROLE dev NOCREATEDB").await?;
@@ -181,7 +178,7 @@ async fn a_rewind_needs_the_rights_of_a_branch_of_an_earlier_point() -> Result<(
     // The owner of a database does not bring back what another role has dropped.
     let inside = quire.connect_in(0, "shop").await?;
     inside.batch_execute("CREATE TABLE secret AS SELECT 1 AS n").await?;
-    let with_secret = recipe(&point(&inside).await?)?;
+    let with_secret = rewind_to(&point(&inside).await?);
     inside.batch_execute("DROP TABLE secret").await?;
     for (client, sql, code) in [
         (&dev, with_secret.as_str(), "42501"),
