@@ -59,7 +59,8 @@ def build_site(mdbook: str, site: Path) -> None:
         for page in pages:
             copy_page(page, source / page.relative_to(ROOT), pages, source)
         copy_page(SUMMARY, source / SUMMARY.name, pages, source)
-        shutil.copy(ROOT / "docs/book.toml", book)
+        for name in ("book.toml", "book.css"):
+            shutil.copy(SUMMARY.parent / name, book)
         built = subprocess.run([mdbook, "build", book, "--dest-dir", site], capture_output=True, text=True, check=False)
     # A warning is about text that a browser would hide, such as <name> outside code.
     if built.returncode or "WARN" in built.stderr:
