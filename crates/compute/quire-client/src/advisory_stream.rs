@@ -10,9 +10,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::client::StorageClient;
 use crate::error::ClientError;
-use crate::leader::FailedKind;
+use crate::leader::{FailedKind, Leader};
 use crate::locks::{AdvisoryLock, LockOutcome, LockSession, LocksLost, milliseconds};
 use crate::node::Node;
 
@@ -63,20 +62,6 @@ impl Drop for LockRequestGuard {
     }
 }
 
-impl StorageClient {
-    /// Opens a stream to the leader for a session's advisory locks. No lock is held yet.
-    pub(crate) async fn advisory_stream(&self, session: LockSession) -> Result<AdvisoryStream, ClientError> {
-        let deadline = self.inner.deadlines.snapshot;
-        match self.inner.leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
-            Ok((requests, replies)) => {
-                Ok(AdvisoryStream { requests, replies, session, last: 0, last_reply: LastReply::Received, deadline })
-            }
-            Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
-            Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
-        }
-    }
-}
-
 type Stream = (mpsc::UnboundedSender<v1::LockRequest>, Streaming<v1::LockReply>);
 
 async fn open(node: &Node) -> Result<Stream, Status> {
@@ -91,6 +76,17 @@ async fn within(deadline: Duration, reply: impl Future<Output = Result<LockOutco
 }
 
 impl AdvisoryStream {
+    /// Opens a stream to the leader for a session's advisory locks. No lock is held yet.
+    pub(crate) async fn open(leader: &Leader, deadline: Duration, session: LockSession) -> Result<AdvisoryStream, ClientError> {
+        match leader.call(deadline, |node: Arc<Node>| async move { open(&node).await }).await {
+            Ok((requests, replies)) => {
+                Ok(AdvisoryStream { requests, replies, session, last: 0, last_reply: LastReply::Received, deadline })
+            }
+            Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
+            Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),
+        }
+    }
+
     /// Acquires an advisory lock, waiting while other sessions hold it. If the future is dropped early, nothing is acquired.
     pub(crate) async fn take(&mut self, lock: AdvisoryLock, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
         self.ask(v1::LockAction::Take, vec![lock], milliseconds(deadlock_timeout)).await

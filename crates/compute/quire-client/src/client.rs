@@ -10,13 +10,9 @@ use quire_types::Incarnation;
 use crate::commit::Commits;
 use crate::earlier_points::PastViewCache;
 use crate::leader::Leader;
-use crate::lock_connection::LockConnections;
 use crate::node::{Dialer, Node};
 use crate::nodes::Nodes;
-use crate::read_tables::ReadTables;
-use crate::recent_rows::RecentRows;
-use crate::snapshot::Snapshots;
-use crate::watched_tables::WatchedTables;
+use crate::snapshot::LeaderLink;
 
 /// A client of one storage service. Cheap to clone; clones share connections, the last read view and the page queues.
 ///
@@ -56,16 +52,9 @@ pub(crate) struct Inner {
     pub(crate) nodes: Arc<Nodes>,
     /// Tracks which storage node is believed to be the leader.
     pub(crate) leader: Arc<Leader>,
-    /// The last read view, and the callers that wait for the next one.
-    pub(crate) snapshots: Snapshots,
-    pub(crate) watched_tables: WatchedTables,
-    /// The connection to the leader's lock table, with the locks of this node's transactions.
-    pub(crate) locks: LockConnections,
-    pub(crate) read_tables: ReadTables,
-    /// The queue of commits that wait to be sent.
-    pub(crate) commits: Commits,
-    /// The cache of delta rows that arrived with snapshots.
-    pub(crate) recent_rows: RecentRows,
+    /// The last read view and the locks, with the requests that keep both current.
+    pub(crate) link: Arc<LeaderLink>,
+    pub(crate) commits: Arc<Commits>,
     /// The random id by which storage nodes distinguish this client from other readers.
     pub(crate) reader: u128,
     /// The human-readable name of this client: the host name and the process id.
@@ -74,8 +63,7 @@ pub(crate) struct Inner {
     pub(crate) past: PastViewCache,
     /// The highest feature level of the log that a leader has reported; 0 before the first report.
     pub(crate) known_level: AtomicU32,
-    /// This node's id in the list of compute nodes, and its incarnation. Each is 0 while the node has none.
-    pub(crate) peer: AtomicU64,
+    /// This node's incarnation, or 0 while the node has none.
     pub(crate) incarnation: AtomicU64,
 }
 
@@ -103,20 +91,17 @@ impl StorageClient {
 
     pub(crate) fn with_deadlines(addresses: Vec<String>, dialer: Dialer, deadlines: Deadlines) -> StorageClient {
         let nodes = Arc::new(Nodes::new(addresses.iter().map(|a| Arc::new(Node::new(a, dialer.clone()))).collect()));
+        let leader = Arc::new(Leader::new(nodes.clone()));
+        let link = Arc::new(LeaderLink::new(leader.clone(), deadlines.snapshot));
         let inner = Inner {
             deadlines,
-            leader: Arc::new(Leader::new(nodes.clone())),
-            snapshots: Snapshots::default(),
-            watched_tables: WatchedTables::default(),
-            locks: LockConnections::default(),
-            read_tables: ReadTables::default(),
-            commits: Commits::default(),
-            recent_rows: RecentRows::default(),
+            leader,
+            commits: Arc::new(Commits::new(link.clone(), deadlines.commit)),
+            link,
             reader: quire_kit::random::u128(),
             reader_name: format!("{}:{}", host_name(), std::process::id()),
             past: PastViewCache::default(),
             known_level: AtomicU32::new(0),
-            peer: AtomicU64::new(0),
             incarnation: AtomicU64::new(0),
             nodes,
         };

@@ -14,13 +14,14 @@ use quire_types::{COMMIT_BYTES_MAX, CatalogChange, Commit, Lsn, Outcome, TxnId};
 use tokio::sync::{Notify, oneshot};
 use tonic::Status;
 
-use crate::client::{Inner, StorageClient};
+use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::leader::{FailedKind, LeaderCallError};
 use crate::lock_connection::Contention;
 use crate::node::{MESSAGE_BYTES_MAX, Node};
-use crate::snapshot;
+use crate::snapshot::{Congestion, LeaderLink};
 use crate::transaction_locks::TransactionLocks;
+use crate::watched_tables::WatchedTables;
 
 /// The bytes reserved in a commit message for gRPC framing and the request's own fields.
 const OVERHEAD_BYTES: usize = 1 << 10;
@@ -48,9 +49,12 @@ const CONGESTED: Duration = Duration::from_millis(10);
 /// The longest that a request to a congested leader waits for more commits.
 const CONGESTED_DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Commits that wait to be sent.
+/// The sender of a client's commits, with those that wait to be sent.
 #[derive(Debug)]
 pub(crate) struct Commits {
+    link: Arc<LeaderLink>,
+    /// The timeout for a commit, including retries.
+    deadline: Duration,
     /// The queue of commits above [`SHARED_BYTES_MAX`].
     large: ByteQueue,
     queue: Mutex<Queue>,
@@ -60,23 +64,54 @@ pub(crate) struct Commits {
     per_request: OnceLock<metrics::Histogram>,
 }
 
-impl Default for Commits {
-    fn default() -> Commits {
+impl Commits {
+    pub(crate) fn new(link: Arc<LeaderLink>, deadline: Duration) -> Commits {
         Commits {
+            link,
+            deadline,
             large: ByteQueue::new(LARGE_IN_FLIGHT_BYTES_MAX),
             queue: Mutex::default(),
             gathered: Notify::new(),
             per_request: OnceLock::new(),
         }
     }
-}
 
-impl Commits {
-    /// Returns how long a request for a snapshot with so many callers waits for more. It waits only while commits wait for a congested
-    /// leader, because the clients of the last commits then send their next statements at almost the same time.
-    pub(crate) fn snapshot_delay(&self, callers: usize) -> Option<Duration> {
-        let pace = &self.queue.lock().pace;
-        pace.congested.filter(|at| callers < pace.wanted && clock::since(*at) < pace.delay).map(|_| DELAY_MAX)
+    /// Waits for a large commit's turn. Returns `None` at once for a small commit.
+    pub(crate) async fn admit<Shown>(&self, commit: &Commit, on_wait: impl FnOnce() -> Shown) -> Option<AdmittedBytes> {
+        let bytes = Some(commit.bytes()).filter(|bytes| *bytes > SHARED_BYTES_MAX)?;
+        let (_shown, began) = (on_wait(), clock::now());
+        let admitted = self.large.admit(bytes).await;
+        metrics::histogram!("quire_client_admission_wait_seconds").record(clock::since(began).as_secs_f64());
+        Some(admitted)
+    }
+
+    /// Sends a commit with the locks that its transaction holds, and returns its outcome.
+    pub(crate) async fn send(self: &Arc<Self>, commit: Commit, locks: v1::CommitLocks) -> Result<Outcome, ClientError> {
+        let txn_id = commit.txn_id;
+        let log_id = self.link.known_log_id().await?;
+        let bytes = commit.bytes();
+        if bytes > COMMIT_BYTES_MAX {
+            return Err(ClientError::TooLarge { what: "a transaction", bytes: bytes as u64, bytes_max: COMMIT_BYTES_MAX as u64 });
+        }
+        let alone = commit.writes.iter().any(|write| !write.segments.is_empty());
+        let encoded = v1::Commit::from(&commit);
+        drop(commit);
+        let bytes = encoded.encoded_len();
+        let bytes_max = MESSAGE_BYTES_MAX - OVERHEAD_BYTES;
+        if bytes > bytes_max {
+            return Err(ClientError::TooLarge {
+                what: "what a transaction loaded and defined",
+                bytes: bytes as u64,
+                bytes_max: bytes_max as u64,
+            });
+        }
+        if alone || bytes > SHARED_BYTES_MAX {
+            return Box::pin(send_one(self, log_id, (encoded, locks), txn_id, None)).await;
+        }
+        let (answer, answered) = oneshot::channel();
+        enqueue(self, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, first_sent_after: None, answer });
+        // A dropped sender means that the runtime is shutting down, and the request may be in flight.
+        answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
 }
 
@@ -118,6 +153,11 @@ impl Pace {
         };
     }
 
+    /// Returns what snapshot requests must know, if the last request has found the leader congested.
+    fn congestion(&self) -> Option<Congestion> {
+        self.congested.map(|since| Congestion { since, lasts: self.delay, callers: self.wanted, snapshot_delay: DELAY_MAX })
+    }
+
     /// Returns how long the next request waits. A queued commit keeps its locks, so transactions that wait for locks may be unable to join
     /// it. They are delayed only briefly, only if they are few, and only if the others can fill the request.
     fn delay(&self, queued: usize, contention: Option<Contention>) -> Duration {
@@ -156,11 +196,7 @@ impl StorageClient {
     /// Waits for a large commit's turn, which lasts until the result is dropped. Small commits never wait. `on_wait` is called for a large
     /// commit, and its result is dropped when the wait ends.
     pub async fn admit<Shown>(&self, commit: &Commit, on_wait: impl FnOnce() -> Shown) -> Option<AdmittedBytes> {
-        let bytes = Some(commit.bytes()).filter(|bytes| *bytes > SHARED_BYTES_MAX)?;
-        let (_shown, began) = (on_wait(), clock::now());
-        let admitted = self.inner.commits.large.admit(bytes).await;
-        metrics::histogram!("quire_client_admission_wait_seconds").record(clock::since(began).as_secs_f64());
-        Some(admitted)
+        self.inner.commits.admit(commit, on_wait).await
     }
 
     /// Commits a transaction that may hold locks. If it commits, the locks are released by the time this returns.
@@ -168,70 +204,42 @@ impl StorageClient {
         let moves_only = |change: &CatalogChange| matches!(change, CatalogChange::MoveSequence { .. });
         let defines = !commit.catalog.iter().all(moves_only) || commit.writes.iter().any(|write| write.truncate);
         let held = locks.map(|locks| locks.for_commit(commit.txn_id)).unwrap_or_default();
-        let outcome = self.send_commit(commit, held).await;
+        let outcome = self.inner.commits.send(commit, held).await;
         if let (Ok(outcome), Some(locks)) = (&outcome, locks) {
             locks.decided(outcome.committed().is_some());
         }
-        let is_known = matches!(outcome, Ok(Outcome::Committed(lsn)) if defines && lsn <= self.inner.snapshots.known_lsn());
+        let is_known = matches!(outcome, Ok(Outcome::Committed(lsn)) if defines && lsn <= self.inner.link.snapshots.known_lsn());
         if defines && !is_known || matches!(outcome, Err(ClientError::Refused { .. })) {
-            self.outdate_view();
+            self.inner.link.snapshots.outdate_view();
         }
         outcome
-    }
-
-    async fn send_commit(&self, commit: Commit, locks: v1::CommitLocks) -> Result<Outcome, ClientError> {
-        let txn_id = commit.txn_id;
-        let log_id = self.known_log_id().await?;
-        let bytes = commit.bytes();
-        if bytes > COMMIT_BYTES_MAX {
-            return Err(ClientError::TooLarge { what: "a transaction", bytes: bytes as u64, bytes_max: COMMIT_BYTES_MAX as u64 });
-        }
-        let alone = commit.writes.iter().any(|write| !write.segments.is_empty());
-        let encoded = v1::Commit::from(&commit);
-        drop(commit);
-        let bytes = encoded.encoded_len();
-        let bytes_max = MESSAGE_BYTES_MAX - OVERHEAD_BYTES;
-        if bytes > bytes_max {
-            return Err(ClientError::TooLarge {
-                what: "what a transaction loaded and defined",
-                bytes: bytes as u64,
-                bytes_max: bytes_max as u64,
-            });
-        }
-        if alone || bytes > SHARED_BYTES_MAX {
-            return Box::pin(send_one(&self.inner, log_id, (encoded, locks), txn_id, None)).await;
-        }
-        let (answer, answered) = oneshot::channel();
-        enqueue(&self.inner, log_id, QueuedCommit { commit: encoded, locks, txn_id, has_waited: false, first_sent_after: None, answer });
-        // A dropped sender means that the runtime is shutting down, and the request may be in flight.
-        answered.await.unwrap_or(Err(ClientError::Unknown(txn_id)))
     }
 }
 
 /// Queues a commit for the next request, and starts the sender task if none runs.
-fn enqueue(inner: &Arc<Inner>, log_id: String, waiting: QueuedCommit) {
-    let mut queue = inner.commits.queue.lock();
+fn enqueue(sender: &Arc<Commits>, log_id: String, waiting: QueuedCommit) {
+    let mut queue = sender.queue.lock();
     queue.waiting.push(waiting);
     if queue.waiting.len() == queue.pace.wanted.min(SHARED_MAX) {
-        inner.commits.gathered.notify_waiters();
+        sender.gathered.notify_waiters();
     }
     if queue.requests < REQUESTS_MAX {
         queue.requests += 1;
-        quire_kit::threads::serve("commits", send_waiting(inner.clone(), log_id));
+        quire_kit::threads::serve("commits", send_waiting(sender.clone(), log_id));
     }
 }
 
 /// A guard of the commit sender task. If the task ends early, the guard frees its request slot, and queued commits fail with an unknown
 /// outcome.
 struct SenderGuard {
-    inner: Arc<Inner>,
+    sender: Arc<Commits>,
     ended: bool,
 }
 
 impl Drop for SenderGuard {
     fn drop(&mut self) {
         if !self.ended {
-            let mut queue = self.inner.commits.queue.lock();
+            let mut queue = self.sender.queue.lock();
             queue.requests -= 1;
             queue.waiting.clear();
         }
@@ -239,12 +247,12 @@ impl Drop for SenderGuard {
 }
 
 /// Sends the queued commits, one request after another, until the queue is empty.
-async fn send_waiting(inner: Arc<Inner>, log_id: String) {
-    let mut sending = SenderGuard { inner: inner.clone(), ended: false };
+async fn send_waiting(sender: Arc<Commits>, log_id: String) {
+    let mut sending = SenderGuard { sender: sender.clone(), ended: false };
     loop {
-        gather(&inner.commits, inner.locks.contention()).await;
+        gather(&sender, sender.link.locks.contention()).await;
         let waiting = {
-            let mut queue = inner.commits.queue.lock();
+            let mut queue = sender.queue.lock();
             if queue.waiting.is_empty() {
                 // under the same lock as the check, so that a caller either is seen here or starts a task
                 queue.requests -= 1;
@@ -255,18 +263,19 @@ async fn send_waiting(inner: Arc<Inner>, log_id: String) {
             queue.waiting.drain(..count).collect::<Vec<_>>()
         };
         let (count, began) = (waiting.len(), clock::now());
-        inner.commits.per_request.get_or_init(|| metrics::histogram!("quire_client_commits_per_request")).record(count as f64);
-        Box::pin(send_together(&inner, &log_id, waiting)).await;
-        let queue = &mut *inner.commits.queue.lock();
+        sender.per_request.get_or_init(|| metrics::histogram!("quire_client_commits_per_request")).record(count as f64);
+        Box::pin(send_together(&sender, &log_id, waiting)).await;
+        let queue = &mut *sender.queue.lock();
         queue.pace.note(count, clock::since(began), queue.waiting.len());
+        sender.link.note_congestion(queue.pace.congestion());
     }
 }
 
 /// Waits briefly for more commits to join the next request.
-async fn gather(commits: &Commits, contention: Option<Contention>) {
-    let gathered = commits.gathered.notified();
+async fn gather(sender: &Commits, contention: Option<Contention>) {
+    let gathered = sender.gathered.notified();
     let delay = {
-        let queue = commits.queue.lock();
+        let queue = sender.queue.lock();
         queue.pace.delay(queue.waiting.len(), contention)
     };
     if !delay.is_zero() {
@@ -275,7 +284,7 @@ async fn gather(commits: &Commits, contention: Option<Contention>) {
     }
 }
 
-async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedCommit>) {
+async fn send_together(sender: &Arc<Commits>, log_id: &str, waiting: Vec<QueuedCommit>) {
     let (mut commits, mut callers) = (Vec::with_capacity(waiting.len()), Vec::with_capacity(waiting.len()));
     let (mut waited, mut all_locks) = (vec![], Vec::with_capacity(waiting.len()));
     let first_sent_after = waiting.iter().filter_map(|queued| queued.first_sent_after).min();
@@ -288,7 +297,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
         }
     }
     let (sent_after, first_sent_after) =
-        (first_sent_after.unwrap_or_else(|| inner.snapshots.known_lsn()), first_sent_after.map(|lsn| lsn.0));
+        (first_sent_after.unwrap_or_else(|| sender.link.snapshots.known_lsn()), first_sent_after.map(|lsn| lsn.0));
     let mut request = v1::CommitRequest {
         log_id: log_id.to_string(),
         commits,
@@ -298,7 +307,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
         first_sent_after,
         ..Default::default()
     };
-    match ask(inner, &mut request, sent_after).await {
+    match ask(sender, &mut request, sent_after).await {
         Ok((answers, is_retry)) => {
             let first_sent_after = is_retry.then_some(sent_after);
             for (((commit, locks), (txn_id, answer)), told) in request.commits.into_iter().zip(request.locks).zip(callers).zip(answers) {
@@ -309,7 +318,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
                     }
                     Answer::Waits(delay) => {
                         let waiting = QueuedCommit { commit, locks, txn_id, has_waited: true, first_sent_after, answer };
-                        quire_kit::threads::serve("held up", enqueue_later(inner.clone(), log_id.to_string(), waiting, delay));
+                        quire_kit::threads::serve("held up", enqueue_later(sender.clone(), log_id.to_string(), waiting, delay));
                     }
                 }
             }
@@ -318,7 +327,7 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
         Err(failed) if failed.kind == FailedKind::Refused && callers.len() > 1 => {
             let first_sent_after = (!failed.without_effect).then_some(sent_after);
             for (commit, (txn_id, answer)) in request.commits.into_iter().zip(request.locks).zip(callers) {
-                let _gone = answer.send(send_one(inner, log_id.to_string(), commit, txn_id, first_sent_after).await);
+                let _gone = answer.send(send_one(sender, log_id.to_string(), commit, txn_id, first_sent_after).await);
             }
         }
         Err(failed) => {
@@ -329,9 +338,9 @@ async fn send_together(inner: &Arc<Inner>, log_id: &str, waiting: Vec<QueuedComm
     }
 }
 
-async fn enqueue_later(inner: Arc<Inner>, log_id: String, waiting: QueuedCommit, delay: Duration) {
+async fn enqueue_later(sender: Arc<Commits>, log_id: String, waiting: QueuedCommit, delay: Duration) {
     clock::sleep(delay).await;
-    enqueue(&inner, log_id, waiting);
+    enqueue(&sender, log_id, waiting);
 }
 
 /// The leader's answer for one commit: an outcome, or a delay.
@@ -345,17 +354,17 @@ enum Answer {
 
 /// Sends one commit in a request of its own. `first_sent_after` is set if an earlier request with the commit may have had an effect.
 async fn send_one(
-    inner: &Inner,
+    sender: &Commits,
     log_id: String,
     (commit, locks): (v1::Commit, v1::CommitLocks),
     txn_id: TxnId,
     first_sent_after: Option<Lsn>,
 ) -> Result<Outcome, ClientError> {
     // Storage applies any backpressure delay itself.
-    let (commits, locks, sent_after) = (vec![commit], vec![locks], first_sent_after.unwrap_or_else(|| inner.snapshots.known_lsn()));
+    let (commits, locks, sent_after) = (vec![commit], vec![locks], first_sent_after.unwrap_or_else(|| sender.link.snapshots.known_lsn()));
     let mut request =
         v1::CommitRequest { log_id, commits, locks, first_sent_after: first_sent_after.map(|lsn| lsn.0), ..Default::default() };
-    let (answers, _) = ask(inner, &mut request, sent_after).await.map_err(|failed| error(&failed, txn_id))?;
+    let (answers, _) = ask(sender, &mut request, sent_after).await.map_err(|failed| error(&failed, txn_id))?;
     match answers.into_iter().next() {
         Some(Answer::Decided(outcome)) => Ok(outcome),
         Some(Answer::Waits(_)) | None => Err(ClientError::Unknown(txn_id)),
@@ -364,11 +373,11 @@ async fn send_one(
 
 /// Sends a commit request to the leader, with retries, and returns one answer for each commit, and whether they answer a repeated
 /// request. The log had reached `sent_after` before the first attempt.
-async fn ask(inner: &Inner, request: &mut v1::CommitRequest, sent_after: Lsn) -> Result<(Vec<Answer>, bool), LeaderCallError> {
-    request.caller = inner.locks.caller();
-    let basis = inner.snapshots.basis_for_commits().filter(|_| request.caller != 0);
+async fn ask(sender: &Commits, request: &mut v1::CommitRequest, sent_after: Lsn) -> Result<(Vec<Answer>, bool), LeaderCallError> {
+    request.caller = sender.link.locks.caller();
+    let basis = sender.link.snapshots.basis_for_commits().filter(|_| request.caller != 0);
     if let Some(basis) = &basis {
-        (request.known_lsn, request.interest) = (basis.lsn().0, Some(inner.read_tables.interest()));
+        (request.known_lsn, request.interest) = (basis.lsn().0, Some(sender.link.snapshots.read_tables.interest()));
     }
     let (request, mut attempts) = (&*request, 0..);
     let attempt = |node: Arc<Node>| {
@@ -376,14 +385,14 @@ async fn ask(inner: &Inner, request: &mut v1::CommitRequest, sent_after: Lsn) ->
             (attempts.next() > Some(0)).then(|| Box::new(v1::CommitRequest { first_sent_after: Some(sent_after.0), ..request.clone() }));
         async move {
             let request = retry.as_deref().unwrap_or(request);
-            Ok((send(inner, &node, request).await?, request.first_sent_after.is_some()))
+            Ok((send(&sender.link.snapshots.watched_tables, &node, request).await?, request.first_sent_after.is_some()))
         }
     };
-    let (answers, snapshot) = match inner.leader.call(inner.deadlines.commit, attempt).await {
+    let (answers, snapshot) = match sender.link.leader.call(sender.deadline, attempt).await {
         Ok(((answers, snapshot), is_retry)) => (Ok((answers, is_retry)), snapshot),
         Err(failed) => (Err(failed), None),
     };
-    snapshot::take_committed(inner, basis.zip(snapshot));
+    sender.link.snapshots.take_committed(basis.zip(snapshot));
     answers.map_err(|failed| LeaderCallError { without_effect: failed.without_effect && request.first_sent_after.is_none(), ..failed })
 }
 
@@ -402,14 +411,6 @@ fn error(failed: &LeaderCallError, txn_id: TxnId) -> ClientError {
 }
 
 impl StorageClient {
-    async fn known_log_id(&self) -> Result<String, ClientError> {
-        if let Some(log_id) = self.log_id() {
-            return Ok(log_id);
-        }
-        Box::pin(self.snapshot()).await?;
-        Ok(self.log_id().unwrap_or_default())
-    }
-
     /// Looks up a transaction's outcome in the log. Returns `None` if the log has not seen the transaction or no longer remembers it.
     pub async fn transaction_outcome(&self, txn_id: TxnId) -> Result<Option<Outcome>, ClientError> {
         self.look_up(txn_id, false).await
@@ -423,7 +424,7 @@ impl StorageClient {
 
     async fn look_up(&self, txn_id: TxnId, abandons: bool) -> Result<Option<Outcome>, ClientError> {
         let txn_id = Bytes::copy_from_slice(&txn_id.0.to_be_bytes());
-        let request = v1::TransactionOutcomeRequest { log_id: self.known_log_id().await?, txn_id, abandons };
+        let request = v1::TransactionOutcomeRequest { log_id: self.inner.link.known_log_id().await?, txn_id, abandons };
         let attempt = |node: Arc<Node>| {
             let request = request.clone();
             async move {
@@ -456,10 +457,14 @@ async fn reply_to(node: &Node, request: &v1::CommitRequest) -> Result<v1::Commit
     Ok(Box::pin(client.commit(request.clone())).await?.into_inner())
 }
 
-async fn send(inner: &Inner, node: &Node, request: &v1::CommitRequest) -> Result<(Vec<Answer>, Option<v1::SnapshotReply>), Status> {
+async fn send(
+    watched: &WatchedTables,
+    node: &Node,
+    request: &v1::CommitRequest,
+) -> Result<(Vec<Answer>, Option<v1::SnapshotReply>), Status> {
     let asked = request.commits.len();
     let v1::CommitReply { outcomes, wait_ms, watched_tables, snapshot } = reply_to(node, request).await?;
-    inner.watched_tables.set(watched_tables);
+    watched.set(watched_tables);
     if outcomes.len() != asked || (!wait_ms.is_empty() && wait_ms.len() != asked) {
         return Err(Status::data_loss("a commit without an outcome"));
     }

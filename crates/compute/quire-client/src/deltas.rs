@@ -28,8 +28,8 @@ const BACKOFF_MAX: Duration = Duration::from_millis(300);
 impl StorageClient {
     /// Returns the encoded rows of delta batches without a request, if all of them arrived with recent snapshots.
     pub fn deltas_at_hand(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
-        self.inner.read_tables.note(table);
-        self.inner.recent_rows.all(table, deltas)
+        self.inner.link.snapshots.read_tables.note(table);
+        self.inner.link.snapshots.recent_rows.all(table, deltas)
     }
 
     /// Fetches the encoded rows (`quire_segment::encode_rows`) of each delta batch, in the order of `deltas`. A batch is `None` if it was

@@ -39,18 +39,23 @@ pub enum PastPoint {
 pub(crate) struct PastViewCache(Mutex<Vec<(Arc<View>, Instant)>>);
 
 impl PastViewCache {
-    fn lsns(&self) -> Vec<u64> {
+    pub(crate) fn lsns(&self) -> Vec<u64> {
         let mut kept = self.0.lock();
         kept.retain(|(_, used)| clock::since(*used) < UNUSED_MAX);
         kept.iter().map(|(view, _)| view.lsn.0).collect()
     }
 
-    fn find(&self, lsn: Lsn) -> Option<Arc<View>> {
+    pub(crate) fn find(&self, lsn: Lsn) -> Option<Arc<View>> {
         self.0.lock().iter().find(|(view, _)| view.lsn == lsn).map(|(view, _)| view.clone())
     }
 
+    /// Returns the LSN of the newest view that `is_fit` accepts.
+    pub(crate) fn newest_lsn(&self, is_fit: impl Fn(&View) -> bool) -> Option<Lsn> {
+        self.0.lock().iter().filter(|(view, _)| is_fit(view)).map(|(view, _)| view.lsn).max()
+    }
+
     /// Puts a view first. A new one evicts the least recently used if there are `count_max` or more already.
-    fn keep(&self, view: &Arc<View>, count_max: usize) {
+    pub(crate) fn keep(&self, view: &Arc<View>, count_max: usize) {
         let mut kept = self.0.lock();
         let count_max = if kept.iter().any(|(other, _)| other.lsn == view.lsn) { kept.len() } else { count_max.max(kept.len()) };
         kept.retain(|(other, _)| other.lsn != view.lsn);
@@ -67,7 +72,7 @@ impl StorageClient {
 
     /// Returns the LSN of the newest cached view of a past point that `is_fit` accepts.
     pub fn cached_past(&self, is_fit: impl Fn(&View) -> bool) -> Option<Lsn> {
-        self.inner.past.0.lock().iter().filter(|(view, _)| is_fit(view)).map(|(view, _)| view.lsn).max()
+        self.inner.past.newest_lsn(is_fit)
     }
 
     /// Returns the read view of a past point. Storage retains its data for a minute, and after that for as long as

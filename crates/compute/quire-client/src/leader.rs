@@ -99,6 +99,11 @@ impl Leader {
         Leader { nodes, believed: Mutex::new(belief), announced: Notify::new() }
     }
 
+    /// Returns the nodes among which the leader is sought.
+    pub(crate) fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
     /// The node believed to lead; `None` when no address is configured.
     pub(crate) fn believed(&self) -> Option<Arc<Node>> {
         self.believed.lock().node.clone()

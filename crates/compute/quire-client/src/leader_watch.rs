@@ -9,8 +9,8 @@ use quire_kit::{Backoff, clock, threads};
 use quire_proto::v1;
 use tonic::{Code, Status};
 
-use crate::client::Inner;
 use crate::node::Node;
+use crate::snapshot::LeaderLink;
 
 /// The backoff before a broken stream is opened again. A node that starts cannot be elected for half a second.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
@@ -35,33 +35,33 @@ impl Drop for Watch {
 
 impl LeaderWatches {
     /// Listens to exactly the present members.
-    pub(crate) fn cover(&mut self, inner: &Arc<Inner>) {
-        let members = inner.nodes.members();
+    pub(crate) fn cover(&mut self, link: &Arc<LeaderLink>) {
+        let members = link.leader.nodes().members();
         self.0.retain(|watch| members.iter().any(|member| Arc::ptr_eq(&member.node, &watch.node)));
         for node in members.iter().map(|member| &member.node) {
             if !self.0.iter().any(|watch| Arc::ptr_eq(&watch.node, node)) {
-                let task = threads::serve("watch for a leader", watch(Arc::downgrade(inner), node.clone()));
+                let task = threads::serve("watch for a leader", watch(Arc::downgrade(link), node.clone()));
                 self.0.push(Watch { node: node.clone(), task });
             }
         }
     }
 }
 
-async fn watch(inner: Weak<Inner>, node: Arc<Node>) {
+async fn watch(link: Weak<LeaderLink>, node: Arc<Node>) {
     let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
     loop {
         // With mutual TLS, an unknown call is rejected as not permitted.
-        match listen(&inner, &node).await {
+        match listen(&link, &node).await {
             Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => clock::sleep(VERSION_RETRY).await,
             Ok(()) | Err(_) => backoff.wait().await,
         }
     }
 }
 
-async fn listen(inner: &Weak<Inner>, node: &Arc<Node>) -> Result<(), Status> {
+async fn listen(link: &Weak<LeaderLink>, node: &Arc<Node>) -> Result<(), Status> {
     let mut leaderships = node.members()?.watch_leadership(v1::WatchLeadershipRequest {}).await?.into_inner();
     while let Some(leadership) = leaderships.message().await? {
-        inner.upgrade().into_iter().for_each(|inner| inner.leader.announce(node, leadership.into()));
+        link.upgrade().into_iter().for_each(|link| link.leader.announce(node, leadership.into()));
     }
     Ok(())
 }

@@ -16,12 +16,12 @@ use quire_proto::v1::lock_operation::Operation;
 use quire_types::TableId;
 use tonic::{Code, Status, Streaming};
 
-use crate::client::{Inner, StorageClient};
+use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::leader::{FailedKind, Leadership};
-use crate::lock_connection::{Attachment, Connection};
+use crate::lock_connection::{Attachment, Connection, LockConnections};
 use crate::node::Node;
-use crate::snapshot;
+use crate::snapshot::LeaderLink;
 
 /// The heartbeat interval of a node whose transactions hold locks.
 const HEARTBEAT: Duration = Duration::from_millis(200);
@@ -48,22 +48,22 @@ struct Events {
 
 /// Waits until the node has an attached connection for locks, and opens one if there is none. Returns false while storage does not support
 /// transaction locks.
-pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
-    let (locks, deadline) = (&inner.locks, inner.deadlines.snapshot);
+pub(crate) async fn connect(link: &Arc<LeaderLink>) -> Result<bool, ClientError> {
+    let (locks, deadline) = (&link.locks, link.deadline);
     let late = |_| ClientError::Unavailable { reason: format!("no connection for locks within {} s", deadline.as_secs()) };
     let mut not_before = clock::timeout(deadline, locks.opening.lock()).await.map_err(late)?;
-    if clock::timeout(deadline, is_attached(inner)).await.map_err(late)? {
+    if clock::timeout(deadline, is_attached(locks)).await.map_err(late)? {
         return Ok(true);
     }
     if not_before.is_some_and(|time| clock::now() < time) {
         return Ok(false);
     }
-    let retry = match inner.leader.call(deadline, |node| open(inner, node)).await {
+    let retry = match link.leader.call(deadline, |node| open(locks, node)).await {
         Ok(None) => LEVEL_RETRY,
         Ok(Some(events)) => {
             *locks.current.lock() = Some(Connection::new(events.attachment.0, events.leadership.is_some()));
             locks.is_supported.store(true, Ordering::Relaxed);
-            quire_kit::threads::serve("lock events", keep(Arc::downgrade(inner), events));
+            quire_kit::threads::serve("lock events", keep(Arc::downgrade(link), events));
             return Ok(true);
         }
         // With mutual TLS, an unknown call is rejected as not permitted.
@@ -76,10 +76,10 @@ pub(crate) async fn connect(inner: &Arc<Inner>) -> Result<bool, ClientError> {
 }
 
 /// Waits while the connection is detached. Returns whether the node then has a connection.
-pub(crate) async fn is_attached(inner: &Inner) -> bool {
+pub(crate) async fn is_attached(locks: &LockConnections) -> bool {
     loop {
-        let changed = inner.locks.changed.notified();
-        let is_attached = inner.locks.current.lock().as_ref().map(|connection| connection.is_attached);
+        let changed = locks.changed.notified();
+        let is_attached = locks.current.lock().as_ref().map(|connection| connection.is_attached);
         match is_attached {
             Some(false) => changed.await,
             Some(true) => return true,
@@ -88,8 +88,8 @@ pub(crate) async fn is_attached(inner: &Inner) -> bool {
     }
 }
 
-async fn attach(inner: &Inner, node: &Node, reclaim: Option<v1::Reclaim>) -> Result<(Event, Streaming<v1::LockEvent>), Status> {
-    let request = v1::AttachRequest { can_reclaim: true, reclaim, node: inner.peer.load(Ordering::Relaxed) };
+async fn attach(locks: &LockConnections, node: &Node, reclaim: Option<v1::Reclaim>) -> Result<(Event, Streaming<v1::LockEvent>), Status> {
+    let request = v1::AttachRequest { can_reclaim: true, reclaim, node: locks.peer.load(Ordering::Relaxed) };
     let mut stream = node.locks()?.attach(request).await?.into_inner();
     Ok((stream.message().await?.and_then(|first| first.event).ok_or_else(ended_at_once)?, stream))
 }
@@ -99,8 +99,8 @@ fn ended_at_once() -> Status {
 }
 
 /// Opens a new connection. Returns `None` if the log's level has no transaction locks.
-async fn open(inner: &Inner, node: Arc<Node>) -> Result<Option<Events>, Status> {
-    let (first, stream) = attach(inner, &node, None).await?;
+async fn open(locks: &LockConnections, node: Arc<Node>) -> Result<Option<Events>, Status> {
+    let (first, stream) = attach(locks, &node, None).await?;
     let (id, leadership) = match first {
         Event::Connected(0) => return Ok(None),
         Event::Connected(id) => (id, None),
@@ -111,16 +111,16 @@ async fn open(inner: &Inner, node: Arc<Node>) -> Result<Option<Events>, Status> 
 }
 
 /// Reclaims a connection's locks from a node. Returns `None` if the connection has been expelled or given up.
-async fn resume(inner: &Inner, id: u64, node: Arc<Node>) -> Result<Option<Events>, Status> {
-    let mut leadership = inner.leader.leadership();
+async fn resume(link: &LeaderLink, id: u64, node: Arc<Node>) -> Result<Option<Events>, Status> {
+    let mut leadership = link.leader.leadership();
     loop {
-        let reclaim = with(inner, id, |connection| connection.reclaim(&inner.locks.numbers, leadership.into()));
+        let reclaim = with(&link.locks, id, |connection| connection.reclaim(&link.locks.numbers, leadership.into()));
         let Some(reclaim) = reclaim else { return Ok(None) };
         let attachment = (id, reclaim.epoch);
-        match attach(inner, &node, Some(reclaim)).await? {
+        match attach(&link.locks, &node, Some(reclaim)).await? {
             (Event::OtherLeadership(other), _) => {
                 leadership = other.into();
-                inner.leader.announce(&node, leadership);
+                link.leader.announce(&node, leadership);
             }
             (Event::Listed(_), stream) => return Ok(Some(Events { node, attachment, leadership: Some(leadership), stream })),
             (Event::Expelled(_), _) => return Ok(None),
@@ -129,27 +129,28 @@ async fn resume(inner: &Inner, id: u64, node: Arc<Node>) -> Result<Option<Events
     }
 }
 
-fn with<T>(inner: &Inner, id: u64, change: impl FnOnce(&mut Connection) -> T) -> Option<T> {
-    inner.locks.current.lock().as_mut().filter(|connection| connection.id == id).map(change)
+fn with<T>(locks: &LockConnections, id: u64, change: impl FnOnce(&mut Connection) -> T) -> Option<T> {
+    locks.current.lock().as_mut().filter(|connection| connection.id == id).map(change)
 }
 
 /// Serves a connection until it is lost or the client is dropped.
-async fn keep(inner: Weak<Inner>, events: Events) {
+async fn keep(link: Weak<LeaderLink>, events: Events) {
     let (id, unanswered) = (events.attachment.0, AtomicU32::new(0));
     let reason = tokio::select! {
         biased;
-        reason = follow_leaders(&inner, events, &unanswered) => reason,
-        () = await_silence(&inner, id, &unanswered) => "no leader has answered for two seconds".to_string(),
+        reason = follow_leaders(&link, events, &unanswered) => reason,
+        () = await_silence(&link, id, &unanswered) => "no leader has answered for two seconds".to_string(),
     };
-    inner.upgrade().into_iter().for_each(|inner| inner.locks.lose(id, &reason));
+    link.upgrade().into_iter().for_each(|link| link.locks.lose(id, &reason));
 }
 
 /// Counts the ticks for which sessions have relied on locks that no leader has vouched for. Returns when those are too many, or when the
 /// connection or the client is gone.
-async fn await_silence(inner: &Weak<Inner>, id: u64, unanswered: &AtomicU32) {
+async fn await_silence(link: &Weak<LeaderLink>, id: u64, unanswered: &AtomicU32) {
     loop {
         clock::sleep(TICK).await;
-        let relies = inner.upgrade().and_then(|inner| with(&inner, id, |connection| connection.is_listed && connection.has_strong_locks()));
+        let relies =
+            link.upgrade().and_then(|link| with(&link.locks, id, |connection| connection.is_listed && connection.has_strong_locks()));
         match relies {
             Some(false) => unanswered.store(0, Ordering::Relaxed),
             Some(true) if unanswered.fetch_add(1, Ordering::Relaxed) + 1 < UNANSWERED_TICKS_MAX => {}
@@ -159,7 +160,7 @@ async fn await_silence(inner: &Weak<Inner>, id: u64, unanswered: &AtomicU32) {
 }
 
 /// Reads the events of one leader after the other. Returns why the connection is lost.
-async fn follow_leaders(weak: &Weak<Inner>, mut events: Events, unanswered: &AtomicU32) -> String {
+async fn follow_leaders(weak: &Weak<LeaderLink>, mut events: Events, unanswered: &AtomicU32) -> String {
     let id = events.attachment.0;
     loop {
         let (node, attachment) = (events.node.clone(), events.attachment);
@@ -168,45 +169,45 @@ async fn follow_leaders(weak: &Weak<Inner>, mut events: Events, unanswered: &Ato
             reason = listen(weak, &mut events) => reason,
             reason = send_heartbeats(weak, &node, attachment, unanswered) => reason,
         };
-        let Some(inner) = weak.upgrade().filter(|_| events.leadership.is_some()) else { return reason };
-        with(&inner, id, Connection::detach);
+        let Some(link) = weak.upgrade().filter(|_| events.leadership.is_some()) else { return reason };
+        with(&link.locks, id, Connection::detach);
         // A new leader lets commits pass as soon as the locks are reclaimed.
-        inner.snapshots.end_lease();
+        link.snapshots.end_lease();
         drop(events);
         tracing::debug!(reason, "the connection for locks is detached, and reclaims its locks");
-        events = match inner.leader.call(inner.deadlines.snapshot, |node| resume(&inner, id, node)).await {
+        events = match link.leader.call(link.deadline, |node| resume(&link, id, node)).await {
             Ok(Some(events)) => events,
             Ok(None) => return "the log has expelled it".to_string(),
             Err(failed) => return failed.reason,
         };
         unanswered.store(0, Ordering::Relaxed);
-        with(&inner, id, |connection| connection.is_attached = true);
-        inner.locks.changed.notify_waiters();
+        with(&link.locks, id, |connection| connection.is_attached = true);
+        link.locks.changed.notify_waiters();
         // Operations may have been queued meanwhile.
-        snapshot::ask_soon(&inner);
+        link.ask_soon();
     }
 }
 
 /// Tells the leader that the node is alive while its transactions hold locks. Returns when the leader no longer knows the attachment.
-async fn send_heartbeats(inner: &Weak<Inner>, node: &Arc<Node>, (connection, epoch): Attachment, unanswered: &AtomicU32) -> String {
+async fn send_heartbeats(link: &Weak<LeaderLink>, node: &Arc<Node>, (connection, epoch): Attachment, unanswered: &AtomicU32) -> String {
     loop {
         clock::sleep(HEARTBEAT).await;
-        let Some(inner) = inner.upgrade() else { return "the client is gone".to_string() };
-        if with(&inner, connection, |connection| connection.return_idle_keys(&inner.locks.numbers)) == Some(true) {
-            snapshot::ask_soon(&inner);
+        let Some(link) = link.upgrade() else { return "the client is gone".to_string() };
+        if with(&link.locks, connection, |connection| connection.return_idle_keys(&link.locks.numbers)) == Some(true) {
+            link.ask_soon();
         }
         let is_due = |connection: &mut Connection| {
             (connection.owners.values().any(|owner| owner.is_remote) || connection.has_strong_locks()).then_some(connection.is_listed)
         };
-        match with(&inner, connection, is_due).flatten() {
+        match with(&link.locks, connection, is_due).flatten() {
             None => {}
-            Some(false) => snapshot::ask_soon(&inner),
+            Some(false) => link.ask_soon(),
             Some(true) => {
                 let before = unanswered.load(Ordering::Relaxed);
                 let renewed = tokio::select! {
                     biased;
                     renewed = renew(node, v1::RenewRequest { connection, epoch, leaves: false }) => renewed,
-                    never = inner.leader.ask_others(node) => match never {},
+                    never = link.leader.ask_others(node) => match never {},
                 };
                 match renewed {
                     // The leader vouches for the time at which the heartbeat was sent.
@@ -225,14 +226,15 @@ async fn renew(node: &Node, request: v1::RenewRequest) -> Result<(), Status> {
 }
 
 /// Reads the events of an attachment. Returns why the attachment has ended.
-async fn listen(inner: &Weak<Inner>, events: &mut Events) -> String {
-    let Some((leader, changed)) = inner.upgrade().map(|inner| (inner.leader.clone(), inner.locks.changed.clone())) else {
+async fn listen(link: &Weak<LeaderLink>, events: &mut Events) -> String {
+    let Some((leader, changed)) = link.upgrade().map(|link| (link.leader.clone(), link.locks.changed.clone())) else {
         return "the client is gone".to_string();
     };
     loop {
         let mut changed = pin!(changed.notified());
-        let is_current = |inner: Arc<Inner>| with(&inner, events.attachment.0, |connection| connection.attachment() == events.attachment);
-        if inner.upgrade().and_then(is_current) != Some(true) {
+        let is_current =
+            |link: Arc<LeaderLink>| with(&link.locks, events.attachment.0, |connection| connection.attachment() == events.attachment);
+        if link.upgrade().and_then(is_current) != Some(true) {
             return "the leader does not answer for it".to_string();
         }
         let next = tokio::select! {
@@ -246,21 +248,21 @@ async fn listen(inner: &Weak<Inner>, events: &mut Events) -> String {
             Ok(None) => return "the storage node has ended it".to_string(),
             Err(status) => return status.message().to_string(),
         };
-        if let Some((inner, event)) = inner.upgrade().zip(event)
-            && let Err(status) = handle(&inner, events, event)
+        if let Some((link, event)) = link.upgrade().zip(event)
+            && let Err(status) = handle(&link, events, event)
         {
             return status.message().to_string();
         }
     }
 }
 
-fn handle(inner: &Arc<Inner>, events: &mut Events, event: Event) -> Result<(), Status> {
-    let seen = if let Event::Answer(answer) = &event { snapshot::take_granted(inner, answer)? } else { None };
+fn handle(link: &Arc<LeaderLink>, events: &mut Events, event: Event) -> Result<(), Status> {
+    let seen = if let Event::Answer(answer) = &event { link.snapshots.take_granted(answer)? } else { None };
     // The lock's earlier holder may be a transaction of this node whose commit is not answered yet.
     if matches!(event, Event::Answer(_)) && seen.is_none() || matches!(event, Event::RecallLease(_)) {
-        inner.snapshots.end_lease();
+        link.snapshots.end_lease();
     }
-    let mut current = inner.locks.current.lock();
+    let mut current = link.locks.current.lock();
     let Some(connection) = current.as_mut().filter(|connection| connection.attachment() == events.attachment) else { return Ok(()) };
     match event {
         Event::Answer(answer) => {
@@ -271,12 +273,12 @@ fn handle(inner: &Arc<Inner>, events: &mut Events, event: Event) -> Result<(), S
         Event::Revoke(table) => {
             connection.revoked.push(TableId(table));
             drop(current);
-            snapshot::ask_soon(inner);
+            link.ask_soon();
         }
         Event::RecallLease(grant) => {
             connection.push(Operation::ReturnLease(grant));
             drop(current);
-            snapshot::ask_soon(inner);
+            link.ask_soon();
         }
         Event::Listed(listed) => (connection.is_listed, events.leadership) = (true, Some(listed.leadership.unwrap_or_default().into())),
         Event::Connected(_) | Event::OtherLeadership(_) | Event::Expelled(_) => {
@@ -286,15 +288,20 @@ fn handle(inner: &Arc<Inner>, events: &mut Events, event: Event) -> Result<(), S
     Ok(())
 }
 
+/// Gives up the connection, and tells the leader if the log lists the connection.
+pub(crate) async fn close(link: &LeaderLink) {
+    let listed = link.locks.current.lock().take().filter(|connection| connection.is_listed);
+    if let Some(((connection, epoch), node)) = listed.map(|connection| connection.attachment()).zip(link.leader.believed())
+        && let Err(status) = renew(&node, v1::RenewRequest { connection, epoch, leaves: true }).await
+    {
+        tracing::debug!(reason = status.message(), "the leader will notice by itself that this node has stopped");
+    }
+    link.locks.changed.notify_waiters();
+}
+
 impl StorageClient {
     /// Gives up the node's connection for locks because the node stops, so that the next leader does not wait for the node.
     pub async fn close_locks(&self) {
-        let listed = self.inner.locks.current.lock().take().filter(|connection| connection.is_listed);
-        if let Some(((connection, epoch), node)) = listed.map(|connection| connection.attachment()).zip(self.inner.leader.believed())
-            && let Err(status) = renew(&node, v1::RenewRequest { connection, epoch, leaves: true }).await
-        {
-            tracing::debug!(reason = status.message(), "the leader will notice by itself that this node has stopped");
-        }
-        self.inner.locks.changed.notify_waiters();
+        close(&self.inner.link).await;
     }
 }

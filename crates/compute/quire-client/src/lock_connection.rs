@@ -63,6 +63,8 @@ pub(crate) struct LockConnections {
     pub(crate) waiters: Arc<()>,
     /// Notified when the connection is attached, detached or lost.
     pub(crate) changed: Arc<Notify>,
+    /// This node's id in the list of compute nodes, which a new attachment tells the leader; 0 while the node has none.
+    pub(crate) peer: AtomicU64,
     on_loss: OnceLock<LossHandler>,
 }
 
@@ -396,6 +398,11 @@ impl LockConnections {
         }
     }
 
+    /// Sets the function that [`LockConnections::lose`] calls for each session, unless one is set already.
+    pub(crate) fn set_loss_handler(&self, handler: Box<dyn Fn(LostLocks) + Send + Sync>) {
+        self.on_loss.get_or_init(|| LossHandler(handler));
+    }
+
     /// Gives a connection up with all its locks. If the log listed the connection, its sessions relied on those locks and are reported.
     pub(crate) fn lose(&self, id: u64, reason: &str) {
         let Some(lost) = self.current.lock().take_if(|connection| connection.id == id) else { return };
@@ -415,6 +422,6 @@ impl StorageClient {
     /// Sets the function that is called for each session that loses its locks. The call comes before the leader gives those locks to others,
     /// unless this process was stalled. Only the first function counts.
     pub fn on_lost_locks(&self, handler: impl Fn(LostLocks) + Send + Sync + 'static) {
-        self.inner.locks.on_loss.get_or_init(|| LossHandler(Box::new(handler)));
+        self.inner.link.locks.set_loss_handler(Box::new(handler));
     }
 }

@@ -81,13 +81,13 @@ impl StorageClient {
             let picked = taker.try_shortcut(Shortcut::Pick, &segments, &ask).await.filter(|picked| !picked.is_empty())?;
             Some((places.clone(), picked))
         };
-        let takers = self.by_taker(Shortcut::Pick, &rows.iter().map(|(segment, _)| segment).collect::<Vec<_>>())?;
+        let takers = self.inner.nodes.by_taker(Shortcut::Pick, &rows.iter().map(|(segment, _)| segment).collect::<Vec<_>>())?;
         join_all(takers.into_iter().map(of_node).collect::<Vec<_>>()).await.into_iter().collect()
     }
 
     /// Has storage search an index. A search that is in no answer was declined, and the caller must read the index itself.
     pub async fn seek(&self, seek: &Seek<'_>) -> Vec<SeekAnswer> {
-        let takers = self.by_taker(Shortcut::Seek, &seek.searches.iter().map(|search| &search.segment).collect::<Vec<_>>());
+        let takers = self.inner.nodes.by_taker(Shortcut::Seek, &seek.searches.iter().map(|search| &search.segment).collect::<Vec<_>>());
         let answers: Vec<_> = takers.into_iter().flatten().map(|(taker, places)| seek_at(taker, seek, places)).collect();
         join_all(answers).await.into_iter().flatten().collect()
     }

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::client::StorageClient;
 use crate::error::ClientError;
-use crate::leader::FailedKind;
+use crate::leader::{FailedKind, Leader};
 use crate::node::Node;
 
 /// The most segment descriptions in one request, so that a retry repeats little: about 40 MiB for segments of a million rows and a dozen
@@ -108,6 +108,13 @@ impl Manifest {
         }
     }
 
+    /// Creates a manifest that only serves to describe these segments, with the descriptions that `own` has of them.
+    pub(crate) fn of_ids(ids: &[SegmentId], own: &Segments) -> Manifest {
+        let known: HashMap<SegmentId, &Arc<SegmentMeta>> = own.iter().map(|segment| (segment.id, segment)).collect();
+        let named = ids.iter().map(|id| SegmentEntry { id: *id, rows: 0, bytes: 0, description: known.get(id).copied().cloned() });
+        Manifest { named: named.collect(), ..Manifest::default() }
+    }
+
     /// Returns the cached segment descriptions, by id.
     fn descriptions(&self) -> HashMap<SegmentId, Arc<SegmentMeta>> {
         let one_by_one = self.named.iter().filter_map(|named| named.description.as_ref());
@@ -130,7 +137,7 @@ impl Manifest {
     }
 
     /// Returns the descriptions of all segments, if all are cached.
-    fn at_hand(&self) -> Option<&Arc<Segments>> {
+    pub(crate) fn at_hand(&self) -> Option<&Arc<Segments>> {
         if let Some(described) = self.described.get() {
             return Some(described);
         }
@@ -144,6 +151,29 @@ impl Manifest {
         let all: Segments = self.named.iter().map(description).collect::<Option<_>>()?;
         Some(self.described.get_or_init(|| Arc::new(all)))
     }
+
+    /// Fetches the manifest's missing segment descriptions, unless another caller has done so meanwhile.
+    pub(crate) async fn describe(
+        &self,
+        leader: &Leader,
+        deadline: Duration,
+        lsn: Lsn,
+        table: TableId,
+    ) -> Result<Option<&Arc<Segments>>, ClientError> {
+        let _asking = self.asking.lock().await;
+        if let Some(segments) = self.at_hand() {
+            return Ok(Some(segments));
+        }
+        let missing: Vec<u64> = self.named.iter().filter(|named| named.description.is_none()).map(|named| named.id.0).collect();
+        let requests: Vec<_> = missing
+            .chunks(SEGMENTS_MAX)
+            .map(|segments| ask(leader, deadline, v1::DescribeSegmentsRequest { table: table.0, segments: segments.to_vec(), lsn: lsn.0 }))
+            .collect();
+        let answers: Vec<Segments> = futures::stream::iter(requests).buffer_unordered(REQUESTS_MAX).try_collect().await?;
+        metrics::counter!("quire_client_described_segments_total").increment(missing.len() as u64);
+        let found = answers.into_iter().flatten().map(|segment| (segment.id, segment)).collect();
+        Ok(self.complete(&found))
+    }
 }
 
 impl StorageClient {
@@ -151,7 +181,7 @@ impl StorageClient {
     /// storage has forgotten its segments; the caller then needs a new one.
     pub async fn table(&self, view: &View, table: TableId) -> Result<Option<Arc<TableView>>, ClientError> {
         if let Some(rows) = view.tables.get(&table).filter(|rows| rows.segments.at_hand().is_none()) {
-            Box::pin(self.describe(view.lsn, table, &rows.segments)).await?;
+            Box::pin(rows.segments.describe(&self.inner.leader, self.inner.deadlines.deltas, view.lsn, table)).await?;
         }
         Ok(self.table_at_hand(view, table))
     }
@@ -174,39 +204,20 @@ impl StorageClient {
         if own.iter().map(|segment| segment.id).eq(ids.iter().copied()) {
             return Ok(Some(own));
         }
-        let known: HashMap<SegmentId, &Arc<SegmentMeta>> = own.iter().map(|segment| (segment.id, segment)).collect();
-        let named = ids.iter().map(|id| SegmentEntry { id: *id, rows: 0, bytes: 0, description: known.get(id).copied().cloned() });
-        let manifest = Manifest { named: named.collect(), ..Manifest::default() };
-        Ok(self.describe(lsn, table, &manifest).await?.cloned())
+        let manifest = Manifest::of_ids(ids, &own);
+        Ok(manifest.describe(&self.inner.leader, self.inner.deadlines.deltas, lsn, table).await?.cloned())
     }
+}
 
-    /// Fetches the manifest's missing segment descriptions, unless another caller has done so meanwhile.
-    async fn describe<'a>(&self, lsn: Lsn, table: TableId, manifest: &'a Manifest) -> Result<Option<&'a Arc<Segments>>, ClientError> {
-        let _asking = manifest.asking.lock().await;
-        if let Some(segments) = manifest.at_hand() {
-            return Ok(Some(segments));
-        }
-        let missing: Vec<u64> = manifest.named.iter().filter(|named| named.description.is_none()).map(|named| named.id.0).collect();
-        let requests: Vec<_> = missing
-            .chunks(SEGMENTS_MAX)
-            .map(|segments| self.ask(v1::DescribeSegmentsRequest { table: table.0, segments: segments.to_vec(), lsn: lsn.0 }))
-            .collect();
-        let answers: Vec<Segments> = futures::stream::iter(requests).buffer_unordered(REQUESTS_MAX).try_collect().await?;
-        metrics::counter!("quire_client_described_segments_total").increment(missing.len() as u64);
-        let found = answers.into_iter().flatten().map(|segment| (segment.id, segment)).collect();
-        Ok(manifest.complete(&found))
-    }
-
-    async fn ask(&self, request: v1::DescribeSegmentsRequest) -> Result<Segments, ClientError> {
-        let attempt = |node: Arc<Node>| {
-            let request = request.clone();
-            async move { read(&node, request).await }
-        };
-        self.inner.leader.call(self.inner.deadlines.deltas, attempt).await.map_err(|failed| match failed.kind {
-            FailedKind::Refused => ClientError::Refused { reason: failed.reason },
-            FailedKind::Deadline | FailedKind::Full => ClientError::Unavailable { reason: failed.reason },
-        })
-    }
+async fn ask(leader: &Leader, deadline: Duration, request: v1::DescribeSegmentsRequest) -> Result<Segments, ClientError> {
+    let attempt = |node: Arc<Node>| {
+        let request = request.clone();
+        async move { read(&node, request).await }
+    };
+    leader.call(deadline, attempt).await.map_err(|failed| match failed.kind {
+        FailedKind::Refused => ClientError::Refused { reason: failed.reason },
+        FailedKind::Deadline | FailedKind::Full => ClientError::Unavailable { reason: failed.reason },
+    })
 }
 
 async fn read(node: &Node, request: v1::DescribeSegmentsRequest) -> Result<Segments, Status> {

@@ -175,14 +175,15 @@ impl StorageClient {
     /// Returns a future that polls the storage group's membership, and listens to each member for news of the leader, for as long as the
     /// client exists.
     pub fn follow_members(&self) -> impl Future<Output = ()> + Send + 'static {
-        let inner = Arc::downgrade(&self.inner);
+        // A transaction's locks outlive the client's handles, and still need news of the leader.
+        let link = Arc::downgrade(&self.inner.link);
         async move {
             let mut watches = LeaderWatches::default();
-            while let Some(inner) = inner.upgrade() {
-                watches.cover(&inner);
-                inner.nodes.look().await;
-                watches.cover(&inner);
-                drop(inner);
+            while let Some(link) = link.upgrade() {
+                watches.cover(&link);
+                link.leader.nodes().look().await;
+                watches.cover(&link);
+                drop(link);
                 clock::sleep(LOOK_INTERVAL).await;
             }
         }

@@ -180,7 +180,7 @@ impl Peers {
     /// Creates the peer list. Other nodes learn of this node only once [`Peers::keep_reporting`] runs.
     pub fn new(client: StorageClient, trust: Option<Arc<Trust>>, own: Peer) -> Peers {
         let (known, has_reported) = (watch::Sender::new(Arc::from([])), Shutdown::new());
-        client.inner.peer.store(own.id, Ordering::Relaxed);
+        client.inner.link.locks.peer.store(own.id, Ordering::Relaxed);
         let mut drawn = [0; 32];
         random::fill(&mut drawn);
         let secret = Mutex::new(Bytes::from([own.started_us.to_be_bytes().as_slice(), &drawn].concat()));

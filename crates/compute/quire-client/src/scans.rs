@@ -36,7 +36,7 @@ impl StorageClient {
     /// Pushes a filter down to the node that caches a row group of `segment`, without retries. Any failure counts as declined, and the
     /// fallback to pages reports real errors.
     pub async fn scan(&self, segment: &SegmentMeta, filter: &RowFilter) -> ScanReply {
-        let Some(taker) = self.taker(Shortcut::Scan, filter.segment, filter.row_group) else { return ScanReply::Declined };
+        let Some(taker) = self.inner.nodes.taker(Shortcut::Scan, filter.segment, filter.row_group) else { return ScanReply::Declined };
         let ask = |descriptions| ask_for_scan(&taker.node, v1::ScanRequest { descriptions, ..filter.into() }).boxed();
         taker.try_shortcut(Shortcut::Scan, &[segment], &ask).await.unwrap_or(ScanReply::Declined)
     }

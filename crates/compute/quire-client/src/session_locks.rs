@@ -1,5 +1,6 @@
 //! A session's advisory locks. They belong to the node's connection for locks if the log lists it, and then survive the leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quire_proto::v1;
@@ -10,6 +11,7 @@ use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::lock_attachment;
 use crate::locks::{AdvisoryLock, LockOutcome, LockSession, LocksLost};
+use crate::snapshot::LeaderLink;
 use crate::transaction_locks::{IfLocked, LockError, LockWaitOptions, TransactionLocks, WantedLock};
 
 /// The advisory locks of one session, which holds each at most once. Dropping this value releases them.
@@ -54,12 +56,7 @@ fn expelled() -> LocksLost {
 impl StorageClient {
     /// Prepares a session for advisory locks. No lock is held yet.
     pub async fn session_locks(&self, session: LockSession) -> Result<SessionLocks, ClientError> {
-        Box::pin(lock_attachment::connect(&self.inner)).await?;
-        let is_listed = self.inner.locks.current.lock().as_ref().is_some_and(|connection| connection.is_listed);
-        Ok(SessionLocks(match is_listed {
-            true => Carrier::Connection(ConnectionLocks { locks: self.transaction_locks(session), has_unsent: false }),
-            false => Carrier::Stream(Box::new(Box::pin(self.advisory_stream(session)).await?)),
-        }))
+        SessionLocks::open(&self.inner.link, session).await
     }
 }
 
@@ -91,6 +88,15 @@ impl ConnectionLocks {
 }
 
 impl SessionLocks {
+    pub(crate) async fn open(link: &Arc<LeaderLink>, session: LockSession) -> Result<SessionLocks, ClientError> {
+        Box::pin(lock_attachment::connect(link)).await?;
+        let is_listed = link.locks.current.lock().as_ref().is_some_and(|connection| connection.is_listed);
+        Ok(SessionLocks(match is_listed {
+            true => Carrier::Connection(ConnectionLocks { locks: TransactionLocks::new(link.clone(), session), has_unsent: false }),
+            false => Carrier::Stream(Box::new(Box::pin(AdvisoryStream::open(&link.leader, link.deadline, session)).await?)),
+        }))
+    }
+
     /// Returns the name of these locks for commits; `None` below feature level 10, where a commit cannot name them.
     pub fn holder(&self) -> Option<LockHolder> {
         match &self.0 {

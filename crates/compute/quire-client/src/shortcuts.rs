@@ -11,8 +11,7 @@ use quire_proto::v1;
 use quire_types::{SegmentId, SegmentMeta};
 use tonic::{Code, Status};
 
-use crate::client::StorageClient;
-use crate::nodes::Member;
+use crate::nodes::{Member, Nodes};
 
 /// How long a node gets no call of one kind after such a call has failed.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -28,7 +27,7 @@ pub(crate) enum Shortcut {
 
 impl Shortcut {
     /// A scan may wait for the object store twice, and behind the node's other scans.
-    fn deadline(self) -> Duration {
+    pub(crate) fn deadline(self) -> Duration {
         Duration::from_secs(if let Shortcut::Scan = self { 3 } else { 1 })
     }
 }
@@ -37,14 +36,25 @@ impl Shortcut {
 #[derive(Debug, Default)]
 pub(crate) struct Pauses(Mutex<[Option<Instant>; 3]>);
 
+impl Pauses {
+    /// Whether the node takes calls of this kind now.
+    pub(crate) fn allows(&self, kind: Shortcut) -> bool {
+        self.0.lock()[kind as usize].is_none_or(|until| until <= clock::now())
+    }
+
+    pub(crate) fn begin(&self, kind: Shortcut, pause: Duration) {
+        self.0.lock()[kind as usize] = Some(clock::now() + pause);
+    }
+}
+
 /// Sends a request with these descriptions of segments. Returns the reply and the segments that it reports as undescribed.
 pub(crate) type Ask<'a, R> = &'a (dyn Fn(Vec<v1::SegmentMeta>) -> BoxFuture<'a, Result<(R, Vec<u64>), Status>> + Sync);
 
-impl StorageClient {
+impl Nodes {
     /// Returns the node that takes calls of this kind for a row group; `None` if it has failed lately.
     pub(crate) fn taker(&self, kind: Shortcut, segment: SegmentId, row_group: u32) -> Option<Member> {
-        let is_willing = |node: &Member| node.pauses.0.lock()[kind as usize].is_none_or(|until| until <= clock::now());
-        self.inner.nodes.owner(segment, row_group, &is_willing)
+        let is_willing = |node: &Member| node.pauses.allows(kind);
+        self.owner(segment, row_group, &is_willing)
     }
 
     /// Groups the positions of some segments by the nodes that take their calls. Returns `None` if a segment has no such node.
@@ -82,7 +92,7 @@ impl Member {
         };
         tracing::debug!(node = self.node.address(), ?kind, %status, "storage has not done the work: pages are read");
         let pause = if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) { REFUSED_PAUSE } else { PAUSE };
-        self.pauses.0.lock()[kind as usize] = Some(clock::now() + pause);
+        self.pauses.begin(kind, pause);
         None
     }
 }

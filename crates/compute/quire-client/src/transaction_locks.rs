@@ -1,5 +1,6 @@
 //! The locks of one transaction: on tables, on rows and on keys.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::error::ClientError;
 use crate::lock_connection::{Attachment, Connection, Grant, Owner, REQUEST_LOCKS_MAX};
 use crate::locks::{ListedLock, LockSession, milliseconds};
 use crate::session_locks::LockHolder;
-use crate::{delegated_keys, lock_attachment, snapshot};
+use crate::snapshot::LeaderLink;
+use crate::{delegated_keys, lock_attachment};
 
 /// The most attempts in a row of a lock request that no leader answers.
 const CONNECTIONS_MAX: usize = 16;
@@ -118,7 +120,7 @@ pub enum LockError {
 /// lost. Below feature level 7, every request succeeds at once and locks nothing.
 #[derive(Debug)]
 pub struct TransactionLocks {
-    client: StorageClient,
+    link: Arc<LeaderLink>,
     wire: v1::LockOwner,
     /// The number of the transaction's latest savepoint, under which new locks are recorded.
     mark: AtomicU64,
@@ -144,7 +146,7 @@ struct LockRequestGuard<'a> {
 
 impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
-        let mut current = self.locks.client.inner.locks.current.lock();
+        let mut current = self.locks.link.locks.current.lock();
         let Some(connection) = current.as_mut().filter(|connection| connection.attachment() == self.attachment) else { return };
         connection.answers.remove(&self.request);
         connection.events.remove(&self.request);
@@ -159,7 +161,7 @@ impl Drop for LockRequestGuard<'_> {
         if gives_up {
             connection.push(Operation::GiveUp(number));
             drop(current);
-            snapshot::ask_soon(&self.locks.client.inner);
+            self.locks.link.ask_soon();
         }
     }
 }
@@ -167,9 +169,20 @@ impl Drop for LockRequestGuard<'_> {
 impl StorageClient {
     /// Creates the empty lock set of a new transaction in `session`.
     pub fn transaction_locks(&self, session: LockSession) -> TransactionLocks {
-        let number = self.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
+        TransactionLocks::new(self.inner.link.clone(), session)
+    }
+
+    /// Whether storage is known to support transaction locks, that is, the log is at feature level 7 or above.
+    pub fn has_locks(&self) -> bool {
+        self.inner.link.locks.is_supported()
+    }
+}
+
+impl TransactionLocks {
+    pub(crate) fn new(link: Arc<LeaderLink>, session: LockSession) -> TransactionLocks {
+        let number = link.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
         TransactionLocks {
-            client: self.clone(),
+            link,
             wire: v1::LockOwner { number, session: session.id, pid: session.pid },
             mark: AtomicU64::new(0),
             first_connection: AtomicU64::new(0),
@@ -181,16 +194,9 @@ impl StorageClient {
         }
     }
 
-    /// Whether storage is known to support transaction locks, that is, the log is at feature level 7 or above.
-    pub fn has_locks(&self) -> bool {
-        self.inner.locks.is_supported()
-    }
-}
-
-impl TransactionLocks {
     /// Calls `change` on the current lock connection. Returns `None` if there is none or the transaction has ended.
     fn with<T>(&self, change: impl FnOnce(&mut Connection) -> T) -> Option<T> {
-        let mut current = self.client.inner.locks.current.lock();
+        let mut current = self.link.locks.current.lock();
         current.as_mut().filter(|_| !self.has_ended.load(Ordering::Relaxed)).map(change)
     }
 
@@ -264,7 +270,7 @@ impl TransactionLocks {
             owner.is_unreported |= has_keys;
             owner.has_unsent_reservations |= has_keys;
             if !has_keys {
-                connection.reserve(&self.client.inner.locks.numbers, self.wire, mark, &wanted.iter().map(wire_lock).collect::<Vec<_>>());
+                connection.reserve(&self.link.locks.numbers, self.wire, mark, &wanted.iter().map(wire_lock).collect::<Vec<_>>());
             }
         });
     }
@@ -272,7 +278,7 @@ impl TransactionLocks {
     /// Sends the lock requests queued by [`TransactionLocks::reserve`] now, unless no other node can want their keys.
     pub fn send_reserved(&self) {
         if self.with(|connection| connection.has_keys()) != Some(true) {
-            snapshot::ask_soon(&self.client.inner);
+            self.link.ask_soon();
         }
     }
 
@@ -291,9 +297,9 @@ impl TransactionLocks {
         let _asking = self.asking.lock().await;
         let (mut unanswered, mut is_repeated) = (0, false);
         while unanswered < CONNECTIONS_MAX {
-            let is_connected = self.client.inner.locks.current.lock().as_ref().is_some_and(|connection| connection.is_attached);
+            let is_connected = self.link.locks.current.lock().as_ref().is_some_and(|connection| connection.is_attached);
             // Opening a connection is rare, and its future is large.
-            let is_connected = is_connected || Box::pin(lock_attachment::connect(&self.client.inner)).await?;
+            let is_connected = is_connected || Box::pin(lock_attachment::connect(&self.link)).await?;
             if !is_connected || self.has_ended.load(Ordering::Relaxed) {
                 let done = if let IfLocked::Skip { enough } = patience.if_locked { enough.min(wanted.len()) } else { wanted.len() };
                 return Ok(AcquiredLocks { done, ..AcquiredLocks::default() });
@@ -312,18 +318,17 @@ impl TransactionLocks {
 
     /// Checks with the leader that no lock has been lost. By then the leader has processed all earlier requests and releases.
     pub async fn confirm(&self) -> Result<bool, ClientError> {
-        let inner = &self.client.inner;
         for _ in 0..CONNECTIONS_MAX {
-            if !lock_attachment::is_attached(inner).await || self.has_lost_locks() {
+            if !lock_attachment::is_attached(&self.link.locks).await || self.has_lost_locks() {
                 return Ok(!self.has_lost_locks());
             }
-            let ((answered, answer), request) = (oneshot::channel(), inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1);
+            let ((answered, answer), request) = (oneshot::channel(), self.link.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1);
             self.with(|connection| {
                 connection.push(Operation::Take(v1::TakeLocks { request, owner: Some(self.wire), ..Default::default() }));
                 connection.answers.insert(request, answered);
                 self.owner(connection).is_remote = true;
             });
-            self.client.ask_leader().await?;
+            self.link.ask_leader(None).await?;
             if answer.await.is_ok() {
                 return Ok(!self.has_lost_locks());
             }
@@ -350,7 +355,7 @@ impl TransactionLocks {
                 return Ok(Some(taken));
             }
             let ((answered, answer), (ended, event)) = (oneshot::channel(), oneshot::channel());
-            let request = self.client.inner.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
+            let request = self.link.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
             let asked = self.with(|connection| {
                 if Some(connection.attachment()) != first || !connection.is_attached {
                     return None;
@@ -371,7 +376,7 @@ impl TransactionLocks {
             }
             let mut pending = LockRequestGuard { locks: self, attachment, request, is_over: false };
             // The earlier holders of a key that this node grants were its own transactions, whose commits any later snapshot has.
-            let view = if is_local { self.client.snapshot().await? } else { self.client.ask_leader().await? };
+            let view = if is_local { self.link.snapshot().await? } else { self.link.ask_leader(None).await? };
             let Ok(mut answer) = answer.await else { return Ok(None) };
             (taken.since, taken.has_asked, taken.has_waited) = (view.lsn, true, false);
             let done = (answer.done as usize).min(places.len());
@@ -381,7 +386,7 @@ impl TransactionLocks {
             }
             let next = places.get(done).copied();
             if let (Some(next), status @ (Status::Queued | Status::QueuedForSet)) = (next, answer.status()) {
-                let _waiting = ((patience.on_wait)(wanted[next].name), self.client.inner.locks.waiters.clone());
+                let _waiting = ((patience.on_wait)(wanted[next].name), self.link.locks.waiters.clone());
                 let began = clock::now();
                 let Some((event, seen)) = self.end_of_wait(event, is_local.then_some(patience)).await else {
                     *waited = Some(clock::since(began));
@@ -418,7 +423,7 @@ impl TransactionLocks {
         if let Some(answer) = connection.take_keys(&take, &locks) {
             return answered.send(answer).is_ok();
         }
-        connection.before_asking(&self.client.inner.locks.numbers, &locks);
+        connection.before_asking(&self.link.locks.numbers, &locks);
         connection.answers.insert(take.request, answered);
         connection.push(Operation::Take(take));
         let owner = self.owner(connection);
@@ -434,8 +439,8 @@ impl TransactionLocks {
             if let Ok(ended) = clock::timeout(longest, &mut event).await {
                 return ended.ok();
             }
-            if self.with(|connection| connection.wait_at_leader(&self.client.inner.locks.numbers, self.wire.number)) == Some(true) {
-                snapshot::ask_soon(&self.client.inner);
+            if self.with(|connection| connection.wait_at_leader(&self.link.locks.numbers, self.wire.number)) == Some(true) {
+                self.link.ask_soon();
             }
         }
         event.await.ok()
@@ -517,7 +522,7 @@ impl TransactionLocks {
             self.owner(connection).held.remove(&lock);
             connection.push(Operation::Release(Held { owner: Some(self.wire), mark: 0, locks: vec![lock.into()] }));
         });
-        snapshot::ask_soon(&self.client.inner);
+        self.link.ask_soon();
     }
 
     /// Releases locks that turned out to be unnecessary. Locks also requested through
@@ -538,7 +543,7 @@ impl TransactionLocks {
             connection.wake_waiters_for(self.wire.number);
             (!locks.is_empty()).then(|| connection.push(Operation::Release(Held { owner: Some(self.wire), mark: 0, locks })))
         });
-        is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
+        is_due.flatten().map(|()| self.link.ask_soon()).is_some()
     }
 
     /// Starts a savepoint and returns the number under which later locks are recorded, so that a rollback can release them.
@@ -566,17 +571,17 @@ impl TransactionLocks {
             connection.wake_waiters_for(self.wire.number);
             is_remote.then(|| connection.push(Operation::ReleaseSince(Held { owner: Some(self.wire), mark, locks: vec![] })))
         });
-        is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
+        is_due.flatten().map(|()| self.link.ask_soon()).is_some()
     }
 
     /// Releases all locks of the transaction, which can take no more afterwards. Returns whether a message to the leader was queued.
     pub fn end(&self) -> bool {
         let is_due = self.with(|connection| {
             self.has_ended.store(true, Ordering::Relaxed);
-            connection.end(&self.client.inner.locks.numbers, self.wire.number).then_some(())
+            connection.end(&self.link.locks.numbers, self.wire.number).then_some(())
         });
         self.has_ended.store(true, Ordering::Relaxed);
-        is_due.flatten().map(|()| snapshot::ask_soon(&self.client.inner)).is_some()
+        is_due.flatten().map(|()| self.link.ask_soon()).is_some()
     }
 
     /// Makes the commit fail if the transaction loses the locks that it holds now, because the log's conflict checks do not cover what they
@@ -654,7 +659,7 @@ impl TransactionLocks {
             owner.unawaited.is_some().then(|| connection.push(Operation::End(self.wire.number)))
         });
         if is_due.flatten().is_some() {
-            snapshot::ask_soon(&self.client.inner);
+            self.link.ask_soon();
         }
     }
 }
