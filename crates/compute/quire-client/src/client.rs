@@ -8,11 +8,11 @@ use quire_link::Trust;
 use quire_types::Incarnation;
 
 use crate::commit::Commits;
-use crate::earlier_points::PastViewCache;
 use crate::leader::Leader;
 use crate::node::{Dialer, Node};
 use crate::nodes::Nodes;
-use crate::snapshot::LeaderLink;
+use crate::past_views::PastViewCache;
+use crate::snapshot_requests::LeaderLink;
 
 /// A client of one storage service. Cheap to clone; clones share connections, the last read view and the page queues.
 ///

@@ -3,8 +3,6 @@
 use quire_types::TxnId;
 use tonic::{Code, Status};
 
-use crate::node::BadAddress;
-
 /// An error of a call to the storage service.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
@@ -52,6 +50,11 @@ pub enum ClientError {
         reason: String,
     },
 }
+
+/// The error for a malformed storage address.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct BadAddress(pub(crate) String);
 
 /// The classification of a failed storage call, which decides whether and where to retry.
 pub(crate) enum RetryVerdict {

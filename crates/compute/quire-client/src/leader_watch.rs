@@ -10,7 +10,7 @@ use quire_proto::v1;
 use tonic::{Code, Status};
 
 use crate::node::Node;
-use crate::snapshot::LeaderLink;
+use crate::snapshot_requests::LeaderLink;
 
 /// The backoff before a broken stream is opened again. A node that starts cannot be elected for half a second.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);

@@ -26,7 +26,10 @@ pub use status::{Hold, MemberStatus, NodeStatus, PageServerStatus};
 mod node;
 pub use node::{Dialer, Line};
 
+mod discovery;
 mod nodes;
+mod pauses;
+mod placement;
 
 mod members;
 pub use members::{CatchingUp, MembershipChange};
@@ -34,24 +37,30 @@ pub use members::{CatchingUp, MembershipChange};
 mod leader;
 mod leader_watch;
 
+mod read_views;
 mod snapshot;
 mod snapshot_calls;
+mod snapshot_requests;
 
 mod manifest;
+mod segments;
 pub use manifest::{Manifest, View};
 
 mod earlier_points;
+mod past_views;
 pub use earlier_points::PastPoint;
 
 mod commit;
+mod commits;
 
+mod locking;
 mod locks;
 pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
 
 mod advisory_stream;
 
 mod session_locks;
-pub use session_locks::{LockHolder, SessionLocks};
+pub use session_locks::SessionLocks;
 
 mod delegated_keys;
 mod lock_attachment;
@@ -59,7 +68,7 @@ mod lock_connection;
 pub use lock_connection::LostLocks;
 
 mod transaction_locks;
-pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockWaitOptions, TransactionLocks, WantedLock};
+pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockHolder, LockWaitOptions, TransactionLocks, WantedLock};
 
 mod notifications;
 pub use notifications::{NotificationSubscription, NotificationsMissed};

@@ -16,12 +16,11 @@ use quire_proto::v1::lock_operation::Operation;
 use quire_types::TableId;
 use tonic::{Code, Status, Streaming};
 
-use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::leader::{FailedKind, Leadership};
 use crate::lock_connection::{Attachment, Connection, LockConnections};
 use crate::node::Node;
-use crate::snapshot::LeaderLink;
+use crate::snapshot_requests::LeaderLink;
 
 /// The heartbeat interval of a node whose transactions hold locks.
 const HEARTBEAT: Duration = Duration::from_millis(200);
@@ -297,11 +296,4 @@ pub(crate) async fn close(link: &LeaderLink) {
         tracing::debug!(reason = status.message(), "the leader will notice by itself that this node has stopped");
     }
     link.locks.changed.notify_waiters();
-}
-
-impl StorageClient {
-    /// Gives up the node's connection for locks because the node stops, so that the next leader does not wait for the node.
-    pub async fn close_locks(&self) {
-        close(&self.inner.link).await;
-    }
 }

@@ -16,7 +16,6 @@ use quire_proto::v1::take_locks::Policy;
 use quire_types::{LockMode, LockName, Lsn, TableId, TxnId};
 use tokio::sync::{Notify, oneshot};
 
-use crate::client::StorageClient;
 use crate::delegated_keys::Delegation;
 
 /// The most locks in one request. The leader's lock table does nothing else for the millisecond or two that they take.
@@ -415,13 +414,5 @@ impl LockConnections {
             tracing::info!(transactions, reason, "the connection for locks has ended, and open transactions have lost theirs");
             metrics::counter!("quire_client_lost_locks_total").increment(transactions as u64);
         }
-    }
-}
-
-impl StorageClient {
-    /// Sets the function that is called for each session that loses its locks. The call comes before the leader gives those locks to others,
-    /// unless this process was stalled. Only the first function counts.
-    pub fn on_lost_locks(&self, handler: impl Fn(LostLocks) + Send + Sync + 'static) {
-        self.inner.link.locks.set_loss_handler(Box::new(handler));
     }
 }

@@ -1,14 +1,9 @@
-//! Advisory locks as values, and the list of all sessions' locks.
+//! Locks as values: advisory locks, the sessions that own locks, and the entries of the list of all locks.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quire_proto::v1;
 use quire_types::{DatabaseId, FIRST_DATABASE, LockMode, LockName};
-
-use crate::client::StorageClient;
-use crate::error::ClientError;
-use crate::node::Node;
 
 /// An advisory lock's key, mode and database, as PostgreSQL's functions identify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,18 +107,3 @@ pub enum LockOutcome {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("advisory locks were lost: {0}")]
 pub struct LocksLost(pub(crate) String);
-
-impl StorageClient {
-    /// Lists the locks of all sessions: for each lock its holders, then its waiters in queue order. Row and key locks are listed only while
-    /// they have waiters. Table locks up to ROW EXCLUSIVE, which compute nodes may grant themselves, are complete only `with_cached`, which
-    /// makes every node report them.
-    pub async fn listed_locks(&self, with_cached: bool) -> Result<Vec<ListedLock>, ClientError> {
-        let attempt =
-            |node: Arc<Node>| async move { Ok(node.locks()?.list(v1::ListLocksRequest { with_cached }).await?.into_inner().locks) };
-        let locks = self.inner.leader.call(self.inner.deadlines.snapshot, attempt).await.map_err(|failed| match failed.not_yet {
-            true => ClientError::NotYet { reason: failed.reason },
-            false => ClientError::Unavailable { reason: failed.reason },
-        })?;
-        Ok(locks.iter().filter_map(ListedLock::from_wire).collect())
-    }
-}

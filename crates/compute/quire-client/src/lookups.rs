@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::client::StorageClient;
 use crate::node::Node;
 use crate::nodes::Member;
-use crate::shortcuts::Shortcut;
+use crate::pauses::Shortcut;
 
 /// Searches in one index of a table, for [`StorageClient::seek`].
 pub struct Seek<'a> {

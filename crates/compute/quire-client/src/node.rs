@@ -19,6 +19,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
+use crate::error::BadAddress;
+
 /// The size limit of a gRPC message in either direction. It fits the largest commit with the manifest entries of some billion loaded rows,
 /// or a page enlarged by one huge value.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -67,11 +69,6 @@ impl std::fmt::Debug for Dialer {
         f.write_str("Dialer")
     }
 }
-
-/// The error for a malformed storage address.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct BadAddress(String);
 
 /// A storage node or page server. Connections are made when first used, and made anew when they break.
 #[derive(Debug)]

@@ -3,7 +3,6 @@
 //! Members change during a client's life. The client polls the membership, so the configured addresses need to reach the group only once.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,14 +12,10 @@ use quire_kit::clock;
 use quire_proto::v1;
 use quire_proto::v1::members_client::MembersClient;
 
-use crate::client::StorageClient;
-use crate::leader_watch::LeaderWatches;
 use crate::node::{Line, Node};
 use crate::page_queue::PageQueue;
-use crate::shortcuts::Pauses;
+use crate::pauses::Pauses;
 
-/// The interval between polls of the group's membership. A client loses the group if all nodes that it knows leave between two polls.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The configured storage nodes and the last known members of the group.
@@ -158,36 +153,8 @@ fn page_servers(answers: &[Answer]) -> Vec<&v1::PageServer> {
     servers
 }
 
-async fn ask(mut client: MembersClient<Line>) -> Option<v1::ListMembersReply> {
+pub(crate) async fn ask(mut client: MembersClient<Line>) -> Option<v1::ListMembersReply> {
     Some(clock::timeout(ASK_TIMEOUT, client.list(v1::ListMembersRequest {})).await.ok()?.ok()?.into_inner())
-}
-
-impl StorageClient {
-    /// Opens the connections over which pages are read from storage nodes, so that the first query need not. A node that does not answer
-    /// now is connected when it is needed.
-    pub fn connect_for_pages(&self) -> impl Future<Output = ()> + Send + 'static {
-        let questions: Vec<_> = self.inner.nodes.configured().iter().filter_map(|node| node.members_bulk().ok()).map(ask).collect();
-        async move {
-            join_all(questions).await;
-        }
-    }
-
-    /// Returns a future that polls the storage group's membership, and listens to each member for news of the leader, for as long as the
-    /// client exists.
-    pub fn follow_members(&self) -> impl Future<Output = ()> + Send + 'static {
-        // A transaction's locks outlive the client's handles, and still need news of the leader.
-        let link = Arc::downgrade(&self.inner.link);
-        async move {
-            let mut watches = LeaderWatches::default();
-            while let Some(link) = link.upgrade() {
-                watches.cover(&link);
-                link.leader.nodes().look().await;
-                watches.cover(&link);
-                drop(link);
-                clock::sleep(LOOK_INTERVAL).await;
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::client::StorageClient;
 use crate::node::Node;
-use crate::shortcuts::Shortcut;
+use crate::pauses::Shortcut;
 
 /// Storage's answer to a [`RowFilter`].
 #[derive(Debug)]

@@ -3,24 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quire_proto::v1;
 use quire_types::{LockMode, LockName};
 
 use crate::advisory_stream::AdvisoryStream;
-use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::lock_attachment;
 use crate::locks::{AdvisoryLock, LockOutcome, LockSession, LocksLost};
-use crate::snapshot::LeaderLink;
-use crate::transaction_locks::{IfLocked, LockError, LockWaitOptions, TransactionLocks, WantedLock};
+use crate::snapshot_requests::LeaderLink;
+use crate::transaction_locks::{IfLocked, LockError, LockHolder, LockWaitOptions, TransactionLocks, WantedLock};
 
 /// The advisory locks of one session, which holds each at most once. Dropping this value releases them.
 #[derive(Debug)]
 pub struct SessionLocks(Carrier);
-
-/// Names a session's advisory locks, for a commit that [relies on them](TransactionLocks::rely_on).
-#[derive(Clone, Copy, Debug)]
-pub struct LockHolder(pub(crate) v1::LockHolder);
 
 #[derive(Debug)]
 enum Carrier {
@@ -51,13 +45,6 @@ fn named(AdvisoryLock { key, is_pair, is_shared, database }: AdvisoryLock) -> (L
 
 fn expelled() -> LocksLost {
     LocksLost("the node's connection for locks has ended".into())
-}
-
-impl StorageClient {
-    /// Prepares a session for advisory locks. No lock is held yet.
-    pub async fn session_locks(&self, session: LockSession) -> Result<SessionLocks, ClientError> {
-        SessionLocks::open(&self.inner.link, session).await
-    }
 }
 
 impl ConnectionLocks {

@@ -5,47 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use quire_kit::clock::{self, Instant};
+use quire_kit::clock;
 use quire_proto::v1;
 use quire_types::{SegmentId, SegmentMeta};
 use tonic::{Code, Status};
 
 use crate::nodes::{Member, Nodes};
+use crate::pauses::Shortcut;
 
 /// How long a node gets no call of one kind after such a call has failed.
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long a node of an earlier version gets no call of a kind that it does not know. It logs each such call.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Shortcut {
-    Scan,
-    Pick,
-    Seek,
-}
-
-impl Shortcut {
-    /// A scan may wait for the object store twice, and behind the node's other scans.
-    pub(crate) fn deadline(self) -> Duration {
-        Duration::from_secs(if let Shortcut::Scan = self { 3 } else { 1 })
-    }
-}
-
-/// The times until which one node gets no call of each [`Shortcut`].
-#[derive(Debug, Default)]
-pub(crate) struct Pauses(Mutex<[Option<Instant>; 3]>);
-
-impl Pauses {
-    /// Whether the node takes calls of this kind now.
-    pub(crate) fn allows(&self, kind: Shortcut) -> bool {
-        self.0.lock()[kind as usize].is_none_or(|until| until <= clock::now())
-    }
-
-    pub(crate) fn begin(&self, kind: Shortcut, pause: Duration) {
-        self.0.lock()[kind as usize] = Some(clock::now() + pause);
-    }
-}
 
 /// Sends a request with these descriptions of segments. Returns the reply and the segments that it reports as undescribed.
 pub(crate) type Ask<'a, R> = &'a (dyn Fn(Vec<v1::SegmentMeta>) -> BoxFuture<'a, Result<(R, Vec<u64>), Status>> + Sync);

@@ -13,12 +13,10 @@ use quire_proto::{encode_rows, v1};
 use quire_types::{LockMode, LockName, Lsn, RowId, RowSet, TableId, TxnId};
 use tokio::sync::oneshot;
 
-use crate::client::StorageClient;
 use crate::error::ClientError;
 use crate::lock_connection::{Attachment, Connection, Grant, Owner, REQUEST_LOCKS_MAX};
 use crate::locks::{ListedLock, LockSession, milliseconds};
-use crate::session_locks::LockHolder;
-use crate::snapshot::LeaderLink;
+use crate::snapshot_requests::LeaderLink;
 use crate::{delegated_keys, lock_attachment};
 
 /// The most attempts in a row of a lock request that no leader answers.
@@ -136,6 +134,10 @@ pub struct TransactionLocks {
     asking: tokio::sync::Mutex<()>,
 }
 
+/// Names a session's advisory locks, for a commit that [relies on them](TransactionLocks::rely_on).
+#[derive(Clone, Copy, Debug)]
+pub struct LockHolder(pub(crate) v1::LockHolder);
+
 /// A guard for a lock request without a final answer. If dropped early, it cancels the request at the leader.
 struct LockRequestGuard<'a> {
     locks: &'a TransactionLocks,
@@ -163,18 +165,6 @@ impl Drop for LockRequestGuard<'_> {
             drop(current);
             self.locks.link.ask_soon();
         }
-    }
-}
-
-impl StorageClient {
-    /// Creates the empty lock set of a new transaction in `session`.
-    pub fn transaction_locks(&self, session: LockSession) -> TransactionLocks {
-        TransactionLocks::new(self.inner.link.clone(), session)
-    }
-
-    /// Whether storage is known to support transaction locks, that is, the log is at feature level 7 or above.
-    pub fn has_locks(&self) -> bool {
-        self.inner.link.locks.is_supported()
     }
 }
 
