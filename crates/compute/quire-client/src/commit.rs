@@ -14,11 +14,11 @@ use tokio::sync::{Notify, oneshot};
 use tonic::Status;
 
 use crate::error::ClientError;
-use crate::leader::{FailedKind, LeaderCallError};
-use crate::lock_connection::Contention;
-use crate::node::{MESSAGE_BYTES_MAX, Node};
-use crate::snapshot_requests::{Congestion, LeaderLink};
-use crate::watched_tables::WatchedTables;
+use crate::group::leader::{FailedKind, LeaderCallError};
+use crate::group::node::{MESSAGE_BYTES_MAX, Node};
+use crate::leader_link::snapshot_requests::{Congestion, LeaderLink};
+use crate::lock_state::connection::Contention;
+use crate::snapshots::watched_tables::WatchedTables;
 
 /// The bytes reserved in a commit message for gRPC framing and the request's own fields.
 const OVERHEAD_BYTES: usize = 1 << 10;

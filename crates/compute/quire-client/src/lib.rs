@@ -8,108 +8,57 @@
 //! [`StorageClient::snapshot`] keeps the last read view and asks the leader for the changes since. [`StorageClient::table`] fetches the
 //! descriptions of a table's segments on first use. [`StorageClient::commit`] and [`StorageClient::upload`] carry writes. The client is a
 //! `PageSource`, and batches page reads into few requests for each node.
+//!
+//! The modules are floors, and each uses only those after it in this list:
+//!
+//! - `client`: [`StorageClient`] and all its calls; the other compute nodes
+//! - `commit`: the queue of commits, and their requests
+//! - `locks`: the locks of a transaction or a session; attaching to a leader
+//! - `leader_link`: the snapshot requests, which also carry the lock operations
+//! - `lock_state`, `snapshots`: the locks that this node holds; the last read view and its lease. Neither uses the other.
+//! - `group`: the storage nodes, and retries at the leader
+//! - `error`
 #![forbid(unsafe_code)]
+
+mod client;
+pub use client::earlier_points::PastPoint;
+pub use client::follow::{FollowError, FollowedEntry, LogFollower};
+pub use client::lookups::{FoundKeys, KeySearch, Seek, SeekAnswer};
+pub use client::members::{CatchingUp, MembershipChange};
+pub use client::notifications::{NotificationSubscription, NotificationsMissed};
+pub use client::peers::{LoadSample, Peer, PeerLoad, Peers};
+pub use client::scans::ScanReply;
+pub use client::status::{Hold, MemberStatus, NodeStatus, PageServerStatus};
+pub use client::tables::History;
+pub use client::{StorageClient, host_name};
+pub use quire_types::PICKED_ROWS_MAX;
+
+mod commit;
+
+mod locks;
+pub use locks::session_locks::SessionLocks;
+pub use locks::transaction_locks::{AcquiredLocks, IfLocked, LockError, LockHolder, LockWaitOptions, TransactionLocks, WantedLock};
+
+mod leader_link;
+
+mod lock_state;
+pub use lock_state::connection::LostLocks;
+pub use lock_state::values::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
+
+mod snapshots;
+pub use snapshots::manifest::{Manifest, View};
+
+mod group;
+pub use group::node::{Dialer, Line};
 
 mod error;
 pub use error::ClientError;
 
-mod client;
-mod recent_rows;
-pub use client::{StorageClient, host_name};
-
-mod tables;
-pub use tables::History;
-
-mod status;
-pub use status::{Hold, MemberStatus, NodeStatus, PageServerStatus};
-
-mod node;
-pub use node::{Dialer, Line};
-
-mod discovery;
-mod nodes;
-mod pauses;
-mod placement;
-
-mod members;
-pub use members::{CatchingUp, MembershipChange};
-
-mod leader;
-mod leader_watch;
-
-mod read_views;
-mod snapshot;
-mod snapshot_calls;
-mod snapshot_requests;
-
-mod manifest;
-mod segments;
-pub use manifest::{Manifest, View};
-
-mod earlier_points;
-mod past_views;
-pub use earlier_points::PastPoint;
-
-mod commit;
-mod commits;
-
-mod locking;
-mod locks;
-pub use locks::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
-
-mod advisory_stream;
-
-mod session_locks;
-pub use session_locks::SessionLocks;
-
-mod delegated_keys;
-mod lock_attachment;
-mod lock_connection;
-pub use lock_connection::LostLocks;
-
-mod transaction_locks;
-pub use transaction_locks::{AcquiredLocks, IfLocked, LockError, LockHolder, LockWaitOptions, TransactionLocks, WantedLock};
-
-mod notifications;
-pub use notifications::{NotificationSubscription, NotificationsMissed};
-
-mod follow;
-pub use follow::{FollowError, FollowedEntry, LogFollower};
-
-mod peers;
-pub use peers::{LoadSample, Peer, PeerLoad, Peers};
-
 mod peer_port;
 pub use peer_port::{Answer, is_same_secret, serve_peers};
-
-mod upload;
-
-mod deltas;
-
-mod page_queue;
-
-mod pages;
-
-mod watched_tables;
-
-mod read_tables;
-
-mod shortcuts;
-
-mod scans;
-pub use scans::ScanReply;
-
-mod indexes;
-
-mod lookups;
-pub use lookups::{FoundKeys, KeySearch, Seek, SeekAnswer};
-pub use quire_types::PICKED_ROWS_MAX;
 
 mod definitions;
 pub use definitions::{decode_definitions, encode_definitions};
 
 mod scan_share;
 pub use scan_share::ScanShare;
-
-#[cfg(test)]
-mod tests;
