@@ -5,6 +5,9 @@
 //!
 //! A compute node may hold a table in the mode [`LockMode::Cached`], and then grants the weak modes locally. A request that this mode
 //! blocks revokes it, and the node replies with the locks that it has granted. The locks on keys are [delegated](delegation) in the same way.
+//!
+//! Each hold and each wait is recorded twice, at its lock and at its owner, and assertions check that both records agree. They do not check
+//! that holders are compatible: a compute node's report of its locks is taken as it comes.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,6 +189,7 @@ impl LockTable {
         self.give_up(asked.owner);
         let is_advisory = matches!(name, LockName::Advisory { .. });
         let owner = self.owners.entry(asked.owner).or_default();
+        assert!(owner.waits_for.is_none(), "an owner waits for one lock at a time");
         let lock = self.locks.get(&name);
         // An advisory lock that is taken twice must be released twice.
         if !is_advisory && policy != Policy::Outwait && lock.is_some_and(|lock| lock.modes_of(asked.owner).any(|held| held == mode)) {
@@ -254,7 +258,10 @@ impl LockTable {
         if self.waiting.get(&owner.session.id) == Some(&id) {
             self.waiting.remove(&owner.session.id);
         }
-        self.locks.get_mut(&name)?.waits.retain(|wait| wait.asked.owner != id);
+        let waits = &mut self.locks.get_mut(&name).expect("a lock stays while an owner waits for it").waits;
+        let before = waits.len();
+        waits.retain(|wait| wait.asked.owner != id);
+        assert_eq!(waits.len() + 1, before, "a waiting owner is in the queue of {name:?} once");
         Some(name)
     }
 
@@ -306,7 +313,9 @@ impl LockTable {
     pub(crate) fn forget(&mut self, owner: OwnerId) {
         let Some(known) = self.owners.get_mut(&owner).filter(|known| known.commits == 0) else { return };
         known.has_lost_locks |= !known.holds.is_empty();
-        for held in std::mem::take(&mut known.holds) {
+        for held in known.holds.clone() {
+            // One at a time, so that a grant to the waiting owner in between finds both records of each hold in step.
+            self.owners.entry(owner).or_default().holds.remove(&held);
             self.remove_hold(owner, held);
         }
     }
@@ -322,9 +331,11 @@ impl LockTable {
         if let LockName::RowSet(table, number) = name {
             self.sets.remove(&(table, number));
         }
-        let Entry::Occupied(mut entry) = self.locks.entry(name) else { return false };
+        let Entry::Occupied(mut entry) = self.locks.entry(name) else { panic!("{name:?} stays while an owner holds it") };
         let lock = entry.get_mut();
+        let before = lock.holds.len();
         lock.holds.retain(|hold| (hold.owner, hold.mark, hold.mode) != (owner, mark, mode));
+        assert_eq!(lock.holds.len() + 1, before, "{name:?} lists each hold of an owner once");
         let has_waiters = !lock.waits.is_empty();
         if !has_waiters && lock.holds.is_empty() {
             entry.remove();
@@ -338,7 +349,8 @@ impl LockTable {
             Some(known) if known.commits > 0 => known.has_ended = true,
             Some(_) => {
                 self.release_since(owner, 0);
-                self.owners.remove(&owner);
+                let ended = self.owners.remove(&owner);
+                assert!(ended.is_some_and(|ended| ended.holds.is_empty() && ended.waits_for.is_none()), "an owner leaves no hold or wait");
             }
             None => {}
         }
@@ -382,7 +394,8 @@ impl LockTable {
                 place += 1;
             }
         }
-        if self.locks.get(&name).is_some_and(|lock| lock.holds.is_empty() && lock.waits.is_empty()) {
+        if let Some(free) = self.locks.get(&name).filter(|lock| lock.holds.is_empty()) {
+            assert!(free.waits.is_empty(), "no request waits for {name:?} while it is free");
             self.locks.remove(&name);
         }
     }
@@ -512,6 +525,7 @@ impl LockTable {
         };
         let own = self.sets.range((table, 0)..=(table, u64::MAX)).find(|((_, number), (held, _))| *held == mode && is_own(*number));
         let number = own.map_or(self.clock + 1, |((_, number), _)| *number);
+        assert!(own.is_some() || !self.sets.contains_key(&(table, number)), "a new set of rows has a number of its own");
         self.sets.entry((table, number)).or_insert_with(|| (mode, RowSet::default())).1.add(rows);
         self.grant(LockName::RowSet(table, number), &Wait { asked, mode: LockMode::Exclusive, policy: Policy::Wait, since: self.clock });
         let keys = self.locks.range(LockName::Key(table, 0)..=LockName::Key(table, u64::MAX));

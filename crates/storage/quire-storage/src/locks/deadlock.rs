@@ -54,10 +54,12 @@ impl LockTable {
                 self.edges(owner).into_iter().filter(|edge| !edge.blocker.is_cached && (through_queues || edge.blocker.ahead_at.is_none()))
             {
                 let Some(next) = self.waiting.get(&self.session(edge.blocker.owner).id).copied() else { continue };
+                assert!(self.waits(next), "a session that is listed as waiting has an owner that waits");
                 if next == start {
                     let mut cycle: Vec<Edge> =
                         std::iter::successors(Some(edge), |edge| reached.get(&edge.wait.asked.owner).copied()).collect();
                     cycle.reverse();
+                    assert_eq!(cycle[0].wait.asked.owner, start, "a cycle begins with the wait that searches");
                     return Some(cycle);
                 }
                 reached.entry(next).or_insert_with(|| {

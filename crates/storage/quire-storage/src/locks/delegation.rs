@@ -17,9 +17,12 @@ impl LockTable {
     pub(crate) fn delegate_keys(&mut self, client: ClientId) -> bool {
         let is_of_rows = |name: &LockName| *name == ALL_KEYS || matches!(name, LockName::Key(..) | LockName::RowSet(..));
         let mut others = self.owners.iter().filter(|(id, _)| id.client != client).map(|(_, owner)| owner);
-        !others.any(|other| other.commits > 0 || other.waits_for.is_some() || other.holds.iter().any(|(_, name, _)| is_of_rows(name)))
+        let is_delegated = !others
+            .any(|other| other.commits > 0 || other.waits_for.is_some() || other.holds.iter().any(|(_, name, _)| is_of_rows(name)))
             && !self.owners_of(client).any(|(_, owner)| owner.has_ended)
-            && self.cache(client, LockName::ALL_KEYS)
+            && self.cache(client, LockName::ALL_KEYS);
+        assert!(!is_delegated || !self.hides_keys_from(client), "only one compute node grants keys by itself");
+        is_delegated
     }
 
     pub(crate) fn has_delegated_keys_to(&self, client: ClientId) -> bool {

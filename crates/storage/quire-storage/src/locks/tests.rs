@@ -4,6 +4,8 @@ use quire_types::{DatabaseId, RowId};
 
 use super::*;
 
+mod random_requests;
+
 const NODE: ClientId = ClientId(1);
 const T: LockName = LockName::Table(TableId(1));
 const U: LockName = LockName::Table(TableId(2));
