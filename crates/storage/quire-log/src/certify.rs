@@ -1,4 +1,6 @@
 //! Certification: decides whether a transaction commits, from the state and the commit alone.
+//!
+//! Assertions here are about the state only. A commit that is wrong is refused, since an assertion would stop every replica at each replay.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::window::{Key, claim, read_claim};
 impl State {
     /// Checks a commit for conflicts with earlier commits. Returns `None` if it may commit, otherwise the failure outcome.
     pub(crate) fn certify(&self, commit: &Commit) -> Option<Outcome> {
+        assert!(self.window.floor().max(self.locks.floor()) <= self.view().lsn, "only keys and locks of past commits are evicted");
         if commit.incarnation.is_some_and(|incarnation| !self.incarnations.contains(&incarnation)) {
             return Some(Outcome::Expelled);
         }
@@ -95,9 +98,14 @@ impl State {
             let is_truncated = commit.writes.iter().any(|other| other.truncate && other.table == share.from);
             return self.certify_share(write, share, catalog.tables.contains_key(&share.from) && !is_truncated);
         }
-        // A table that this commit creates has no history to conflict with.
-        let rows = self.view().tables.get(&table)?;
-        let is_written = self.table_lsns(table).write > write.checked_at.table.unwrap_or(commit.snapshot);
+        let Some(rows) = self.view().tables.get(&table) else {
+            // A table that this commit creates has no history to conflict with.
+            assert!(!self.view().catalog.tables.contains_key(&table), "table {table} of the catalog has rows to certify against");
+            return None;
+        };
+        let lsns = self.table_lsns(table);
+        assert!(lsns.newest() <= self.view().lsn, "the last uses of table {table} are in the past: {lsns:?}");
+        let is_written = lsns.write > write.checked_at.table.unwrap_or(commit.snapshot);
         if write.truncate && is_written {
             return Some(Outcome::SchemaConflict { table });
         }
@@ -171,7 +179,9 @@ impl State {
     }
 
     fn is_claimed_since(&self, key: Key, lsn: Lsn) -> bool {
-        self.window.claimed_at(&key).is_some_and(|claimed| claimed > lsn)
+        let Some(claimed) = self.window.claimed_at(&key) else { return false };
+        assert!(claimed <= self.view().lsn, "a key was claimed by a past commit, not at LSN {claimed}");
+        claimed > lsn
     }
 }
 

@@ -97,3 +97,11 @@ pub struct TableLsns {
     /// The LSN of the last commit whose foreign keys referenced keys of the table without listing them.
     pub all_key_reads: Lsn,
 }
+
+impl TableLsns {
+    /// Returns the highest of the LSNs.
+    pub(crate) fn newest(&self) -> Lsn {
+        let TableLsns { insert, write, all_keys, purged, locks, key_read, all_key_reads } = *self;
+        [write, all_keys, purged, locks, key_read, all_key_reads].into_iter().fold(insert, Lsn::max)
+    }
+}

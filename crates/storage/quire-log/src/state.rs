@@ -115,6 +115,11 @@ impl State {
         self.level = to;
     }
 
+    /// Returns the feature level whose rules decide entries.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
     /// Sets the horizon, before which no point in time can be cloned.
     pub fn move_horizon(&mut self, to: Lsn) {
         self.horizon = to;
@@ -190,7 +195,10 @@ impl State {
 
     fn apply_commit(&mut self, commit: Commit) -> ApplyResult {
         self.decide_once(commit.txn_id, |state| match state.certify(&commit) {
-            Some(outcome) => without_effect(outcome),
+            Some(outcome) => {
+                assert!(outcome.committed().is_none(), "a commit that fails certification is not reported as committed");
+                without_effect(outcome)
+            }
             None => state.commit(commit),
         })
     }
