@@ -202,6 +202,11 @@ impl StoreIndex {
         self.manifests.level = level;
     }
 
+    /// Returns the feature level whose format writes use.
+    pub(crate) fn level(&self) -> Level {
+        self.manifests.level
+    }
+
     /// Appends the store writes for one change at `lsn`. `view` is the view after the entry.
     fn change(&mut self, lsn: Lsn, ordinal: u64, change: &Change, view: &View, out: &mut Vec<Write>) {
         let value = |change: &Change| r::Record::Change(change.into());
@@ -280,6 +285,7 @@ pub(crate) fn writes(
     latest: &mut LatestRecords,
     out: &mut Vec<Write>,
 ) -> Vec<Change> {
+    check_complete(&applied, view.lsn);
     let ApplyResult { changes, records, delta, .. } = applied;
     out.reserve(changes.len() + records.len() + delta.len());
     for (ordinal, change) in (0..).zip(&changes) {
@@ -301,6 +307,16 @@ pub(crate) fn writes(
     }
     out.extend(delta.into_iter().map(|(table, first, rows)| Write::Put(Family::Delta, delta_key(table, first), rows.into())));
     changes
+}
+
+/// Asserts that an entry's result has all that a restart needs to arrive at the same state, whose LSN is `lsn`.
+fn check_complete(applied: &ApplyResult, lsn: Lsn) {
+    let ApplyResult { outcome, changes, records, delta } = applied;
+    assert!(changes.is_empty() || outcome.committed() == Some(lsn), "changes are stored under the LSN at which they committed");
+    let has_position = matches!(records.last(), Some(Record::Position { lsn: stored, .. }) if *stored == lsn);
+    assert!(has_position || changes.is_empty() && records.is_empty(), "the position is stored with whatever an entry writes");
+    let batches = changes.iter().filter(|change| matches!(change, Change::DeltaAdded { .. })).count();
+    assert_eq!(batches, delta.len(), "each new delta batch is stored with its rows");
 }
 
 /// Appends the store writes for changes that led to `view`. `before` is the number of the same entry's changes already written.

@@ -10,6 +10,7 @@ use crate::store::Write;
 
 /// Returns the write that stores a commit's first footprint and its `others`.
 pub(super) fn write(first: &Footprint, others: &[Footprint]) -> Write {
+    assert!(others.iter().all(|other| other.lsn == first.lsn), "footprints that share a record are evicted together");
     put(key(b'F', &[first.lsn.0, first.table.0.into()]), r::Record::Footprint(message(first, others)))
 }
 

@@ -40,7 +40,10 @@ impl LatestRecords {
     /// Holds back the position or a table's LSNs. Returns any other record, which the caller writes.
     pub(super) fn pass_record(&mut self, record: Record) -> Option<Record> {
         match record {
-            Record::Position { .. } => {
+            Record::Position { lsn, next_outcome, .. } => {
+                if let Some(Record::Position { lsn: earlier_lsn, next_outcome: earlier_outcome, .. }) = self.position {
+                    assert!(earlier_lsn <= lsn && earlier_outcome <= next_outcome, "the stored position never goes back");
+                }
                 self.position = Some(record);
                 None
             }

@@ -98,7 +98,8 @@ impl Manifests {
     }
 
     fn release(&mut self, segment: SegmentId) {
-        if let Some(uses @ 2..) = self.uses.remove(&segment) {
+        let uses = self.uses.remove(&segment).expect("each segment of a manifest is counted");
+        if uses > 1 {
             self.uses.insert(segment, uses - 1);
         }
     }
@@ -107,6 +108,7 @@ impl Manifests {
     /// level 5 on.
     pub(crate) fn note_left(&mut self, (lsn, at): (Lsn, LogTime), segments: &[Arc<SegmentMeta>], out: &mut Vec<Write>) {
         for segment in segments {
+            assert!(!self.has(segment.id), "segment {} is retired only when no manifest has it", segment.id);
             out.push(removed_segments::write(lsn, at, segment));
             self.left.insert((lsn, segment.id));
             if self.described.insert(segment.id) {
@@ -134,6 +136,7 @@ impl Manifests {
     }
 
     fn undescribe(&mut self, segment: SegmentId) -> Option<Write> {
+        assert!(!self.has(segment), "segment {segment} keeps its description while a manifest has it");
         self.described.remove(&segment).then(|| Write::Delete(Family::State, key(DESCRIPTION, &[segment.0])))
     }
 }

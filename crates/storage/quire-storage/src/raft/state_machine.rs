@@ -308,7 +308,17 @@ impl StateMachine {
             EntryPayload::Normal(Proposal::Timed { at, entries }) => self.decide_all(entries, at, batch)?,
         };
         self.applied.last = Some(log_id);
+        self.check_positions();
         Ok(Reply(reply))
+    }
+
+    /// Asserts what holds between two entries. An entry cannot break it, because the positions that entries name are clamped.
+    fn check_positions(&self) {
+        let Applied { level, archived, gap, horizon, .. } = self.applied;
+        let lsn = self.state.view().lsn;
+        assert!(gap <= archived && archived <= lsn, "the archive's gap ({gap}) and end ({archived}) are in order and not after LSN {lsn}");
+        assert!(horizon.lsn <= lsn, "the horizon ({}) is not after LSN {lsn}", horizon.lsn);
+        assert!(self.state.level() == level && self.index.level() == level, "entries are decided and stored at level {level}");
     }
 
     fn raise(&mut self, to: Level, version: String) -> Result<(), UnreadableEntry> {
@@ -389,6 +399,9 @@ impl StateMachine {
         // Publish also if nothing changed: a commit at an LSN is certified against snapshots of that LSN.
         if view.lsn != lsn_before {
             let (now, lsn) = (clock::now(), view.lsn);
+            assert_eq!(lsn.0, lsn_before.0 + 1, "an entry takes the next LSN");
+            assert_eq!(outcome, Outcome::Committed(lsn), "only an entry that commits takes an LSN");
+            assert!(self.retired.back().is_none_or(|last| last.lsn < lsn), "delta rows are retired in log order");
             let retired = persist::retired(&changes, view);
             self.retired.extend(retired.into_iter().map(|(table, below)| RetiredRows { since: now, lsn, table, below }));
             if self.applied.level >= Level::EIGHTH {
@@ -408,6 +421,8 @@ impl StateMachine {
                 self.queued_bytes += bytes;
                 batch.writes.push(write);
             }
+            let told_through = batch.told.last().map_or_else(|| self.published.view().lsn, |told| told.lsn);
+            assert_eq!(told_through, lsn_before, "readers are told of every LSN once");
             batch.told.push(AppliedEntry::new(lsn, changes, rows));
             if !notifications.is_empty() {
                 batch.notified.push(CommitNotifications { lsn, notifications });
