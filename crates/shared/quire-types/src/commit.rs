@@ -320,9 +320,4 @@ impl TableWrite {
         let changes_rows = self.truncate || self.row_count > 0 || !self.segments.is_empty() || self.deletes_rows();
         !changes_rows && self.keys.is_empty() && !self.all_keys && !self.unwritten && self.share.is_none()
     }
-
-    /// Returns the ids of the write's bulk-loaded segments.
-    pub fn segment_ids(&self) -> impl Iterator<Item = SegmentId> {
-        self.segments.iter().map(|s| s.id)
-    }
 }
