@@ -130,6 +130,15 @@ pub(crate) fn retired(changes: &[Change], view: &View) -> Vec<(TableId, RowId)> 
     changes.iter().filter_map(of).collect()
 }
 
+/// Returns the tables that these changes created and did not drop again. `view` is the view after the changes.
+pub(crate) fn list_created_tables(changes: &[Change], view: &View) -> BTreeSet<TableId> {
+    let created = changes.iter().filter_map(|change| match change.as_catalog()? {
+        CatalogChange::CreateTable(table) => Some(table.id),
+        _ => None,
+    });
+    created.filter(|table| view.tables.contains_key(table)).collect()
+}
+
 /// Removes stored delta batches that neither the view nor the archive queue (`queued`) references, as a stopped node may leave behind.
 /// Returns the batches that only the queue references.
 pub(crate) fn remove_orphans(

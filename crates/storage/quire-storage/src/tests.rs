@@ -20,7 +20,8 @@ use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
 use quire_proto::v1::storage_client::StorageClient;
 use quire_types::{
-    CatalogChange, ColumnDef, ColumnId, Commit, Isolation, Lsn, NodeId, Outcome, SchemaId, SqlType, TableDef, TableId, TableWrite, TxnId,
+    CatalogChange, ColumnDef, ColumnId, Commit, Isolation, Lsn, NodeId, Outcome, RowId, SchemaId, SqlType, TableDef, TableId, TableWrite,
+    TxnId,
 };
 
 use crate::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageNode, StorageOptions};
@@ -219,6 +220,40 @@ async fn one_node_keeps_everything_over_a_restart() {
     assert_eq!(rows_at(&members[0], 2, 1).await, ["2"]);
     let other = snapshot(&members, "another log", 2).await;
     assert!(other[0].full);
+    members[0].stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_with_the_id_of_a_dropped_one_keeps_its_rows() {
+    const OTHER: TableId = TableId(TABLE.0 + 1);
+    let dir = tempfile::tempdir().unwrap();
+    let mut members = members(dir.path(), 1);
+    members[0].options.keep =
+        KeepOptions { retention: Duration::from_secs(1), orphan_age: Duration::from_secs(1), ..KeepOptions::default() };
+    members[0].start().await;
+    let log = snapshot(&members, "", 0).await[0].log_id.clone();
+    let drop_table = |id| Commit { catalog: vec![CatalogChange::DropTable { id, version: 1 }], ..create(0) };
+    let mut create_other = create(0);
+    let CatalogChange::CreateTable(other) = &mut create_other.catalog[0] else { unreachable!() };
+    other.id = OTHER;
+    other.name = "other".into();
+    create_other.writes = vec![TableWrite { table: OTHER, ..insert(0).writes.remove(0) }];
+    let commits = [create(0), insert(1), drop_table(TABLE), create(0), insert(2), create_other, drop_table(OTHER)];
+    for (lsn, next) in (0..).zip(commits) {
+        let next = Commit { txn_id: TxnId(u128::from(lsn) + 1), snapshot: Lsn(lsn), ..next };
+        assert_eq!(commit(&members, &log, next).await, Outcome::Committed(Lsn(lsn + 1)));
+    }
+    // Rows are removed in the order of the log and with a later entry, so the first drop is done once the other table's row is gone.
+    let first_row = |table| members[0].node.as_ref().unwrap().replica.delta(table, RowId(0)).unwrap();
+    let deadline = clock::now() + WAIT;
+    let mut txn = 100;
+    while first_row(OTHER).is_some() {
+        assert!(clock::now() < deadline, "the rows of a dropped table stay");
+        clock::sleep(Duration::from_millis(50)).await;
+        txn += 1;
+        commit(&members, &log, Commit { snapshot: Lsn(7), ..insert(txn) }).await.committed().unwrap();
+    }
+    assert_eq!(first_row(TABLE), Some(Bytes::from("2")));
     members[0].stop().await;
 }
 

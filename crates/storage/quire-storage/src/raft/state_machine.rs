@@ -404,6 +404,12 @@ impl StateMachine {
             assert!(self.retired.back().is_none_or(|last| last.lsn < lsn), "delta rows are retired in log order");
             let retired = persist::retired(&changes, view);
             self.retired.extend(retired.into_iter().map(|(table, below)| RetiredRows { since: now, lsn, table, below }));
+            // Table ids are random, so a new table can have the id of a dropped one, whose removal would take the new rows with it. The
+            // dropped table's rows then stay until a seal or a restart removes them.
+            let created = persist::list_created_tables(&changes, view);
+            if !created.is_empty() {
+                self.retired.retain(|rows| !created.contains(&rows.table));
+            }
             if self.applied.level >= Level::EIGHTH {
                 batch.writes.extend(persist::losses::writes((lsn, self.applied.at), &changes, before.as_ref()));
             }
