@@ -84,7 +84,6 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-scan",
             "quire-operators",
             "quire-optimizer",
-            "quire-distributed",
         ],
     ),
     ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-table"]),

@@ -10,10 +10,9 @@ use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::physical_expr::PhysicalExpr;
 use futures::FutureExt;
 use quire_client::{ScanShare, StorageClient};
-use quire_distributed::{RowGroup, ScanRows};
 use quire_kit::threads;
 use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
-use quire_types::{Lsn, TableView};
+use quire_types::{Lsn, SegmentId, SegmentMeta, TableView};
 use serde::{Deserialize, Serialize};
 
 use super::{ScanEstimate, ScanExec, external};
@@ -45,21 +44,18 @@ struct Encoded {
 }
 
 impl ScanExec {
-    /// Returns the row groups that a distributed query can divide among nodes. Returns `None` for an ordered scan with the transaction's
-    /// own segments, which would give this node other key ranges than the others.
-    pub fn shared_rows(&self) -> Option<ScanRows> {
-        let segments = self.spec.view.segments.iter().filter(|_| !self.spec.own.truncated);
-        let row_groups = segments.flat_map(|segment| {
-            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
-        });
-        let is_shared = self.spec.ordered.is_none() || self.spec.own.segments.is_empty();
-        is_shared.then(|| ScanRows { schema: self.spec.schema.clone(), row_groups: row_groups.collect() })
+    /// Returns the segments whose row groups a distributed query can divide among nodes. Returns `None` for an ordered scan with the
+    /// transaction's own segments, which would give this node other key ranges than the others.
+    pub fn shared_segments(&self) -> Option<Vec<&Arc<SegmentMeta>>> {
+        if self.spec.ordered.is_some() && !self.spec.own.segments.is_empty() {
+            return None;
+        }
+        Some(if self.spec.own.truncated { vec![] } else { self.spec.view.segments.iter().collect() })
     }
 
     /// Returns one node's part of a distributed scan, which reads only these row groups. The coordinator's part also reads the committed
     /// rows not yet in segments and the transaction's own rows; in an ordered scan, the whole key ranges that have such rows.
-    pub fn share(&self, row_groups: &[RowGroup], is_coordinators: bool) -> ScanExec {
-        let mut row_groups: HashSet<_> = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
+    pub fn share(&self, mut row_groups: HashSet<(SegmentId, usize)>, is_coordinators: bool) -> ScanExec {
         let mut share = self.anew();
         match &self.spec.ordered {
             Some(ranges) if is_coordinators => share.spec.ordered = Some(Arc::new(ranges.share(&row_groups))),

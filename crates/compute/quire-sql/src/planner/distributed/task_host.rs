@@ -99,10 +99,16 @@ fn copied(plan: &Plan) -> Result<Plan> {
 
 impl Host for TaskHost {
     fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
-        leaf.downcast_ref().and_then(ScanExec::shared_rows)
+        let scan = leaf.downcast_ref::<ScanExec>()?;
+        let row_groups = scan.shared_segments()?.into_iter().flat_map(|segment| {
+            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
+        });
+        let (_, schema) = scan.filters();
+        Some(ScanRows { schema: schema.clone(), row_groups: row_groups.collect() })
     }
 
     fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {
+        let row_groups = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
         Ok(Arc::new(scan(whole)?.share(row_groups, is_coordinators)))
     }
 
