@@ -9,8 +9,8 @@ use arrow::array::UInt32Array;
 use bytes::Bytes;
 use quire_client::{StorageClient, View};
 use quire_error::SqlError;
+use quire_operators::errors::scan_error;
 use quire_segment::RowDecoder;
-use quire_table::execution::errors::scan_error;
 use quire_table::page_reader::widen;
 use quire_types::{Delta, DeltaMeta, RowId, TableDef, TableId};
 

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_cache::MemoryCache;
 use quire_error::SqlError;
-use quire_table::execution::errors::scan_error;
+use quire_operators::errors::scan_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::page_reader::PageColumns;
 use quire_table::provider::QuireTable;

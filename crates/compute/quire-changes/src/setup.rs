@@ -7,7 +7,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::record_batch::RecordBatch;
 use quire_client::View;
 use quire_error::{SqlError, sqlstate};
-use quire_table::execution::held_rows::HeldRows;
+use quire_operators::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
 use quire_types::{Catalog, DatabaseId, Lsn, RowCondition, SlotLoss, SqlType, StreamPosition, TableDef};
 use quire_values::Style;

@@ -6,7 +6,7 @@ use arrow::record_batch::RecordBatch;
 use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::as_json;
 use quire_kit::cancel;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, ColumnId, SqlType};
 use quire_values::encodings::Encoding;

@@ -17,7 +17,7 @@ use quire_kit::cancel::{self, Cancel};
 use quire_kit::clock::Instant;
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
-use quire_table::phases;
+use quire_operators::phases;
 
 /// How long a cancelled statement waits for the outcome of a commit that is already under way.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(900);

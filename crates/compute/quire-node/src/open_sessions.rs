@@ -16,11 +16,11 @@ use quire_client::{Peers, is_same_secret};
 use quire_error::{SqlError, sqlstate};
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
+use quire_operators::phases::{self, InPhase, Phase};
 use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::replication::asks_for_replication;
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
-use quire_table::phases::{self, InPhase, Phase};
 use quire_types::{DatabaseId, Lsn, RoleId};
 use tokio::sync::Notify;
 

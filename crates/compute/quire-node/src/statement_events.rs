@@ -8,7 +8,7 @@ use quire_client::StorageClient;
 use quire_error::{SqlError, sqlstate};
 use quire_kit::clock::{self, Instant};
 use quire_kit::random;
-use quire_table::phases::{Phase, Phases};
+use quire_operators::phases::{Phase, Phases};
 
 use crate::logged_text::{LoggedText, Shown};
 use crate::secrets::FunctionSecrets;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use metrics::Counter;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
-use quire_table::phases::{Phase, PhaseTimes};
+use quire_operators::phases::{Phase, PhaseTimes};
 
 use crate::traceparent::TraceParent;
 use crate::work::Work;

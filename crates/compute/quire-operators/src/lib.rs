@@ -1,10 +1,15 @@
-//! Faster replacements for DataFusion's aggregation, hash join, window and sort operators.
+//! The physical operators that Quire adds to DataFusion's, and what a running plan needs around them. This crate knows no tables or
+//! sessions.
 //!
-//! They are chosen when a plan is finished, on the node that runs it. So optimizer rules, cached plans and the tasks of distributed queries
-//! know only DataFusion's operators. Each operator returns the rows of the one that it replaces, in the same partitions, and a property
-//! test compares the two. Only below a sort with a limit may an aggregation omit groups, which the sort would drop. Each operator accounts
-//! for its memory. An aggregation or sort that is denied memory hands its rows to DataFusion's operator, which spills. A window spills by
-//! itself.
+//! `grouping`, `join`, `searching_join`, `sort` and `window` are faster replacements for DataFusion's operators. They are chosen when a
+//! plan is finished, on the node that runs it. So optimizer rules, cached plans and the tasks of distributed queries know only DataFusion's
+//! operators. Each operator returns the rows of the one that it replaces, in the same partitions, and a property test compares the two.
+//! Only below a sort with a limit may an aggregation omit groups, which the sort would drop. Each operator accounts for its memory. An
+//! aggregation or sort that is denied memory hands its rows to DataFusion's operator, which spills. A window spills by itself.
+//!
+//! `guarded_operators` wraps a finished plan's operators, so that they yield, count their memory, end when their statement is cancelled,
+//! and keep PostgreSQL's order of calls and of a union's rows. `task_context` gives a run its limits, the tasks of a run carry their
+//! statement's cancellation and `phases`, and `errors` converts a run's failure to PostgreSQL's error.
 #![forbid(unsafe_code)]
 
 mod decimals;
@@ -18,6 +23,19 @@ mod given_rows;
 mod grouping;
 pub use grouping::{GroupingOptions, PackedRows, aggregate_of, with_groupings};
 
+pub mod framed;
 pub mod join;
+mod searching_join;
 pub mod sort;
 pub mod window;
+
+pub mod fresh_operators;
+pub mod guarded_operators;
+
+pub mod cancellable_rules;
+pub mod errors;
+pub mod held_rows;
+pub mod phases;
+pub mod spill_limits;
+pub mod task_context;
+pub mod wide_casts;

@@ -9,11 +9,11 @@ use foldhash::HashMap;
 use parking_lot::Mutex;
 use quire_client::{Manifest, View};
 use quire_error::SqlError;
+use quire_operators::errors::scan_error;
 use quire_scan::OwnRows;
 use quire_types::{Deferrable, Lsn, TableDef, TableId, TableView};
 
 use crate::delta_runs::VisibleRun;
-use crate::execution::errors::scan_error;
 use crate::indexes::key_runs::form_over;
 use crate::indexes::run_form::{RunForm, RunPart};
 use crate::indexes::spans::Index;

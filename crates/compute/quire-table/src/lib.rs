@@ -1,8 +1,7 @@
 //! Reads a table's rows on a compute node, for DataFusion's plans and for row programs.
 //!
 //! `provider` and `scan_exec` give DataFusion a table's scan and statistics. `cursor` reads rows one at a time through `indexes`. Both get pages
-//! and delta rows from `page_reader`. `execution` has the physical operators that add cancellation and memory accounting to DataFusion's.
-//! This crate knows no sessions or transactions, and writes no rows.
+//! and delta rows from `page_reader`. This crate knows no sessions or transactions, and writes no rows.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a read, down to the reading of a page.
 #![recursion_limit = "256"]
@@ -12,7 +11,6 @@ pub mod aggregations;
 pub mod cursor;
 mod delta_runs;
 pub mod document_parts;
-pub mod execution;
 pub mod indexes;
 pub mod join_keys;
 mod kept_parts;
@@ -24,7 +22,6 @@ pub mod page_reader;
 pub mod partition_pruning;
 pub mod partitions;
 pub mod permits;
-pub mod phases;
 pub mod provider;
 pub mod read_set;
 mod read_set_keys;

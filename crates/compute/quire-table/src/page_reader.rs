@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quire_cache::{CacheError, MemoryCache, PageCache};
 use quire_client::{StorageClient, View};
 use quire_kit::clock::{self, Instant};
+use quire_operators::phases::{self, Phase};
 use quire_scan::{ScanError, Tier};
 use quire_segment::{Footer, RowDecoder, decode_packed};
 use quire_types::{
@@ -27,7 +28,6 @@ use crate::kept_parts::ComputedPageIds;
 use crate::page_looks::PageAccessCounts;
 use crate::partitions::PartitionsCache;
 use crate::permits::Permit;
-use crate::phases::{self, Phase};
 use crate::row_reader::SingleValues;
 use crate::statistics::ManifestStatistics;
 use crate::strip_reader::StripReads;

@@ -16,10 +16,10 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::physical_expr::utils::split_conjunction as split_physical;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
+use quire_operators::task_context::task_context;
 use quire_scan::{OwnRows, ScanSpec, row_id_field};
 use quire_types::{ColumnDef, RowId, SqlType};
 
-use crate::execution::task_context::task_context;
 use crate::indexes::unique_key::UniqueKey;
 use crate::provider::{QuireTable, tabulated};
 use crate::read_set::TableReadSet;

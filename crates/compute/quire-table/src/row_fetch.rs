@@ -16,16 +16,16 @@ use quire_cache::CacheError;
 use quire_client::PICKED_ROWS_MAX;
 use quire_error::SqlError;
 use quire_kit::task;
+use quire_operators::errors::scan_error;
+use quire_operators::phases::{self, Phase};
 use quire_scan::{ScanCounters, Tier};
 use quire_segment::{Block, Leaf, WHOLE_BYTES_MAX};
 use quire_types::{ColumnId, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableId, bytes_of};
 
-use crate::execution::errors::scan_error;
 use crate::indexes::batch_index::BatchIndex;
 use crate::indexes::seeks;
 use crate::indexes::spans::{Index, Span, SpanOrder, first_row};
 use crate::page_reader::{PageColumns, decode_error, moved};
-use crate::phases::{self, Phase};
 use crate::row_reader::{Place, RowReader, WantedOrder, WantedPage, Window, kept_bytes, run_error, windows};
 use crate::strip_reader::RowGroup;
 

@@ -12,11 +12,11 @@ use arrow::datatypes::{Int64Type, UInt8Type};
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use quire_error::SqlError;
+use quire_operators::errors::scan_error;
 use quire_scan::MemoryRows;
 use quire_segment::{Block, Leaf, MARK_ROWS, Run, SegmentError};
 use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowIds, SegmentId, SegmentMeta, SqlType};
 
-use crate::execution::errors::scan_error;
 use crate::indexes::seeks::{Found, SearchKey, WantedSearch};
 use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::{PageColumns, decode_error, missing};

@@ -30,6 +30,8 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Par
 use futures::{Stream, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_functions::functions::members_contained;
+use quire_operators::guarded_operators::Pauses;
+use quire_operators::phases::{self, Phase};
 use quire_optimizer::{is_recursion, is_shared};
 use quire_scan::{
     ColumnSource, FirstRows, KeyRanges, Output, OwnRows, Predicate, Pushdown, RowFinder, Scan, ScanCounters, ScanError, ScanSpec,
@@ -38,10 +40,8 @@ use quire_scan::{
 use quire_types::{ROW_GROUP_ROWS, RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
 
-use crate::execution::guarded_operators::Pauses;
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::join_keys::JoinKey;
-use crate::phases::{self, Phase};
 use crate::provider::QuireTable;
 use crate::row_places::by_ids;
 

@@ -14,13 +14,13 @@ use futures::future::{BoxFuture, Either, select, try_join_all};
 use parking_lot::Mutex;
 use quire_error::SqlError;
 use quire_kit::clock;
+use quire_operators::errors::scan_error;
+use quire_operators::phases::{self, Phase};
 use quire_scan::{ScanCounters, ScanError, Tier};
 use quire_segment::{Directory, Footer, MARK_ROWS, Strip, WHOLE_BYTES_MAX, decode_strip, unpack};
 use quire_types::{ColumnId, PageId, PageRead, SegmentMeta, SqlType, compact, concatenated, page_checksum};
 
-use crate::execution::errors::scan_error;
 use crate::page_reader::{PageColumns, decode_error, moved};
-use crate::phases::{self, Phase};
 
 /// How long to wait for parts of a page that this node has cached: about the time to read the whole page from disk. Slower parts come from
 /// an object store that is far or down.

@@ -6,7 +6,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{ColumnDef, Generated, TableDef};
 use quire_values::TimeContext;
 

@@ -14,7 +14,7 @@ use quire_binder::tree::{
     Select, Source, SubqueryKind, Table,
 };
 use quire_binder::{Binder, Options, Type};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::function_properties::Property;
 use quire_types::{Collation, SqlType, TableDef, ViewDef};

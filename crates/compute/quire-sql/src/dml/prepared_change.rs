@@ -9,7 +9,7 @@ use std::sync::Arc;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Change, ExprKind, Source, Statement, Volatility};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{LockMode, SqlType, TableDef};
 
 use crate::SqlError;

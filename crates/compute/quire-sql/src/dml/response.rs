@@ -6,7 +6,7 @@ use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use quire_node::cancel::Lifetime;
-use quire_table::execution::guarded_operators::are_small;
+use quire_operators::guarded_operators::are_small;
 
 use crate::base::result::{CopyOut, Rows, ValueResult, output_columns};
 use crate::dml::returning::ChangeOutcome;

@@ -15,7 +15,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{sql_error, time_context_of};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{RangeOver, TypeId, range_bytes};
 use quire_values::{Shape, ranges};

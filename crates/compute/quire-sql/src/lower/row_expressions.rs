@@ -14,8 +14,8 @@ use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use quire_binder::Result;
 use quire_binder::tree::{self};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::{short_circuit_expr, simplified};
-use quire_table::execution::errors::datafusion_error;
 
 use crate::lower::Lowering;
 use crate::lower::value::is_constant;

@@ -14,7 +14,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use quire_binder::tree::{self, Aggregate, Call, ExprKind, Function, Id, Volatility};
 use quire_binder::{Result, Type};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::SqlType;
 

@@ -11,8 +11,8 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, cast};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{TypedCall, registered};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::USER_FUNCTION;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_COLUMN_ID, SqlType};
 use quire_walk::Walk;
 

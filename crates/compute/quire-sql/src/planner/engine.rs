@@ -15,7 +15,7 @@ use quire_kit::Shutdown;
 use quire_node::admission::Admission;
 use quire_node::notifications::Listeners;
 use quire_node::open_sessions::OpenSessions;
-use quire_table::execution::held_rows::HeldRows;
+use quire_operators::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
 use quire_types::{Catalog, DatabaseDef};
 

@@ -14,10 +14,10 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_error::Notice;
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::contains_expression;
 use quire_settings::definer::Acting;
 use quire_settings::settings::SharedSettings;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::function_properties::{Properties, Property};
 use quire_types::{FunctionDef, FunctionVolatility, SqlType, TableDef, TriggerDef};
 

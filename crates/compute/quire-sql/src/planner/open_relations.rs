@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
 use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::page_reader::PageColumns;
 use quire_table::partition_pruning::PrunablePartition;
 use quire_table::permits::Purpose;

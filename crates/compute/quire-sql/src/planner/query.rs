@@ -12,9 +12,9 @@ use datafusion::prelude::SessionContext;
 use futures::{FutureExt, StreamExt};
 use quire_binder::tree;
 use quire_kit::threads::{self, WorkerTask};
-use quire_table::execution::cancellable_rules::unless_cancelled;
-use quire_table::execution::errors::datafusion_error;
-use quire_table::phases::{self, Phase};
+use quire_operators::cancellable_rules::unless_cancelled;
+use quire_operators::errors::datafusion_error;
+use quire_operators::phases::{self, Phase};
 use quire_types::SqlType;
 
 use crate::SqlError;

@@ -27,9 +27,9 @@ use quire_error::sqlstate;
 use quire_kit::{clock, threads};
 use quire_node::admission::{Admission, RunningQuery, Ticket};
 use quire_node::open_sessions::OpenSession;
+use quire_operators::guarded_operators::union_order;
+use quire_operators::task_context::{task_context_for, with_runtime};
 use quire_optimizer::contains_expression;
-use quire_table::execution::guarded_operators::union_order;
-use quire_table::execution::task_context::{task_context_for, with_runtime};
 use quire_table::scan_exec::begin_scans;
 
 use crate::SqlError;

@@ -12,9 +12,9 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::{Notice, sqlstate};
+use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{EffectiveSettings, SharedSettings};
-use quire_table::execution::errors::datafusion_error;
 use quire_values::TimeContext;
 
 use crate::SqlError;

@@ -10,7 +10,7 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::TryStreamExt;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Column, Query, Source};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;

@@ -14,6 +14,7 @@ use quire_kit::{clock, threads};
 use quire_node::cancel::{CancelHandle, Lifetime};
 use quire_node::open_sessions::{self, OpenSession, SessionRegistration};
 use quire_node::statement_shape::{LastShapes, Shape};
+use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use quire_settings::transaction_modes::Modes;
@@ -23,7 +24,6 @@ use quire_syntax::short_texts::is_short;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::tokens::long_names;
 use quire_syntax::tokens::own_database::OwnDatabase;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::Catalog;
 
 use crate::SqlError;

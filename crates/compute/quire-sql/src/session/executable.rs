@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
-use quire_table::phases::{self, Phase};
+use quire_operators::phases::{self, Phase};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, LockMode, SqlType, TableDef, TableId};
 use quire_values::TimeContext;

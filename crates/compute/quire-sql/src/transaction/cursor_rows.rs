@@ -10,7 +10,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use futures::stream::{self, BoxStream, StreamExt};
 use quire_error::sqlstate;
 use quire_kit::clock;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::bytes_of_rows;
 use tokio::sync::Mutex;
 

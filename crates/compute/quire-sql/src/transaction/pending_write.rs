@@ -9,9 +9,9 @@ use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
+use quire_operators::errors::scan_error;
+use quire_operators::held_rows::HeldRows;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_table::execution::errors::scan_error;
-use quire_table::execution::held_rows::HeldRows;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_table::page_reader::widen;
 use quire_types::{

@@ -14,11 +14,11 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::physical_expr::PhysicalExpr;
 use parking_lot::Mutex;
 use quire_error::SqlError;
+use quire_operators::errors::datafusion_error;
 use quire_types::{Collation, ColumnId, IndexForm, SqlType, TableDef, TableId};
 use quire_values::TimeContext;
 use quire_values::keys::canonical_values;
 
-use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;
 use crate::indexes::key_runs::{UNDECLARED, equality_form};
 use crate::indexes::run_form::{IndexExpressions, RunForm, is_error_of_row};

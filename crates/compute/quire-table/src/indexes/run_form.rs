@@ -10,12 +10,12 @@ use datafusion::physical_expr::PhysicalExpr;
 use quire_error::SqlError;
 use quire_error::sqlstate::{self, class};
 use quire_functions::functions::each_term;
+use quire_operators::errors::datafusion_error;
 use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_direct_keys, stored_as, unpack};
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 use quire_values::keys::{canonical_array, compared_keys, has_equal_keys};
 use quire_values::terms::Scheme;
 
-use crate::execution::errors::datafusion_error;
 use crate::indexes::index_settings::IndexSettings;
 
 /// A version number in the fingerprint of the data that segments store for expression, partial and inverted indexes. Raise it when terms or

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quire_client::{FoundKeys, KeySearch, PICKED_ROWS_MAX, Seek, SeekAnswer};
 use quire_error::SqlError;
 use quire_kit::task;
+use quire_operators::phases::{self, Phase};
 use quire_scan::ScanCounters;
 use quire_segment::{Block, Leaf, StoredRun};
 use quire_types::{ColumnId, PageId, ROW_ID_COLUMN, RowIds, SegmentId, SqlType};
@@ -19,7 +20,6 @@ use quire_types::{ColumnId, PageId, ROW_ID_COLUMN, RowIds, SegmentId, SqlType};
 use crate::indexes::key_range::Probe;
 use crate::indexes::spans::{Index, Span, SpanOrder};
 use crate::page_reader::PageColumns;
-use crate::phases::{self, Phase};
 use crate::row_fetch::{CACHE_PER_COLUMN, SMALL_SEGMENT_ROWS_MAX, cached_block};
 use crate::row_reader::{Place, RowReader, WantedOrder, Window, kept_bytes, page_at, run_error, windows};
 

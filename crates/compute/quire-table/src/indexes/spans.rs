@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use quire_cache::FilterSlot;
 use quire_error::SqlError;
 use quire_kit::task;
+use quire_operators::errors::scan_error;
 use quire_scan::{ColumnSource, ScanCounters};
 use quire_segment::{Footer, KeyHash, PlainRun, RUN_ROWS_MIN, RunId, StoredRun, key_successor};
 use quire_types::{ColumnId, Datum, PageId, RowGroupMeta, SegmentMeta, Segments, TableDef};
 
-use crate::execution::errors::scan_error;
 use crate::indexes::batch_index::DeadRanks;
 use crate::indexes::key_range::{BEYOND_ALL, Probe};
 use crate::indexes::key_runs::UNDECLARED;

@@ -11,13 +11,13 @@ use arrow::row::{Row, Rows};
 use foldhash::HashMap;
 use futures::{StreamExt, TryStreamExt};
 use quire_error::SqlError;
+use quire_operators::errors::scan_error;
 use quire_scan::{ColumnSource, OwnRows, datum_scalar, undeleted_rows};
 use quire_segment::{Bounds, unpack};
 use quire_types::{Datum, Lsn, RowId, SegmentMeta, TableDef, TableView};
 
 use crate::access::OpenTable;
 use crate::cursor::Cursor;
-use crate::execution::errors::scan_error;
 use crate::indexes::filtered_keys::FilteredKeys;
 use crate::indexes::spans::{Index, first_row};
 use crate::indexes::unique_key::{UniqueKey, arrow_error};

@@ -10,12 +10,12 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_error::SqlError;
 use quire_kit::{cancel, task, threads};
 use quire_nearest::{Estimator, Target};
+use quire_operators::errors::scan_error;
 use quire_scan::{ColumnSource, ScanCounters};
 use quire_segment::{Block, CODE_ROWS_MIN, CodeRun, Leaf, Run, SegmentError, unpack};
 use quire_types::{ColumnDef, PageId, PageRead, SegmentMeta, TableId, VectorKind};
 
 use crate::access::OpenTable;
-use crate::execution::errors::scan_error;
 use crate::indexes::unique_key::arrow_error;
 use crate::page_reader::{PageColumns, decode_error, moved};
 use crate::row_fetch::cached_block;

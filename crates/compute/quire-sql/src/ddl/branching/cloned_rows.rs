@@ -8,8 +8,8 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Int64Type};
 use quire_client::View;
 use quire_error::sqlstate;
+use quire_operators::errors::scan_error;
 use quire_scan::ColumnSource;
-use quire_table::execution::errors::scan_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::permits::Permit;
 use quire_types::{

@@ -6,8 +6,8 @@ use futures::StreamExt;
 use quire_binder::tree::{CastContext, Expr, ExprKind, Position, Query, Relation, SortKey, Test};
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use quire_operators::errors::datafusion_error;
 use quire_settings::definer::Definition;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, IndexForm, TableDef};
 use sqlparser::ast;
 

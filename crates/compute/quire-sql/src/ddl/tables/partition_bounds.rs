@@ -5,9 +5,9 @@ use std::sync::Arc;
 use quire_binder::tree::CastContext;
 use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
+use quire_operators::errors::datafusion_error;
 use quire_segment::missing_datum;
 use quire_syntax::identifiers::fold;
-use quire_table::execution::errors::datafusion_error;
 use quire_table::partitions::{Partitions, can_be_part, part_type};
 use quire_types::{
     Catalog, Collation, ColumnDef, ColumnId, ConstraintKind, Datum, IndexKey, KeyPart, PartitionBound, PartitionKey, PartitionStrategy,

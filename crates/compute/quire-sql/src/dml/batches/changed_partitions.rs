@@ -13,7 +13,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::tree::{Action, Change, MatchKind, MergeClause};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::provider::QuireTable;
 use quire_types::{LockMode, TableDef, TableId};
 use quire_walk::PlanWalk;

@@ -4,7 +4,7 @@ use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, Id, Query};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::UniqueKey;
 
 use crate::SqlError;

@@ -9,8 +9,8 @@ use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Change, Query};
+use quire_operators::errors::datafusion_error;
 use quire_scan::OWN_SEGMENT_ROWS;
-use quire_table::execution::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{LockMode, SqlType, TableDef, bytes_of_rows};
 

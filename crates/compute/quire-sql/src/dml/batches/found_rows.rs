@@ -4,7 +4,7 @@ use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
 use quire_binder::StagedQuery;
 use quire_binder::tree::Change;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::change_query;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, Insert, Source};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::TableDef;
 
 use crate::SqlError;

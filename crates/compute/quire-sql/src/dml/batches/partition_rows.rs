@@ -8,7 +8,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_binder::Clause;
 use quire_error::{quoted, sqlstate};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::partitions::{Partitions, part_type};
 use quire_types::{Catalog, KeyPart, SqlType, TableDef, TableId};
 use quire_values::TimeContext;

@@ -8,7 +8,7 @@ use futures::stream::{self, StreamExt};
 use quire_binder::StagedQuery;
 use quire_binder::tree::{Change, Query, TableReaders};
 use quire_kit::cancel;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::SqlType;
 
 use crate::SqlError;

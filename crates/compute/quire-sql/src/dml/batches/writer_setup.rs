@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quire_binder::Type;
-use quire_table::execution::errors::scan_error;
+use quire_operators::errors::scan_error;
 use quire_table::permits::Purpose;
 use quire_types::{LockMode, TableDef};
 

@@ -15,7 +15,7 @@ use quire_binder::tree::{Column, Distinct, Expr, ExprKind, HiddenColumn, Positio
 use quire_binder::{Binder, BoundIndex, Type};
 use quire_client::WantedLock;
 use quire_error::sqlstate;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::key_form::KeyForm;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, IndexForm, IndexKey, KeyAssert, KeyPart, LockMode, LockName, SqlType, TableDef};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use quire_client::{IfLocked, WantedLock};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{LockMode, LockName, Lsn, RowId, TableDef};
 
 use crate::SqlError;

@@ -14,8 +14,8 @@ use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Expr, Position};
 use quire_error::sqlstate;
+use quire_operators::held_rows::HeldRows;
 use quire_settings::definer::Acting;
-use quire_table::execution::held_rows::HeldRows;
 use quire_types::{Catalog, ColumnId, SqlType, TableDef, TriggerDef, TriggerEnabled, TriggerEvents, TriggerTiming};
 
 use crate::SqlError;

@@ -6,8 +6,8 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use quire_binder::tree::{self, Choice};
 use quire_binder::{Result, Type, builtins};
 use quire_functions::functions::{WITH_SCALE, coalesce_as_case, operator_call};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::{expression_size, is_deep_choice, sealed};
-use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 use quire_walk::Walk;
 

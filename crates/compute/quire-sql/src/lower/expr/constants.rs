@@ -5,7 +5,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
 use quire_binder::tree::Constant;
 use quire_binder::{Result, Type};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::SqlType;
 use quire_values::parse_text;
 

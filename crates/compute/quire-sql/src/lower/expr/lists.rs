@@ -10,7 +10,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 use quire_binder::tree::{self, ExprKind, Quantifier};
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_functions::functions::{ELEMENT_KEYS, SET_COLUMNS_MAX, among_rows, element_field, operator_call};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_values::Shape;
 use quire_values::keys::has_equal_variants;
 

@@ -11,7 +11,7 @@ use quire_binder::tree::{self, Step};
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::{ARRAY, ATTRIBUTE, RECORD, SET_ATTRIBUTE, STACKED, element_field};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, FIELD_SQL_TYPE, SqlType, is_catalog_vector};
 use quire_values::Arrays;
 

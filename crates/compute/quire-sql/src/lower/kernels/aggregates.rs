@@ -11,7 +11,7 @@ use quire_binder::collations::{KEY_FUNCTION, is_distinct_by_order};
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 

@@ -15,7 +15,7 @@ use quire_binder::builtins::{self, FunctionKind};
 use quire_binder::tree::{Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{ForeignSignature, Result, SqlError, Type};
 use quire_functions::functions::{SessionTypes, scalar_function, sql_error};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{Catalog, SqlType};
 use quire_values::{TimeContext, nested_text};
 

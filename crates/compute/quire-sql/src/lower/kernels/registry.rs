@@ -7,7 +7,7 @@ use datafusion::logical_expr::{Expr, ReturnFieldArgs, ScalarUDF, cast};
 use quire_binder::tree::CastContext;
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::TypedCall;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::{FIELD_CATALOG_TYPE, SqlType};
 
 use crate::lower::{Lowering, Value};

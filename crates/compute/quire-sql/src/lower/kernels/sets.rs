@@ -10,7 +10,7 @@ use quire_binder::tree::{Call, CastContext, Function};
 use quire_binder::{Result, SqlError, Type};
 use quire_error::sqlstate;
 use quire_functions::functions::series_table;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::SqlType;
 use quire_types::json::sql_json::JsonFunction;
 

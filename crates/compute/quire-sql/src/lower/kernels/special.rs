@@ -12,8 +12,8 @@ use quire_binder::tree::{CastContext, Constant};
 use quire_binder::{Result, SqlError, Type, builtins};
 use quire_error::sqlstate;
 use quire_functions::functions::{FIELD_UNIFORM_SCALE, FINITE_PART, MULTIRANGE_CONSTRUCTORS, TypedCall, range_constructor};
+use quire_operators::errors::datafusion_error;
 use quire_settings::postgres_version::PostgresVersion;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::{RangeOver, SqlType};
 
 use super::registry::unregistered;

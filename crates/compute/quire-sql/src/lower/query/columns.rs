@@ -4,7 +4,7 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::Expr;
 use quire_binder::tree::{self, Id};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_walk::Walk;
 
 use crate::SqlError;

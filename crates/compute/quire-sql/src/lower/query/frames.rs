@@ -15,8 +15,8 @@ use datafusion::logical_expr::{
 use quire_binder::tree::{self, CastContext, ExprKind, Frame, FrameBound, FrameUnits, SortKey, Window};
 use quire_binder::{Type, builtins};
 use quire_error::sqlstate;
-use quire_table::execution::errors::datafusion_error;
-use quire_table::execution::framed::FramedFunction;
+use quire_operators::errors::datafusion_error;
+use quire_operators::framed::FramedFunction;
 use quire_types::KeyKind;
 use quire_types::interval::is_infinite_span;
 use quire_values::DAY_MICROS;

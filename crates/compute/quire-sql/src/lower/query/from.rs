@@ -6,8 +6,8 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{JoinType, LogicalPlan, lit};
 use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Relation, Source};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::{guarded, with_true_dependencies, without_dependencies};
-use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::{as_subquery, expr_has_subquery};
 use super::limits::{fenced, is_fence};

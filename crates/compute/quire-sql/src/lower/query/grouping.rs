@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Aggregate, Case, Distinct, Expr, GroupingSet, Log
 use quire_binder::Type;
 use quire_binder::tree::{self, Grouping, Id};
 use quire_functions::functions::{extreme_by_key, first_value};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::KeyKind;
 use quire_values::keys::has_blanks;
 

@@ -9,8 +9,8 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, lit};
 use quire_binder::tree::{self, ExprKind};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::{expression_size, varies};
-use quire_table::execution::errors::datafusion_error;
 use quire_walk::Walk;
 
 use super::correlation::{expr_has_subquery, plan_varies, subquery_of};

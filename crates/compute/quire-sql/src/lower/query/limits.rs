@@ -13,8 +13,8 @@ use datafusion::logical_expr::{ColumnarValue, Expr, JoinType, Limit, LogicalPlan
 use quire_binder::{Type, tree};
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::guarded;
-use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::{expr_has_subquery, outer_references};
 use super::lock_rows::LockRows;

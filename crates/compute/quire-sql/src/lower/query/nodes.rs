@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     Window,
 };
 use quire_binder::Type;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 
 use super::Rows;
 use crate::lower::numeric::{has_own_scale, split, with_scale};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use datafusion::logical_expr::{self as df, DistinctOn, LogicalPlan, SortExpr};
 use quire_binder::tree::{Body, Column, Distinct, Expr, Query, Select, SortKey};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::KeyKind;
 
 use super::hoisting::needs_projection;

@@ -11,8 +11,8 @@ use datafusion::logical_expr::{self as df, Case, ColumnarValue, LogicalPlan, Unn
 use quire_binder::Type;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Column, Expr, ExprKind, TableFunction};
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::with_true_dependencies;
-use quire_table::execution::errors::datafusion_error;
 
 use super::Rows;
 use super::nodes::{self, List};

@@ -9,7 +9,7 @@ use datafusion::datasource::MemTable;
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::{self as df, Join, JoinConstraint, JoinType, LogicalPlan, Union, Values, lit};
 use quire_binder::tree::{Column, Expr, SetOperation, SetOperator};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_values::keys::has_blanks;
 
 use super::nodes::{self, List, from_scaled_parts, scaled_parts};

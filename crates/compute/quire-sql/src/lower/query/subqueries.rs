@@ -11,7 +11,7 @@ use datafusion::logical_expr::{self as df, BinaryExpr, Case, LogicalPlan, Operat
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function, Id, Quantifier, Query, SubqueryKind};
 use quire_binder::{Type, builtins};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 
 use super::correlation::{as_subquery, expr_has_subquery, outer_references, plan_varies};
 use super::nodes::{self, List};

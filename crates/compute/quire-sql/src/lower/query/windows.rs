@@ -11,8 +11,8 @@ use quire_binder::Type;
 use quire_binder::builtins::FunctionKind;
 use quire_binder::tree::{self, Function, Window};
 use quire_functions::functions::over_frames;
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::with_true_dependencies;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::KeyKind;
 
 use super::frames::Framing;

@@ -8,8 +8,8 @@ use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::{LogicalPlan, RecursiveQuery};
 use quire_binder::tree::{Body, Cte, Id, Query, Statement};
 use quire_functions::functions::TERM;
+use quire_operators::errors::datafusion_error;
 use quire_optimizer::{copy_of, plan_size};
-use quire_table::execution::errors::datafusion_error;
 
 use super::correlation::plan_varies;
 use super::limits::{fenced, is_fence};

@@ -14,11 +14,11 @@ use datafusion::prelude::SessionConfig;
 use quire_client::StorageClient;
 use quire_distributed::{Host, RowGroup, ScanRows};
 use quire_functions::functions::count_memory_in;
+use quire_operators::errors::datafusion_error;
+use quire_operators::fresh_operators;
+use quire_operators::guarded_operators::union_order;
+use quire_operators::spill_limits::with_session_limit;
 use quire_optimizer::{PhysicalRule, rules_of_run};
-use quire_table::execution::errors::datafusion_error;
-use quire_table::execution::fresh_operators;
-use quire_table::execution::guarded_operators::union_order;
-use quire_table::execution::spill_limits::with_session_limit;
 use quire_table::page_reader::PageColumns;
 use quire_table::scan_exec::{ScanExec, begin_scans};
 

@@ -27,7 +27,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_binder::tree::LockWait;
 use quire_functions::functions::sql_error;
-use quire_table::execution::guarded_operators::union_order;
+use quire_operators::guarded_operators::union_order;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::scan_exec::begin_scans;
 use quire_types::{TableId, bytes_of_rows};

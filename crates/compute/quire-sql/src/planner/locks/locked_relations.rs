@@ -4,7 +4,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use quire_binder::{Findings, LockedRelation};
 use quire_client::IfLocked;
 use quire_kit::threads;
-use quire_table::phases;
+use quire_operators::phases;
 use quire_types::LockMode;
 
 use crate::SqlError;

@@ -12,8 +12,8 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
+use quire_operators::task_context::task_context;
 use quire_optimizer::contains_expression;
-use quire_table::execution::task_context::task_context;
 use quire_walk::Walk;
 
 use crate::lower::query::correlation::subquery_of;

@@ -14,8 +14,8 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::collect;
 use quire_kit::cancel;
+use quire_operators::task_context::task_context;
 use quire_optimizer::contains_expression;
-use quire_table::execution::task_context::task_context;
 use quire_walk::PlanWalk;
 
 use crate::lower::query::correlation::{outer_references, subquery_of};

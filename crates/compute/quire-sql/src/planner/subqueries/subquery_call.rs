@@ -29,8 +29,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
-use quire_table::execution::task_context::task_context;
-use quire_table::execution::wide_casts;
+use quire_operators::task_context::task_context;
+use quire_operators::wide_casts;
 use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;

@@ -12,8 +12,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use futures::future::{BoxFuture, FutureExt};
+use quire_operators::fresh_operators;
 use quire_optimizer::rules_of_run;
-use quire_table::execution::fresh_operators;
 use quire_table::scan_exec::ScanExec;
 
 use crate::planner::subqueries::open_values::{OpenValues, with_constants};

@@ -9,7 +9,7 @@ use datafusion::execution::SessionState;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt;
-use quire_table::execution::task_context::task_context;
+use quire_operators::task_context::task_context;
 use quire_types::{bytes_of, concatenated};
 
 pub(crate) struct SubqueryValues {

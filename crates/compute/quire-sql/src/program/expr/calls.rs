@@ -4,7 +4,7 @@ use quire_binder::builtins::Operator;
 use quire_binder::tree::{Call, CastContext, Constant, Expr, ExprKind, Function, Volatility};
 use quire_binder::{Result, Type};
 use quire_functions::scalar::{FormCall, JsonTemplate, MakeForm, ScalarForm};
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_types::function_properties::Property;
 use quire_types::{SqlType, TypeId};
 use smallvec::SmallVec;

@@ -3,7 +3,7 @@
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use arrow::record_batch::RecordBatch;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 
 use super::{Machine, Result};
 use crate::SqlError;

@@ -16,8 +16,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_kit::{cancel, clock};
+use quire_operators::held_rows::Charge;
 use quire_table::cursor::CursorCounts;
-use quire_table::execution::held_rows::Charge;
 use quire_table::nearest::NearestRows;
 
 use self::buffers::Buffer;

@@ -10,7 +10,7 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::projection::ProjectionExec;
-use quire_table::execution::guarded_operators::condition;
+use quire_operators::guarded_operators::condition;
 
 use crate::session::explain::expressions::{all_of, written};
 

@@ -7,8 +7,8 @@ use quire_binder::tree;
 use quire_distributed::{local_plan, shown_plan};
 use quire_error::sqlstate;
 use quire_kit::clock;
+use quire_operators::errors::datafusion_error;
 use quire_syntax::errors::AtSpan;
-use quire_table::execution::errors::datafusion_error;
 use sqlparser::ast::{Statement, UtilityOption};
 
 use crate::SqlError;

@@ -8,11 +8,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
 use quire_node::open_sessions;
+use quire_operators::errors::datafusion_error;
 use quire_plpgsql::{
     Conflict, Direction, Error, Host, Mention, Notice, Outcome, Part, PreparedSql, Query, RowSource, Severity, Sql, SyncEvaluation, Value,
 };
 use quire_syntax::parse::TextSource;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::{SqlType, TypeId};
 
 use crate::SqlError;

@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use quire_error::sqlstate;
 use quire_kit::threads;
+use quire_operators::phases;
 use quire_plpgsql::{Column, Columns, Direction, Error, Outcome, RowSource, Value};
-use quire_table::phases;
 use quire_types::Catalog;
 
 use crate::SqlError;

@@ -11,7 +11,7 @@ use quire_client::{ClientError, FollowError, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::lsn_key;
 use quire_kit::cancel;
-use quire_table::execution::errors::datafusion_error;
+use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{Change, Slot, SqlType, StreamPosition};
 use quire_values::{Arrays, ColumnBuilder, TimeContext};

@@ -4,7 +4,7 @@ use quire_client::{ClientError, StorageClient};
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
 use quire_kit::clock;
 use quire_node::open_sessions::Wait;
-use quire_table::phases::{self, Phase};
+use quire_operators::phases::{self, Phase};
 use quire_types::Outcome;
 
 use crate::SqlError;

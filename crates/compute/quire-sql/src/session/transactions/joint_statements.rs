@@ -9,7 +9,7 @@ use quire_error::sqlstate;
 use quire_kit::clock;
 use quire_node::cancel::CommitInProgress;
 use quire_node::open_sessions::Wait;
-use quire_table::phases::{self, Phase};
+use quire_operators::phases::{self, Phase};
 use quire_types::Outcome;
 
 use crate::SqlError;

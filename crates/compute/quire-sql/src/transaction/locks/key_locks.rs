@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
-use quire_table::execution::errors::scan_error;
+use quire_operators::errors::scan_error;
 use quire_table::indexes::unique_key::UniqueKey;
 use quire_table::page_reader::PageColumns;
 use quire_table::permits::Permit;

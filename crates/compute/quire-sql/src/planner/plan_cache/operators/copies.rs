@@ -19,7 +19,7 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
 use datafusion::physical_plan::projection::{ProjectionExec, ProjectionExpr};
 use datafusion::physical_plan::scalar_subquery::{ScalarSubqueryExec, ScalarSubqueryLink};
-use quire_table::execution::fresh_operators;
+use quire_operators::fresh_operators;
 use quire_table::provider::QuireTable;
 use quire_table::scan_exec::ScanExec;
 use quire_types::{RowId, TableId};

@@ -11,7 +11,7 @@ use datafusion::physical_plan::{
     ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, SendableRecordBatchStream,
 };
 
-use crate::execution::task_context::of_parts;
+use crate::task_context::of_parts;
 
 type Change = dyn Fn(usize, SendableRecordBatchStream) -> SendableRecordBatchStream + Send + Sync;
 

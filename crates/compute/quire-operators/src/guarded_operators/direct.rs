@@ -11,11 +11,11 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use quire_functions::functions::sum_overflow;
-use quire_operators::sort::Sort;
-use quire_operators::window::{TopRowsFilter, Window};
 
 use super::changed_input::with_inputs;
 use super::long_limits;
+use crate::sort::Sort;
+use crate::window::{TopRowsFilter, Window};
 
 /// Whether Quire's sorts and windows may replace DataFusion's.
 #[derive(Clone)]

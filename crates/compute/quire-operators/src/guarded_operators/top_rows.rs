@@ -16,12 +16,12 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use quire_functions::functions::sum_overflow;
-use quire_operators::window::{TopRowsFilter, Window};
 use quire_optimizer::is_less_known;
 use quire_walk::Walk;
 
 use super::ManagedExec;
 use super::direct::ReplacementMode;
+use crate::window::{TopRowsFilter, Window};
 
 type Plan = Arc<dyn ExecutionPlan>;
 

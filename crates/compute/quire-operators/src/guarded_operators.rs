@@ -8,7 +8,7 @@
 mod all_partitions;
 mod changed_input;
 pub mod condition;
-pub(super) mod copied_arrays;
+pub(crate) mod copied_arrays;
 mod direct;
 mod few_buffers;
 mod few_rows;
@@ -48,25 +48,25 @@ use datafusion::physical_plan::{
 use direct::ReplacementMode;
 use futures::{StreamExt, stream};
 use quire_kit::{cancel, clock};
-use quire_operators::join::HashJoin;
 use quire_optimizer::OptimizerOptions;
 use quire_types::bytes_of_rows;
 use quire_walk::Walk;
 use window_rows::{Account, Accounts, Retention, counted, keys_of_earlier_frames};
 
-use crate::execution::searching_join;
+use crate::join::HashJoin;
+use crate::searching_join;
 
 /// How long an operator runs before it yields. Its task may have been aborted, and other tasks may be waiting for the thread.
 const PAUSE_AFTER: Duration = Duration::from_millis(10);
 /// Makes a stream yield to the runtime regularly, even if its batches are always ready.
 #[derive(Default)]
-pub(crate) struct Pauses {
+pub struct Pauses {
     since: Option<clock::Instant>,
 }
 
 impl Pauses {
     /// Decides before each batch whether the stream continues, yields, or ends because the statement is cancelled.
-    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
         if let Err(cancelled) = cancel::check() {
             return Poll::Ready(Err(DataFusionError::External(Box::new(cancelled))));
         }
@@ -81,7 +81,7 @@ impl Pauses {
 
     /// Resets the timer that forces a busy stream to yield, if this poll returned `Pending` and so has yielded anyway. Called after each
     /// poll.
-    pub(crate) fn note<T>(&mut self, given: &Poll<T>) {
+    pub fn note<T>(&mut self, given: &Poll<T>) {
         if given.is_pending() {
             self.since = None;
         }

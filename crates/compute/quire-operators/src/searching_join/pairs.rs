@@ -19,7 +19,7 @@ use quire_kit::cancel;
 use quire_types::bytes_of_rows;
 
 use super::search::{Finder, Search, SortedSide};
-use crate::execution::guarded_operators::copied_arrays::{copies_at_once, copy_bytes};
+use crate::guarded_operators::copied_arrays::{copies_at_once, copy_bytes};
 
 /// The most rows of the right side that are sorted at a time. The sort takes about 100 ms and cannot be cancelled.
 const SORTED_ROWS_MAX: usize = 1 << 20;

@@ -30,7 +30,7 @@ use quire_walk::Walk;
 
 use super::intervals;
 use super::maxima::Maxima;
-use crate::execution::guarded_operators::condition;
+use crate::guarded_operators::condition;
 
 type Expression = Arc<dyn PhysicalExpr>;
 

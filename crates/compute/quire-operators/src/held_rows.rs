@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use quire_error::{SqlError, sqlstate};
 use quire_types::{bytes_of_rows, compact};
 
-use crate::execution::errors::datafusion_error;
+use crate::errors::datafusion_error;
 
 /// The number of a statement's first batches that are not counted against the memory limit if they are small, so that a lookup by key takes
 /// no mutex.

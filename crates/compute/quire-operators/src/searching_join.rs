@@ -41,7 +41,7 @@ use search::Search;
 const FEW_ROWS_MAX: usize = 32;
 
 /// Returns a join that sorts one side and binary-searches it, to replace a nested loop join, if the condition allows a search.
-pub(super) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
+pub(crate) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
     let nested = operator.downcast_ref::<NestedLoopJoinExec>()?;
     let filter = nested.filter()?;
     let (_, mut columns) = build_join_schema(&nested.left().schema(), &nested.right().schema(), nested.join_type());

@@ -10,8 +10,8 @@ use datafusion::execution::config::SessionConfig;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::logical_expr::LogicalPlan;
 
-use crate::execution::spill_limits::TempFileLimit;
-use crate::execution::{spill_limits, wide_casts};
+use crate::spill_limits::TempFileLimit;
+use crate::{spill_limits, wide_casts};
 
 /// Builds the context in which a plan's operators run: settings, the node's memory pool and the session's spill limit. It has no functions,
 /// since the plan already contains them.
@@ -32,6 +32,6 @@ pub fn with_runtime(task: &TaskContext, runtime: RuntimeEnv) -> Arc<TaskContext>
     of_parts(task.session_id(), Arc::new(runtime), task.session_config().clone())
 }
 
-pub(super) fn of_parts(session: String, runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Arc<TaskContext> {
+pub(crate) fn of_parts(session: String, runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Arc<TaskContext> {
     Arc::new(TaskContext::new(None, session, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime))
 }
