@@ -33,7 +33,7 @@ use std::sync::atomic::AtomicBool;
 
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{DataFusionError, Result, Statistics, resources_datafusion_err};
+use datafusion::common::{Result, Statistics, resources_datafusion_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{Partitioning, PhysicalExpr};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateMode};
@@ -49,7 +49,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quire_walk::Walk;
 
-use aggregation::{Aggregation, Batches};
+use aggregation::{Aggregation, Batches, unmarked};
 use frequent::MostFrequent;
 use limited::Limit;
 use partial::{Demand, GroupStream};
@@ -57,7 +57,7 @@ use partial::{Demand, GroupStream};
 /// A callback that executes a scan partition with packed output columns. It returns `None` for any other operator.
 pub type PackedRows = fn(&dyn ExecutionPlan, usize) -> Option<Result<SendableRecordBatchStream>>;
 
-/// The session's switches for Quire's aggregation operators, and callbacks into the engine.
+/// The session's switches for Quire's aggregation operators, and a callback into the scans.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupingOptions {
     /// Whether an aggregation may identify groups without hashing: by runs of equal keys, or by dictionary or integer codes.
@@ -67,10 +67,6 @@ pub struct GroupingOptions {
     /// Whether an aggregation evaluates integer and numeric expressions in 64 bits where a batch's bounds rule out overflow.
     pub narrow: bool,
     pub packed_rows: PackedRows,
-    /// A callback that tells whether an operator passes its single input's batches through unchanged.
-    pub is_marker: fn(&dyn ExecutionPlan) -> bool,
-    /// A callback that builds the error for a sum that overflows 128 bits.
-    pub overflow: fn() -> DataFusionError,
 }
 
 /// Replaces DataFusion's aggregations in a plan by Quire's. The plan must be fully optimized, because the rules know only DataFusion's
@@ -185,7 +181,6 @@ impl GroupingExec {
 
     /// Returns the partial aggregation below this final aggregation, if only a hash exchange on all keys lies between them.
     fn first_step(&self) -> Option<&GroupingExec> {
-        let unmarked = |plan| aggregation::unmarked(plan, self.options);
         let (last, keys) = (self.definition(), self.definition().group_expr().input_exprs());
         let exchange = unmarked(last.input()).downcast_ref::<RepartitionExec>()?;
         let first = unmarked(exchange.input()).downcast_ref::<GroupingExec>().filter(|first| first.kind == Kind::Hash)?;

@@ -45,7 +45,7 @@ const COMPACTED_BELOW_ROWS: usize = 4096;
 type SharedResult<T> = Shared<BoxFuture<'static, Result<T, Arc<DataFusionError>>>>;
 
 /// Quire's hash join, which runs in place of a `HashJoinExec`. It holds the state of one execution.
-pub struct HashJoin {
+pub(crate) struct HashJoin {
     join: Arc<Join>,
     left: Arc<dyn ExecutionPlan>,
     right: Arc<dyn ExecutionPlan>,
@@ -90,7 +90,7 @@ struct BuildSide {
 impl HashJoin {
     /// Creates the replacement for a `HashJoinExec` whose keys are all integers, dates or timestamps. Returns `None` for other operators,
     /// for a mark join or a join with a limit, and where a NULL key has a meaning, as in NOT IN and INTERSECT.
-    pub fn of(operator: &dyn ExecutionPlan) -> Result<Option<HashJoin>> {
+    pub(crate) fn of(operator: &dyn ExecutionPlan) -> Result<Option<HashJoin>> {
         let Some(operator) = operator.downcast_ref::<HashJoinExec>() else { return Ok(None) };
         let (left, right, kind) = (operator.left().clone(), operator.right().clone(), *operator.join_type());
         let is_partitioned = *operator.partition_mode() == PartitionMode::Partitioned;
@@ -121,7 +121,7 @@ impl HashJoin {
     }
 
     /// Returns the rows of one partition of the join.
-    pub fn run(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    pub(crate) fn run(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let time = metrics.elapsed_compute().clone();
         let (build, published) = {
@@ -150,7 +150,7 @@ impl HashJoin {
     }
 
     /// Returns the join's output rows and computing time so far.
-    pub fn metrics(&self) -> MetricsSet {
+    pub(crate) fn metrics(&self) -> MetricsSet {
         self.metrics.clone_inner()
     }
 

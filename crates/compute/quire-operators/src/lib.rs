@@ -26,8 +26,8 @@ pub use grouping::{GroupingOptions, PackedRows, aggregate_of, with_groupings};
 pub mod framed;
 pub mod join;
 mod searching_join;
-pub mod sort;
-pub mod window;
+mod sort;
+mod window;
 
 pub mod fresh_operators;
 pub mod guarded_operators;

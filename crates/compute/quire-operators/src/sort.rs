@@ -37,7 +37,7 @@ const ROWS_PER_KEPT_MAX: usize = 16;
 
 /// Quire's in-memory sort, which runs in place of a `SortExec`.
 #[derive(Clone, Debug)]
-pub struct Sort {
+pub(crate) struct Sort {
     order: LexOrdering,
     limit: Option<usize>,
 }
@@ -46,7 +46,7 @@ impl Sort {
     /// Creates the replacement for a `SortExec`. Returns `None` for other operators, for a sort by arrays or rows, and if the input is
     /// already sorted. A sort with a limit is replaced only if the limit is not small and the input reads all its rows before it returns
     /// any. Otherwise a scan below may gain from the runtime filter of DataFusion's sort.
-    pub fn of(operator: &dyn ExecutionPlan) -> Result<Option<Sort>> {
+    pub(crate) fn of(operator: &dyn ExecutionPlan) -> Result<Option<Sort>> {
         let Some(sort) = operator.downcast_ref::<SortExec>() else { return Ok(None) };
         let (order, input, limit) = (sort.expr(), sort.input(), sort.fetch());
         let is_supported = limit.is_none_or(|limit| limit >= LIMIT_MIN && input.pipeline_behavior() == EmissionType::Final)
@@ -56,7 +56,7 @@ impl Sort {
     }
 
     /// Sorts one partition of the operator's input.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         input: SendableRecordBatchStream,
         partition: usize,

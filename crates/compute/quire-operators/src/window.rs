@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
 use datafusion::physical_expr::window::WindowExpr;
@@ -39,7 +39,7 @@ use frames::Boundaries;
 use growing::GrowingFrame;
 use partitions::ByPartition;
 use spill::Spill;
-pub use top::TopRowsFilter;
+pub(crate) use top::TopRowsFilter;
 
 /// The bytes of rows that a window operator keeps in memory whenever the memory pool grants them: a few batches, which is all that short
 /// frames need.
@@ -50,19 +50,17 @@ const SHORT_BACKLOG_ONE_IN: usize = 8;
 
 /// Quire's window operator, which runs in place of a `WindowAggExec` or a `BoundedWindowAggExec`.
 #[derive(Clone, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     schema: SchemaRef,
     partition_by: Vec<Arc<dyn PhysicalExpr>>,
     order_by: Vec<PhysicalSortExpr>,
     calls: Vec<Call>,
-    sum_overflow: fn() -> DataFusionError,
 }
 
 impl Window {
     /// Creates the replacement for a window operator over sorted rows, or returns `None`. A `BoundedWindowAggExec` with an unsupported call
-    /// is not replaced, since it holds only the call's frame and the replacement would hold a partition. `sum_overflow` builds the error
-    /// for a sum that overflows 128 bits.
-    pub fn of(operator: &dyn ExecutionPlan, sum_overflow: fn() -> DataFusionError) -> Option<Window> {
+    /// is not replaced, since it holds only the call's frame and the replacement would hold a partition.
+    pub(crate) fn of(operator: &dyn ExecutionPlan) -> Option<Window> {
         let (functions, input, sorted_by) = match operator.downcast_ref::<BoundedWindowAggExec>() {
             Some(window) if window.input_order_mode != InputOrderMode::Sorted => return None,
             Some(window) => (window.window_expr(), window.input().schema(), window.partition_by_sort_keys()),
@@ -82,11 +80,11 @@ impl Window {
             Call::of(function.as_ref(), &input).or_else(|| operator.is::<WindowAggExec>().then(|| Call::by_partition(function, &input)))
         };
         let calls = functions.iter().map(call).collect::<Option<_>>()?;
-        Some(Window { schema: operator.schema(), partition_by: partition_by.to_vec(), order_by: order_by.to_vec(), calls, sum_overflow })
+        Some(Window { schema: operator.schema(), partition_by: partition_by.to_vec(), order_by: order_by.to_vec(), calls })
     }
 
     /// Computes the window functions for one partition of the input, and appends their results to its rows.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         input: SendableRecordBatchStream,
         partition: usize,
@@ -214,9 +212,7 @@ impl WindowRun {
                 Function::Ranking(ranking) => rankings::ranks(*ranking, &places, rank),
                 Function::Share(share) => rankings::shares(*share, &places),
                 Function::Value { pick, default } => values::picked(*pick, default, call.frame, &places, arguments)?,
-                Function::Aggregate(aggregate, ty) => {
-                    accumulator.evaluate(*aggregate, ty, call.frame, &places, arguments, self.window.sum_overflow)?
-                }
+                Function::Aggregate(aggregate, ty) => accumulator.evaluate(*aggregate, ty, call.frame, &places, arguments)?,
                 Function::Growing(aggregate) => growing.evaluate(aggregate, call.frame, &places, arguments, &self.reserved)?,
                 Function::ByPartition(call) => by_partition.evaluate(call.as_ref(), &places, arguments, &self.reserved)?,
             });

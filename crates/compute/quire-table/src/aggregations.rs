@@ -6,9 +6,8 @@ use datafusion::common::Result;
 use datafusion::config::ConfigOptions;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
-use quire_functions::functions::sum_overflow;
 use quire_operators::{GroupingOptions, with_groupings, with_narrow_decimals};
-use quire_optimizer::{OptimizerOptions, is_less_known};
+use quire_optimizer::OptimizerOptions;
 
 use super::long_batches::with_long_batches;
 use super::scan_exec::packed_rows;
@@ -24,7 +23,7 @@ impl PhysicalOptimizerRule for Aggregations {
         let (direct, hashed, narrow) = (options.direct_grouping, options.hash_grouping, options.narrow_decimals);
         let plan = if direct && narrow { with_long_batches(plan)? } else { plan };
         let plan = if narrow { with_narrow_decimals(plan)? } else { plan };
-        with_groupings(plan, GroupingOptions { direct, hashed, narrow, packed_rows, is_marker: is_less_known, overflow: sum_overflow })
+        with_groupings(plan, GroupingOptions { direct, hashed, narrow, packed_rows })
     }
 
     fn name(&self) -> &str {

@@ -16,6 +16,7 @@ use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, A
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, Time};
 use datafusion::physical_plan::projection::ProjectionExec;
 use futures::stream::BoxStream;
+use quire_optimizer::is_less_known;
 
 use super::GroupingOptions;
 use super::functions::Functions;
@@ -59,8 +60,8 @@ fn state_schema(aggregate: &AggregateExec) -> Result<SchemaRef> {
 }
 
 /// Skips pass-through operators and returns the first operator at or below `plan` that does real work.
-pub(super) fn unmarked(mut plan: &Arc<dyn ExecutionPlan>, options: GroupingOptions) -> &Arc<dyn ExecutionPlan> {
-    while (options.is_marker)(plan.as_ref()) {
+pub(super) fn unmarked(mut plan: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
+    while is_less_known(plan.as_ref()) {
         plan = plan.children()[0];
     }
     plan
@@ -79,14 +80,14 @@ impl Aggregation {
 
     /// Executes one partition of the input, and returns its stream with fresh accumulators.
     pub(super) fn input(&self, partition: usize) -> Result<(SendableRecordBatchStream, Accumulators)> {
-        let (mut input, mut projections) = (unmarked(self.definition.input(), self.options), vec![]);
+        let (mut input, mut projections) = (unmarked(self.definition.input()), vec![]);
         // Downcast through `Any`, because a wrapper that runs something else may pass for its projection.
         while let Some(projection) = (input.as_ref() as &dyn Any).downcast_ref::<ProjectionExec>()
             && projections.len() < PROJECTIONS_MAX
             && !projection.expr().iter().any(|column| is_volatile(&column.expr))
         {
             projections.push(projection);
-            input = unmarked(projection.input(), self.options);
+            input = unmarked(projection.input());
         }
         let mut expressions = Expressions::over(input.schema(), self.options.narrow);
         projections.into_iter().rev().try_for_each(|projection| expressions.project(projection))?;

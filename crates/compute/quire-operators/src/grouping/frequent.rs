@@ -27,6 +27,7 @@ use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use foldhash::HashSet;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
+use quire_optimizer::is_less_known;
 use quire_simd::Integers;
 use tokio::sync::Barrier;
 
@@ -100,7 +101,7 @@ fn below(
             }
             _ => None,
         }
-    } else if (options.is_marker)(plan.as_ref()) {
+    } else if is_less_known(plan.as_ref()) {
         below(plan, column, wanted, checked, options)?
     } else {
         None

@@ -62,7 +62,7 @@ impl Functions {
             let place = if is_total(function) { *shared.entry(identity).or_insert(next) } else { next };
             places.push(place);
             if place == next {
-                let accumulator = match is_total(function).then(|| Totals::new(function, step.options.overflow)) {
+                let accumulator = match is_total(function).then(|| Totals::new(function)) {
                     Some(totals) if counts => Accumulator::Count(totals),
                     Some(totals) => Accumulator::Sum(totals),
                     None => Accumulator::Other(function.create_groups_accumulator()?),

@@ -14,6 +14,7 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateOutputMode};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use quire_optimizer::is_less_known;
 
 use super::aggregation::Accumulators;
 use super::partial::{Groups, Reason};
@@ -42,7 +43,7 @@ fn below(parent: &Arc<dyn ExecutionPlan>, wanted: usize, options: GroupingOption
             return Ok(None);
         }
         Some(GroupingExec::in_place_of(grouping.aggregate.clone(), options, Some(Wanted::Any(wanted)))?.data)
-    } else if (options.is_marker)(plan.as_ref()) {
+    } else if is_less_known(plan.as_ref()) {
         below(plan, wanted, options)?
     } else {
         None

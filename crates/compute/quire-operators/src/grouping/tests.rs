@@ -7,7 +7,7 @@ use arrow::compute::cast;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use arrow::util::display::array_value_to_string;
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
 use datafusion::datasource::MemTable;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::memory_pool::FairSpillPool;
@@ -24,14 +24,7 @@ use super::{GroupingOptions, with_groupings};
 
 type Row = (Option<i32>, Option<String>, Option<i64>);
 
-const OPTIONS: GroupingOptions = GroupingOptions {
-    direct: true,
-    hashed: true,
-    narrow: true,
-    packed_rows,
-    is_marker: |_| false,
-    overflow: || DataFusionError::Execution("overflow".into()),
-};
+const OPTIONS: GroupingOptions = GroupingOptions { direct: true, hashed: true, narrow: true, packed_rows };
 
 const QUERIES: [&str; 12] = [
     "SELECT k, count(*), count(v), sum(n), max(s), sum(k) FILTER (WHERE v > 0) FROM t GROUP BY k",

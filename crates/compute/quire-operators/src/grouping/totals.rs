@@ -5,10 +5,11 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, Decimal128Array, Int64Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::DataType;
+use datafusion::common::Result;
 use datafusion::common::cast::as_decimal128_array;
-use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use quire_functions::functions::sum_overflow;
 use quire_simd::Numbers;
 
 /// Whether an aggregate function is a plain count, or a sum of integers or numerics. Its partial state equals its value.
@@ -30,13 +31,12 @@ pub(super) struct Totals {
     seen: Option<Vec<bool>>,
     is_count: bool,
     data_type: DataType,
-    overflow: fn() -> DataFusionError,
 }
 
 impl Totals {
-    pub(super) fn new(function: &AggregateFunctionExpr, overflow: fn() -> DataFusionError) -> Totals {
+    pub(super) fn new(function: &AggregateFunctionExpr) -> Totals {
         let (is_count, data_type) = (function.fun().name() == "count", function.field().data_type().clone());
-        Totals { narrow: vec![], reach: 0, wide: vec![], seen: None, is_count, data_type, overflow }
+        Totals { narrow: vec![], reach: 0, wide: vec![], seen: None, is_count, data_type }
     }
 
     pub(super) fn add(&mut self, numbers: &Numbers, groups: &[usize], count: usize) -> Result<()> {
@@ -44,7 +44,7 @@ impl Totals {
             let sum = numbers.sum();
             self.grow(sum.is_none().then(|| NullBuffer::new_null(1)).as_ref(), &[0], 1);
             self.wide.resize(1, 0);
-            self.wide[0] = self.wide[0].checked_add(sum.unwrap_or(0)).ok_or_else(self.overflow)?;
+            self.wide[0] = self.wide[0].checked_add(sum.unwrap_or(0)).ok_or_else(sum_overflow)?;
             return Ok(());
         }
         let largest = numbers.bounds().start().unsigned_abs().max(numbers.bounds().end().unsigned_abs());
@@ -71,7 +71,7 @@ impl Totals {
         let values: &[i128] = as_decimal128_array(values)?.values();
         for (row, group) in groups.iter().enumerate() {
             if nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)) {
-                let Some(sum) = self.wide[*group].checked_add(values[row]) else { return Err((self.overflow)()) };
+                let Some(sum) = self.wide[*group].checked_add(values[row]) else { return Err(sum_overflow()) };
                 self.wide[*group] = sum;
             }
         }
@@ -96,7 +96,7 @@ impl Totals {
     fn carry(&mut self) -> Result<()> {
         self.wide.resize(self.narrow.len(), 0);
         for (wide, narrow) in self.wide.iter_mut().zip(&mut self.narrow) {
-            *wide = wide.checked_add(std::mem::take(narrow).into()).ok_or_else(self.overflow)?;
+            *wide = wide.checked_add(std::mem::take(narrow).into()).ok_or_else(sum_overflow)?;
         }
         self.reach = 0;
         Ok(())
@@ -117,7 +117,7 @@ impl Totals {
         }
         let wide = emit.take_needed(&mut self.wide);
         if self.data_type == DataType::Int64 {
-            let sums = wide.into_iter().map(i64::try_from).collect::<Result<Vec<_>, _>>().map_err(|_| (self.overflow)())?;
+            let sums = wide.into_iter().map(i64::try_from).collect::<Result<Vec<_>, _>>().map_err(|_| sum_overflow())?;
             return Ok(Arc::new(Int64Array::new(sums.into(), nulls)));
         }
         Ok(Arc::new(Decimal128Array::new(wide.into(), nulls).with_data_type(self.data_type.clone())))

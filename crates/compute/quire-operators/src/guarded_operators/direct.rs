@@ -1,4 +1,4 @@
-//! The sorts and windows of quire-operators, which run in place of DataFusion's under `quire.direct_windows`.
+//! Quire's sorts and windows, which run in place of DataFusion's under `quire.direct_windows`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
-use quire_functions::functions::sum_overflow;
 
 use super::changed_input::with_inputs;
 use super::long_limits;
@@ -26,8 +25,8 @@ pub(super) enum ReplacementMode {
     On(Option<TopRowsFilter>),
 }
 
-/// Returns Quire's own operator to run in place of a DataFusion sort or window, if quire-operators supports it. An exchange
-/// with a filter for the top rows is returned over its filtered input.
+/// Returns Quire's own operator to run in place of a DataFusion sort or window, if Quire has one for it. An exchange with a
+/// filter for the top rows is returned over its filtered input.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let ReplacementMode::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {
@@ -40,7 +39,7 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) ->
             Arc::new(DirectExec { input, properties, kernel: Kernel::TopRows(top.clone()), metrics: ExecutionPlanMetricsSet::new() });
         return with_inputs(operator, vec![filtered]).map(Some);
     }
-    let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref(), sum_overflow)) {
+    let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref())) {
         (Some(sort), _) => Kernel::Sort(sort, top.clone()),
         (_, Some(window)) => Kernel::Window(window),
         (None, None) => return Ok(None),

@@ -15,7 +15,6 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
-use quire_functions::functions::sum_overflow;
 use quire_optimizer::is_less_known;
 use quire_walk::Walk;
 
@@ -49,7 +48,7 @@ fn above_window(node: Plan, column: usize, count: usize) -> Result<Transformed<P
         let Some(columns) = columns else { return Ok(Transformed::no(node)) };
         return node.map_children(|input| above_window(input, columns[column], count));
     }
-    match Window::of(node.as_ref(), sum_overflow).and_then(|window| TopRowsFilter::of(&window, column, count)) {
+    match Window::of(node.as_ref()).and_then(|window| TopRowsFilter::of(&window, column, count)) {
         Some(top) => node.map_children(|input| below_window(input, &top)),
         None => Ok(Transformed::no(node)),
     }

@@ -7,7 +7,8 @@ use std::ops::Range;
 use arrow::array::{Array, ArrayData, ArrayRef, make_array};
 use arrow::buffer::{Buffer, NullBuffer};
 use arrow::datatypes::DataType;
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::Result;
+use quire_functions::functions::sum_overflow;
 
 use super::backlog::Backlog;
 use super::frames::{Bound, Frame, RowPosition};
@@ -61,11 +62,10 @@ impl Accumulator {
         frame: Frame,
         places: &[RowPosition],
         argument: &mut Backlog,
-        sum_overflow: fn() -> DataFusionError,
     ) -> Result<ArrayRef> {
         let slides = frame.start != Bound::Partition;
         if !slides && frame.end == Bound::Rows(0) {
-            return self.running(aggregate, ty, places, argument, sum_overflow);
+            return self.running(aggregate, ty, places, argument);
         }
         let (mut results, mut valid) = (Vec::with_capacity(places.len()), Vec::with_capacity(places.len()));
         for place in places {
@@ -103,14 +103,7 @@ impl Accumulator {
 
     /// Computes a running aggregate, whose frames reach from the partition's first row to the current one. Each row adds just its own
     /// value, so the loop needs no frames and keeps its state in registers.
-    fn running(
-        &mut self,
-        aggregate: Aggregate,
-        ty: &DataType,
-        places: &[RowPosition],
-        argument: &mut Backlog,
-        sum_overflow: fn() -> DataFusionError,
-    ) -> Result<ArrayRef> {
+    fn running(&mut self, aggregate: Aggregate, ty: &DataType, places: &[RowPosition], argument: &mut Backlog) -> Result<ArrayRef> {
         let (mut results, mut valid) = (Vec::with_capacity(places.len()), Vec::with_capacity(places.len()));
         let (mut count, mut result) = (self.count, self.value);
         for place in places {

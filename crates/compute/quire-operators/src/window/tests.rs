@@ -1,11 +1,13 @@
 //! Windows and top rows beside DataFusion's operators.
 #![allow(clippy::unwrap_used)]
 
+use datafusion::common::DataFusionError;
 use datafusion::datasource::MemTable;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use proptest::collection::vec;
 use proptest::prelude::any;
 use proptest::sample::select;
+use quire_functions::functions::sum_overflow;
 use quire_test_sql::TestSql;
 
 use super::*;
@@ -62,10 +64,6 @@ const OTHER_CALLS: &[&str] = &[
     "last_value(i) IGNORE NULLS OVER ({w} GROUPS BETWEEN 1 PRECEDING AND UNBOUNDED FOLLOWING)",
 ];
 
-fn overflow() -> DataFusionError {
-    DataFusionError::Execution("the sum overflows".into())
-}
-
 async fn plan(batches: &[RecordBatch], sql: &str) -> Arc<dyn ExecutionPlan> {
     let session = SessionContext::new_with_config(SessionConfig::new().with_target_partitions(1));
     session.register_table("r", Arc::new(MemTable::try_new(batches[0].schema(), vec![batches.to_vec()]).unwrap())).unwrap();
@@ -87,7 +85,7 @@ async fn ours_and_spill(operator: &Arc<dyn ExecutionPlan>, batch_rows: usize, me
     let rows = theirs(operator.children()[0]).await;
     let batch = |start: usize| rows.slice(start, batch_rows.min(rows.num_rows() - start));
     let input = stream_of((0..rows.num_rows()).step_by(batch_rows).map(batch).collect());
-    let window = Window::of(operator.as_ref(), overflow).unwrap();
+    let window = Window::of(operator.as_ref()).unwrap();
     let (context, metrics) = (context(batch_rows, memory_bytes), ExecutionPlanMetricsSet::new());
     let rows = all(window.run(input, 0, context.clone(), &metrics)).await?;
     assert_eq!((context.memory_pool().reserved(), context.runtime_env().disk_manager.used_disk_space()), (0, 0));
@@ -142,7 +140,7 @@ async fn other_calls_over_short_frames_stay_datafusions() {
         "sum(i) OVER (ORDER BY id RANGE 1 PRECEDING)",
         "sum(f) OVER (ORDER BY id ROWS 1 PRECEDING)",
     ] {
-        assert!(Window::of(operator(&table(&seeds(5), 5), list).await.as_ref(), overflow).is_none(), "{list}");
+        assert!(Window::of(operator(&table(&seeds(5), 5), list).await.as_ref()).is_none(), "{list}");
     }
 }
 
@@ -150,7 +148,7 @@ async fn other_calls_over_short_frames_stay_datafusions() {
 async fn a_sum_that_overflows_fails() {
     let list = format!("sum(CAST('{}' AS decimal(38, 0))) OVER (ORDER BY id)", "9".repeat(38));
     let operator = operator(&table(&seeds(2), 2), &list).await;
-    assert_eq!(ours(&operator, 2, 1 << 30).await.unwrap_err().to_string(), overflow().to_string());
+    assert_eq!(ours(&operator, 2, 1 << 30).await.unwrap_err().to_string(), sum_overflow().to_string());
 }
 
 #[tokio::test]
@@ -197,7 +195,7 @@ async fn pruning_keeps_the_top_rows() {
     let mut dropped = 0;
     for (seeds, partition, order, count, memory_bytes) in cases(30, strategy) {
         let (batches, rank) = (table(&seeds, 10), format!("rank() OVER ({partition} ORDER BY {order}) AS n"));
-        let window = Window::of(operator(&batches, &rank).await.as_ref(), overflow).unwrap();
+        let window = Window::of(operator(&batches, &rank).await.as_ref()).unwrap();
         assert!(TopRowsFilter::of(&window, 0, count).is_none());
         let top = TopRowsFilter::of(&window, batches[0].num_columns(), count).unwrap();
         let kept = all(top.run(stream_of(batches.clone()), 0, &context(10, memory_bytes), &ExecutionPlanMetricsSet::new())).await.unwrap();

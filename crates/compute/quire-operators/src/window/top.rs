@@ -36,7 +36,7 @@ const OVERHEAD_BYTES: usize = 96;
 
 /// A filter on a window's unsorted input that drops rows which cannot be among the top rows of their partition.
 #[derive(Clone, Debug)]
-pub struct TopRowsFilter {
+pub(crate) struct TopRowsFilter {
     partition_by: Vec<PhysicalSortExpr>,
     order_by: Vec<PhysicalSortExpr>,
     count: usize,
@@ -45,7 +45,7 @@ pub struct TopRowsFilter {
 impl TopRowsFilter {
     /// Creates the top-k filter for a window whose rows are needed only where `column` is at most `count`. Returns `None` unless that
     /// column is a rank or row number and all functions are rankings. Others may read the dropped rows, or fail on them.
-    pub fn of(window: &Window, column: usize, count: usize) -> Option<TopRowsFilter> {
+    pub(crate) fn of(window: &Window, column: usize, count: usize) -> Option<TopRowsFilter> {
         let call = window.calls.get(column.checked_sub(window.schema.fields().len() - window.calls.len())?)?;
         let partition_by: Vec<_> = window.partition_by.iter().cloned().map(PhysicalSortExpr::new_default).collect();
         let can_prune = matches!(call.function, Function::Ranking(Ranking::RowNumber | Ranking::Rank))
@@ -57,7 +57,7 @@ impl TopRowsFilter {
     }
 
     /// Filters a stream down to the rows that may be among the top rows of their partition, in input order.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         input: SendableRecordBatchStream,
         partition: usize,
