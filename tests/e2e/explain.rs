@@ -1,7 +1,7 @@
 //! What EXPLAIN tells of a plan, and EXPLAIN ANALYZE of a scan.
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::Cluster;
+use quire_tests::{Cluster, until_lines};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 const FILL: &str = "CREATE TABLE numbers (n bigint, name text);
@@ -95,6 +95,86 @@ async fn a_join_shows_the_expressions_of_its_conditions() -> Result<()> {
         let shown = lines(&client, &format!("EXPLAIN SELECT count(*) FROM {from}")).await?;
         ensure!(shown.iter().any(|line| [detail, "(x + 1)", "(y * 2)"].iter().all(|part| line.contains(part))), "{from}: {shown:?}");
     }
+    cluster.stop().await
+}
+
+/// A query with a window, the sort below it, an aggregation and a hash join.
+const RANKED: &str = "SELECT v, rank() OVER (ORDER BY count(*)) FROM many JOIN few USING (k) GROUP BY v";
+const RANKED_TABLES: &str = "CREATE TABLE many AS SELECT i % 50 AS k, (i % 7)::text AS v FROM generate_series(1, 20000) AS s(i);
+    CREATE TABLE few AS SELECT i AS k FROM generate_series(1, 60) AS s(i)";
+
+/// Returns the type and the executor of each node of a plan that names its executor, from the top down.
+async fn list_executors(client: &Client, options: &str, query: &str) -> Result<String> {
+    let json = lines(client, &format!("EXPLAIN ({options}, FORMAT json) {query}")).await?.join("");
+    let json: serde_json::Value = serde_json::from_str(&json)?;
+    let mut open = vec![&json[0]["Plan"]];
+    let mut executors = vec![];
+    while let Some(node) = open.pop() {
+        if let Some(executor) = node["Executor"].as_str() {
+            executors.push(format!("{}: {executor}", node["Node Type"].as_str().context("a node has no type")?));
+        }
+        open.extend(node["Plans"].as_array().into_iter().flatten().rev());
+    }
+    Ok(executors.join(", "))
+}
+
+#[tokio::test]
+async fn verbose_says_whose_operators_run() -> Result<()> {
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).start().await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute(RANKED_TABLES).await?;
+    for (setting, expected) in [
+        ("direct_joins = on", "WindowAgg: Quire, Sort: Quire, Aggregate: Quire, Hash Join: Quire"),
+        ("direct_joins = off", "WindowAgg: Quire, Sort: Quire, Aggregate: Quire, Hash Join: DataFusion"),
+        ("direct_windows = off", "WindowAgg: DataFusion, Sort: DataFusion, Aggregate: Quire, Hash Join: Quire"),
+        ("hash_grouping = off", "WindowAgg: Quire, Sort: Quire, Aggregate: DataFusion, Hash Join: Quire"),
+    ] {
+        client.batch_execute(&format!("RESET ALL; SET quire.{setting}")).await?;
+        for options in ["VERBOSE", "ANALYZE, VERBOSE"] {
+            let shown = list_executors(&client, options, RANKED).await?;
+            ensure!(shown == expected, "{setting}, {options}: {shown}");
+        }
+    }
+
+    // The setting allows Quire's operator, and the query decides.
+    client.batch_execute("RESET ALL").await?;
+    for (query, expected) in [
+        ("SELECT a.k FROM many a JOIN many b USING (v)", "Hash Join: DataFusion"),
+        ("SELECT v FROM many ORDER BY v LIMIT 10", "Sort: DataFusion"),
+        ("SELECT v FROM many ORDER BY v LIMIT 200000", "Sort: Quire"),
+        ("SELECT * FROM (SELECT rank() OVER (PARTITION BY k ORDER BY v) AS r FROM many) s WHERE r < 3", "WindowAgg: Quire, Sort: Quire"),
+    ] {
+        let shown = list_executors(&client, "VERBOSE", query).await?;
+        ensure!(shown == expected, "{query}: {shown}");
+    }
+
+    let shown = list_executors(&client, "ANALYZE", RANKED).await?;
+    ensure!(shown.is_empty(), "without VERBOSE: {shown}");
+    let shown = lines(&client, &format!("EXPLAIN VERBOSE {RANKED}")).await?;
+    ensure!(shown.iter().filter(|line| line.trim() == "Executor: Quire").count() == 4, "{shown:?}");
+
+    client.batch_execute("SET quire.explain_operators = on; SET quire.direct_joins = off").await?;
+    let shown = lines(&client, &format!("EXPLAIN {RANKED}")).await?;
+    for (operator, executor) in [("SortExec: ", ", executor=Quire"), ("HashJoinExec: ", ", executor=DataFusion")] {
+        ensure!(shown.iter().any(|line| line.contains(operator) && line.contains(executor)), "{shown:?}");
+    }
+    let shown = list_executors(&client, "COSTS off", RANKED).await?;
+    ensure!(shown.contains("SortExec: Quire") && shown.contains("HashJoinExec: DataFusion"), "{shown}");
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn a_distributed_plan_says_whose_operators_its_tasks_ran() -> Result<()> {
+    let mut cluster = crate::peers::named(2).storage_flag("--seal-rows", "50").start().await?;
+    let client = cluster.connect(0).await?;
+    client.batch_execute(RANKED_TABLES).await?;
+    cluster.sealed().await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["2"]).await?;
+    client.batch_execute("SET quire.distribute = always; SET quire.direct_joins = off").await?;
+    let shown = lines(&client, &format!("EXPLAIN VERBOSE {RANKED}")).await?.join("\n");
+    ensure!(shown.contains("Stage: ") && !shown.contains("Executor"), "before the run: {shown}");
+    let shown = list_executors(&client, "ANALYZE, VERBOSE", RANKED).await?;
+    ensure!(shown.starts_with("WindowAgg: Quire, Sort: Quire, ") && shown.ends_with("Aggregate: Quire, Hash Join: DataFusion"), "{shown}");
     cluster.stop().await
 }
 

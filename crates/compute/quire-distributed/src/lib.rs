@@ -51,7 +51,7 @@ mod calls;
 mod errors;
 
 mod shown;
-pub use shown::{StageExec, TaskFigures, shown_plan};
+pub use shown::{StageExec, TaskFigures, shown_executor, shown_plan};
 
 type Plan = Arc<dyn datafusion::physical_plan::ExecutionPlan>;
 type Expr = Arc<dyn datafusion::physical_expr::PhysicalExpr>;

@@ -1,7 +1,8 @@
 //! A distributed plan as EXPLAIN and profiles show it: operators with their metrics summed over all tasks, and stages with the metrics of
 //! each node.
 
-use std::collections::HashMap;
+use std::any::Any;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder,
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary};
 use datafusion_distributed::{DistributedExec, DistributedLeafExec, NetworkBoundaryExt, NetworkBroadcastExec, NetworkShuffleExec, Stage};
+use quire_operators::executor_of;
 use serde::Serialize;
 
 use crate::coordinator::{CoordinatorExec, Query};
@@ -32,6 +34,13 @@ pub fn shown_plan(plan: &Plan) -> Plan {
         tracing::warn!(%error, "the stages of a plan cannot be shown");
         plan.clone()
     })
+}
+
+/// Returns whose operator runs a hash join, aggregation, sort or window of a [`shown_plan`]: `Quire` or `DataFusion`, or both if the tasks
+/// of a stage have differed. Returns `None` for any other operator, and in a distributed plan that has not run.
+pub fn shown_executor(operator: &dyn ExecutionPlan) -> Option<String> {
+    let Some(measured) = (operator as &dyn Any).downcast_ref::<MeasuredExec>() else { return executor_of(operator).map(str::to_string) };
+    measured.executors.iter().cloned().reduce(|one, other| format!("{one} and {other}"))
 }
 
 /// The metrics of one node's task in a stage.
@@ -67,10 +76,11 @@ impl<'a> PlanAnnotator<'a> {
             return self.stage(plan, boundary.input_stage());
         }
         let plan = plan.downcast_ref::<DistributedLeafExec>().map_or(plan, DistributedLeafExec::original);
-        let reports = unmatched.get_mut(kind(plan.as_ref())).into_iter().flatten().filter_map(Vec::pop);
-        let metrics = summed(reports);
+        let reports: Vec<_> = unmatched.get_mut(kind(plan.as_ref())).into_iter().flatten().filter_map(Vec::pop).collect();
+        let executors = reports.iter().filter_map(|report| report.executor.clone()).collect();
+        let metrics = summed(reports.into_iter());
         let inputs = plan.children().into_iter().map(|input| self.operator(input, unmatched)).collect::<Result<_>>()?;
-        Ok(Arc::new(MeasuredExec { operator: replace_children_if_necessary(plan.clone(), inputs)?, metrics }))
+        Ok(Arc::new(MeasuredExec { operator: replace_children_if_necessary(plan.clone(), inputs)?, metrics, executors }))
     }
 
     fn stage(&self, boundary: &Plan, stage: &Stage) -> Result<Plan> {
@@ -172,6 +182,8 @@ impl ExecutionPlan for StageExec {
 struct MeasuredExec {
     operator: Plan,
     metrics: MetricsSet,
+    /// Whose operators the tasks have run. Empty before the run, since each node chooses when it starts its task.
+    executors: BTreeSet<String>,
 }
 
 impl DisplayAs for MeasuredExec {
@@ -201,6 +213,7 @@ impl ExecutionPlan for MeasuredExec {
         Ok(Arc::new(MeasuredExec {
             operator: replace_children_if_necessary(self.operator.clone(), inputs)?,
             metrics: self.metrics.clone(),
+            executors: self.executors.clone(),
         }))
     }
 

@@ -17,7 +17,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion_distributed::TaskMetrics;
 use futures::StreamExt;
 use quire_error::SqlError;
-use quire_operators::aggregate_of;
+use quire_operators::{aggregate_of, executor_of};
 use quire_types::{bytes_of_rows, compact};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,8 @@ pub(crate) struct Report {
 pub(crate) struct OperatorReport {
     /// The operator's name, as [`kind`] returns it.
     pub(crate) kind: String,
+    /// Whose operator has run, as [`executor_of`] says. A node of an earlier release leaves the field out.
+    pub(crate) executor: Option<String>,
     pub(crate) rows: Option<usize>,
     pub(crate) nanoseconds: usize,
     pub(crate) spilled_bytes: usize,
@@ -67,6 +69,7 @@ impl Report {
         });
         self.operators.push(OperatorReport {
             kind: kind(plan.as_ref()).to_string(),
+            executor: executor_of(plan.as_ref()).map(str::to_string),
             rows: metrics.output_rows(),
             nanoseconds: metrics.elapsed_compute().unwrap_or(0),
             spilled_bytes: metrics.spilled_bytes().unwrap_or(0),

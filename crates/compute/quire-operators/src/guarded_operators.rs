@@ -3,7 +3,7 @@
 //!
 //! A join can produce billions of rows from a few without yielding. The wrapper yields regularly, and ends when the statement is cancelled.
 //! The memory of a window function's rows is counted (`window_rows`). In EXPLAIN and in downcasts, the wrapper appears as the operator
-//! itself, also where Quire's hash join, sort or window (`direct`) runs in its place.
+//! itself, also where Quire's hash join, sort or window (`direct`) runs in its place. Only [`is_replaced`] tells the two apart.
 
 mod all_partitions;
 mod changed_input;
@@ -160,6 +160,12 @@ fn replacement(operator: &dyn ExecutionPlan) -> Result<Option<Arc<dyn ExecutionP
         .or(union_order::of(operator))
         .or(long_limits::of(operator))
         .or(copied_arrays::kept_apart(operator)?))
+}
+
+/// Whether Quire's hash join, sort or window runs in place of an operator of a finished plan.
+pub(crate) fn is_replaced(operator: &dyn ExecutionPlan) -> bool {
+    let managed = (operator as &dyn Any).downcast_ref::<ManagedExec>();
+    managed.is_some_and(|managed| managed.join.is_some() || direct::is_sort_or_window(&managed.runs))
 }
 
 /// A wrapper that adds cancellation, yielding and memory accounting to a physical operator.

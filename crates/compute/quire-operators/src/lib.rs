@@ -15,6 +15,9 @@
 mod decimals;
 pub use decimals::with_narrow_decimals;
 
+mod executor;
+pub use executor::executor_of;
+
 mod expressions;
 pub use expressions::only_adds_constants;
 

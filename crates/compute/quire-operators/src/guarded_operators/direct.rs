@@ -7,6 +7,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
@@ -46,6 +47,11 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) ->
     };
     let (input, properties) = (operator.children()[0].clone(), operator.properties().clone());
     Ok(Some(Arc::new(DirectExec { input, properties, kernel, metrics: ExecutionPlanMetricsSet::new() })))
+}
+
+/// Whether an operator is Quire's sort or window as [`of`] returns it: alone, or below the limit that `long_limits` has taken from a sort.
+pub(super) fn is_sort_or_window(operator: &Arc<dyn ExecutionPlan>) -> bool {
+    operator.downcast_ref::<LocalLimitExec>().map_or(operator, LocalLimitExec::input).is::<DirectExec>()
 }
 
 #[derive(Clone, Debug)]

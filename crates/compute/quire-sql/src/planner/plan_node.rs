@@ -21,6 +21,8 @@ pub(crate) struct PlanNode {
     /// A label such as `InitPlan 1`, for a subquery that runs once before its parent node.
     pub(crate) label: Option<String>,
     pub(crate) output: Vec<String>,
+    /// Whose operator runs a hash join, aggregation, sort or window: `Quire` or `DataFusion`. VERBOSE shows it.
+    pub(crate) executor: Option<String>,
     pub(crate) rows: usize,
     pub(crate) width: usize,
     /// The estimated number of rows that a plan node examines but does not return.

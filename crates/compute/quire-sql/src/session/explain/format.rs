@@ -12,6 +12,7 @@ use crate::session::explain::nodes::{SPILLED_BYTES, nodes};
 use crate::session::explain::operators;
 
 pub(super) const NOT_DISTRIBUTED: &str = "Not Distributed";
+pub(super) const EXECUTOR: &str = "Executor";
 
 /// One part of EXPLAIN's output.
 pub(crate) enum Part {
@@ -138,6 +139,11 @@ impl ExplainOptions {
                 Detail::List(list) => add(name, list.join(", ")),
             }
         }
+        if self.verbose
+            && let Some(executor) = &node.executor
+        {
+            add(EXECUTOR, executor.clone());
+        }
         for TaskFigures { node, rows, ms, bytes } in &node.tasks {
             let time = if self.timing { format!("time={ms:.3} ") } else { String::new() };
             add(&format!("Node {node}"), format!("{time}rows={rows} bytes={bytes}"));
@@ -182,6 +188,11 @@ impl ExplainOptions {
             Detail::Text(text) => (*name, Value::Text(text.clone())),
             Detail::List(list) => (*name, Value::Texts(list.clone())),
         }));
+        if self.verbose
+            && let Some(executor) = &node.executor
+        {
+            tree.push((EXECUTOR, Value::Text(executor.clone())));
+        }
         let task = |TaskFigures { node, rows, ms, bytes }: &TaskFigures| {
             let mut task = vec![("Node", Value::Text(node.clone())), ("Actual Rows", count(*rows)), ("Bytes", count(*bytes))];
             task.extend(self.timing.then(|| ("Actual Total Time", decimal(*ms, 3))));

@@ -15,7 +15,7 @@ use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
-use quire_distributed::StageExec;
+use quire_distributed::{StageExec, shown_executor};
 use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
 use quire_table::scan_exec::ScanExec;
@@ -56,6 +56,8 @@ fn node(plan: &Arc<dyn ExecutionPlan>, is_limited: bool) -> PlanNode {
     let skip = plan.downcast_ref::<GlobalLimitExec>().map_or(0, GlobalLimitExec::skip);
     let limits = !is_limited && (plan.fetch().is_some() || skip > 0);
     let mut node = own_node(plan).unwrap_or_else(|| folded(plan, is_limited || limits));
+    // The node of an aggregation keeps the executor of its partial phase, which reads the rows.
+    node.executor = node.executor.or_else(|| shown_executor(plan.as_ref()));
     let metrics = plan.metrics().unwrap_or_default();
     node.time += Duration::from_nanos(metrics.elapsed_compute().unwrap_or(0) as u64);
     node.counted.extend(metrics.spilled_bytes().filter(|bytes| *bytes > 0).map(|bytes| (SPILLED_BYTES, bytes as u64)));

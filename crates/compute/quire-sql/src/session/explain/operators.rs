@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
+use quire_distributed::shown_executor;
 
 use crate::planner::query_size::expected_rows;
-use crate::session::explain::format::{ExplainOptions, Figure, NOT_DISTRIBUTED, Part};
+use crate::session::explain::format::{EXECUTOR, ExplainOptions, Figure, NOT_DISTRIBUTED, Part};
 use crate::session::explain::markup::{Format, Node, Value, count};
 
 /// The name that EXPLAIN shows for a statement that was interpreted row by row, and so has no DataFusion operators.
@@ -31,12 +32,12 @@ impl Part {
                 std::iter::once(format!("{operation} on {table}{rows}")).chain(below.map(|line| format!("  {line}"))).collect()
             }
             Part::Plan { plan, ran: true } => {
-                with_estimates(plan, &DisplayableExecutionPlan::with_metrics(plan.as_ref()).indent(verbose).to_string(), costs)
+                annotate_lines(plan, &DisplayableExecutionPlan::with_metrics(plan.as_ref()).indent(verbose).to_string(), costs)
             }
             Part::Plan { plan, ran: false } => {
                 // Statistics have the least and the greatest value of each column.
                 let shown = DisplayableExecutionPlan::new(plan.as_ref()).set_show_statistics(verbose && !hides_rows).indent(verbose);
-                with_estimates(plan, &shown.to_string(), costs)
+                annotate_lines(plan, &shown.to_string(), costs)
             }
             Part::Logical(plan) => plan.lines().map(str::to_string).chain([String::new()]).collect(),
             Part::NotDistributed(reason) => vec![format!("{NOT_DISTRIBUTED}: {reason}")],
@@ -48,24 +49,28 @@ impl Part {
     }
 }
 
-/// Splits a displayed plan into lines and, if `costs` is set, appends each operator's estimated row count.
-fn with_estimates(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Vec<String> {
-    let mut estimates = vec![];
-    estimate(plan, &mut estimates);
+/// Splits a displayed plan into lines, and appends each operator's executor and, if `costs` is set, its estimated row count.
+fn annotate_lines(plan: &Arc<dyn ExecutionPlan>, shown: &str, costs: bool) -> Vec<String> {
+    let mut operators = vec![];
+    list_operators(plan, &mut operators);
     let mut lines: Vec<String> = shown.lines().map(str::to_string).collect();
     // A node is a line, unless it shows a value with a line break in it.
-    if costs && lines.len() == estimates.len() {
-        for (line, rows) in lines.iter_mut().zip(estimates) {
-            line.extend(rows.map(|rows| format!(", estimated_rows={rows}")));
+    if lines.len() != operators.len() {
+        return lines;
+    }
+    for (line, operator) in lines.iter_mut().zip(operators) {
+        line.extend(shown_executor(operator.as_ref()).map(|executor| format!(", executor={executor}")));
+        if costs {
+            line.extend(expected_rows(operator).map(|rows| format!(", estimated_rows={rows}")));
         }
     }
     lines
 }
 
-/// Appends the estimated row counts of an operator and its inputs, in display order.
-fn estimate(plan: &Arc<dyn ExecutionPlan>, out: &mut Vec<Option<usize>>) {
-    out.push(expected_rows(plan));
-    plan.children().into_iter().for_each(|child| estimate(child, out));
+/// Appends an operator and its inputs, in display order.
+fn list_operators<'a>(plan: &'a Arc<dyn ExecutionPlan>, out: &mut Vec<&'a Arc<dyn ExecutionPlan>>) {
+    out.push(plan);
+    plan.children().into_iter().for_each(|child| list_operators(child, out));
 }
 
 /// Builds the tree for EXPLAIN's structured formats: one plan, and the figures of the whole statement.
@@ -109,6 +114,7 @@ fn node(plan: &Arc<dyn ExecutionPlan>, ran: bool, costs: bool) -> Node {
     if !details.is_empty() {
         node.push(("Details", Value::Text(details.to_string())));
     }
+    node.extend(shown_executor(plan.as_ref()).map(|executor| (EXECUTOR, Value::Text(executor))));
     if costs {
         node.extend(expected_rows(plan).map(|rows| ("Plan Rows", count(rows))));
     }
