@@ -17,6 +17,7 @@ pub(crate) mod jobs;
 pub(crate) mod known_texts;
 pub(crate) mod moving;
 pub(crate) mod notifications;
+mod pg_cron;
 pub(crate) mod prepared;
 pub(crate) mod prepared_statements;
 pub(crate) mod procedural;

@@ -1,4 +1,4 @@
-//! The scheduler's statements on the tables of pg_cron in one database. `install.sql` defines the tables.
+//! The scheduler's statements on the tables of pg_cron in one database. `session/pg_cron/install.sql` defines the tables.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,10 +1,9 @@
-//! Scheduled jobs: the extension pg_cron, and the scheduler of each compute node.
+//! Scheduled jobs: the scheduler of each compute node.
 //!
-//! `extension` installs ordinary tables and functions. For each database that has them, a `scheduler` reads the `job_tables`, claims the
-//! due times of each job's `schedule` by a commit, and starts each `run` that it has claimed. A proxy reads the same tables to know when
-//! to wake a group.
+//! `session/pg_cron` installs ordinary tables and functions. For each database that has them, a `scheduler` reads the `job_tables`, claims
+//! the due times of each job's `schedule` by a commit, and starts each `run` that it has claimed. A proxy reads the same tables to know
+//! when to wake a group.
 
-pub(crate) mod extension;
 mod job_tables;
 mod run;
 mod schedule;
