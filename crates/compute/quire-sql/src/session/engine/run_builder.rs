@@ -6,29 +6,23 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use arrow::array::ArrayRef;
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use quire_client::{StorageClient, View};
+use quire_client::View;
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
 use quire_segment::{CODE_ROWS_MIN, PlainRun, RUN_ROWS_MIN};
 use quire_settings::definer::{Definer, Definition};
-use quire_settings::settings::Settings;
 use quire_table::indexes::run_form::RunForm;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
 
 use crate::base::errors::client_error;
-use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
-use crate::planner::indexes::index_forms::{IndexScopes, OpenIndexScope, all_indexes, lacks_codes};
+use crate::planner::indexes::index_forms::{all_indexes, lacks_codes};
 use crate::session::background::{background_session, begin_maintenance, end_statement};
-use crate::session::engine::contexts::session_context;
-use crate::transaction::scope::{Scope, ScopeCell};
-use crate::{Engine, Login, Session, SessionOptions, SqlError};
+use crate::session::engine::index_scopes::owner_session;
+use crate::{Engine, SqlError};
 
 /// The `application_name` of the sessions that build runs.
 const APPLICATION: &str = "quire index";
@@ -44,8 +38,6 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Starts the background task that builds the index data (runs) that segments lack. The task ends when the SQL engine closes.
 pub(crate) fn start(engine: &Arc<Engine>) {
-    let scopes = engine.template.config().get_extension::<IndexScopes>().expect("the template has the extension");
-    scopes.0.get_or_init(|| Box::new(Arc::downgrade(engine)));
     let (building, closing) = (run(Arc::downgrade(engine)), engine.closing.clone());
     task::spawn("build runs", async move {
         // A build that went on would wait for the log's majority, and so hold up a storage group that stops as a whole.
@@ -55,12 +47,6 @@ pub(crate) fn start(engine: &Arc<Engine>) {
             () = building => {}
         }
     });
-}
-
-impl OpenIndexScope for Weak<Engine> {
-    fn open_index_scope(&self, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError> {
-        index_scope(&self.upgrade().ok_or_else(SqlError::cancelled)?, catalog, definer)
-    }
 }
 
 /// The state of the background index build for one table.
@@ -219,48 +205,4 @@ impl Job {
 
 fn read_error(error: quire_scan::ScanError) -> SqlError {
     SqlError::internal(error.to_string())
-}
-
-/// Opens an internal, security-restricted session of a definer.
-fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer: &Definer) -> Result<Session, SqlError> {
-    let gone = || SqlError::internal("a table has no owner or no database");
-    let user = definer.role().id.and_then(|id| catalog.access.roles.get(&id)).ok_or_else(gone)?.name.clone();
-    let database = catalog.databases.get(&catalog.database).ok_or_else(gone)?;
-    let options = SessionOptions {
-        login: Some(Login::new(&user, &catalog.access)),
-        user,
-        database: database.name.clone(),
-        ..SessionOptions::default()
-    };
-    let (settings, _) = Settings::at_login(&options, Some(database), &catalog)?.of_session(&options, database).restricted(definer);
-    let session = Session::of(session_context(engine.clone(), options, Arc::new(Mutex::new(settings)))?);
-    session.statement.cell.set(Scope { catalog, ..session.statement.cell.get() });
-    Ok(session)
-}
-
-/// Creates the scope for evaluating index expressions. User-defined functions run read-only as the table's owner, with the given settings,
-/// on the node's newest read view.
-fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError> {
-    let owner = owner_session(engine, catalog.clone(), definer)?.statement.cell.clone();
-    let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
-    cell.set(owner.get());
-    cell.calls.set_read_only_runner(Arc::new(OwnerCalls { owner, client, catalog }));
-    Ok(cell)
-}
-
-/// Runs the user-defined functions of an index in a session of the table's owner, on the node's newest read view.
-struct OwnerCalls {
-    owner: Arc<ScopeCell>,
-    client: StorageClient,
-    catalog: Arc<Catalog>,
-}
-
-impl ReadOnlyRunner for OwnerCalls {
-    fn call(self: Arc<Self>, call: FunctionCall) -> BoxFuture<'static, Result<ArrayRef, SqlError>> {
-        if let Some(view) = self.client.known_view() {
-            let view = Arc::new(view.with_catalog(self.catalog.clone()));
-            self.owner.set(Scope { view, ..self.owner.get() });
-        }
-        std::future::ready(self.owner.calls.run(call)).boxed()
-    }
 }

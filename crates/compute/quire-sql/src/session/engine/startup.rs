@@ -127,6 +127,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             closing: quire_kit::Shutdown::new(),
         });
         super::warm_up::warm_up(&engine)?;
+        super::index_scopes::register_index_scopes(&engine);
         task::spawn("sweep temporary slots", sweep_temporary_slots(engine.client.clone(), engine.closing.clone()));
         super::run_builder::start(&engine);
         // A proxy is in no group, and refreshes no views.
