@@ -28,7 +28,7 @@ impl Connection {
     pub(crate) async fn replicate(&mut self, word: &'static str, text: String) -> Result<(), WireError> {
         let (began, command) = (clock::now(), text.clone());
         let (mut outcome, mut sender) = (Ok(Completion { tag: Some(word.into()), rows: 0 }), None);
-        match self.guarded(RunOn::StatementThreads, |session| session.replicate(command)).await? {
+        match self.guarded(RunOn::StatementThreads, |session| quire_sql::replicate(session, command)).await? {
             Ok(ReplicationResponse::Done) => {}
             Ok(ReplicationResponse::Row(row, exported)) => {
                 self.exported = exported;

@@ -64,6 +64,6 @@ pub use session::handover::{Handover, is_handed_over, resume_session};
 pub use session::jobs::supervisor::{JobWatch, run_jobs};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::prepared::{Prepared, Request};
-pub use session::replication::commands::ReplicationResponse;
+pub use session::replication::commands::{ReplicationResponse, replicate};
 pub use session::replication::sender::Sender;
 pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

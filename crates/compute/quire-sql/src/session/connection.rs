@@ -177,6 +177,11 @@ impl Session {
         async move { listed.is_to_end().await }.boxed()
     }
 
+    /// Whether the client has asked for a replication connection.
+    pub fn is_replication(&self) -> bool {
+        self.listed.is_replication
+    }
+
     /// Returns the transaction status to report in ReadyForQuery.
     pub fn transaction_status(&self) -> TransactionStatus {
         match &self.block {
