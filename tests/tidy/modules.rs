@@ -20,6 +20,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("dml", &["pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
     ("ddl", &["dml", "pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
     ("session", &["ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
+    ("background", &["session", "ddl", "dml", "pg_catalog", "program", "planner", "lower", "transaction", "names", "postgres", "base"]),
 ];
 
 /// The modules in quire-functions' `functions`, from the lowest up. Each may use only those before it.

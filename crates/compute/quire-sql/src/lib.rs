@@ -2,7 +2,8 @@
 //!
 //! A compute node has one [`Engine`], and each connection a [`Session`]. A statement passes down through `session` (dispatch), quire-syntax
 //! (parsing), quire-binder (names and types), `lower` and `planner` or, for few rows, `program`, then quire-table (reads) and `transaction`
-//! (writes and commit). Each folder uses only the folders below it: `tests/tidy/modules.rs` has the list.
+//! (writes and commit). Above `session`, `background` has the jobs, refreshes, index builds and replication streams. Each folder uses only
+//! the folders below it: `tests/tidy/modules.rs` has the list.
 #![forbid(unsafe_code)]
 // The compiler proves `Send` through all nested futures of a statement, from the session down to the reading of a page.
 #![recursion_limit = "256"]
@@ -26,6 +27,12 @@ mod pg_catalog;
 
 mod session;
 
+mod background;
+
+pub use background::jobs::supervisor::{JobWatch, run_jobs};
+pub use background::replication::commands::{ReplicationResponse, replicate};
+pub use background::replication::sender::Sender;
+pub use background::startup::start_engine;
 pub use base::password;
 pub use base::result::{CHANGED_RESULT, CopyOut, OutputColumn, Rows, ValueResult};
 pub use base::row_printer::RowPrinter;
@@ -59,11 +66,8 @@ pub use quire_syntax::replication::command_word;
 pub use quire_syntax::short_texts::is_short;
 pub use session::connection::Session;
 pub use session::cursors::PortalCommand;
-pub use session::engine::startup::{open_session, start_engine};
+pub use session::engine::startup::open_session;
 pub use session::handover::{Handover, is_handed_over, resume_session};
-pub use session::jobs::supervisor::{JobWatch, run_jobs};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::prepared::{Prepared, Request};
-pub use session::replication::commands::{ReplicationResponse, replicate};
-pub use session::replication::sender::Sender;
 pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

@@ -69,7 +69,7 @@ pub struct Session {
     pub(crate) source: SourceText,
     shapes: LastShapes,
     /// The normalized form of the last executed statement, under which its statistics are recorded.
-    pub(super) shape: Option<Shape>,
+    pub(crate) shape: Option<Shape>,
     pub(super) texts: StatementCaches,
     /// The latest catalog of all databases that the session has seen, and the part of that catalog for the session's database.
     pub(super) likely_catalogs: Option<(Arc<Catalog>, Arc<Catalog>)>,
@@ -78,14 +78,14 @@ pub struct Session {
     pub(super) parse_snapshot: Option<Arc<View>>,
     pub(super) sql_bodies: SqlBodies,
     /// Whether the current statement does not count as activity that keeps compute nodes running.
-    pub(super) is_lightweight: bool,
+    pub(crate) is_lightweight: bool,
     /// The value of `is_superuser` that was last reported to the client.
     pub(super) reported_superuser: bool,
     /// The state needed to move the session to another node. Set only if a proxy relays the session.
     pub(super) mobility: Option<Box<RelayState>>,
     /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
     parsed_in: Duration,
-    pub(super) cancel: CancelHandle,
+    pub(crate) cancel: CancelHandle,
     /// The session's entry in the node's list of open sessions, which other sessions can see.
     pub(crate) listed: SessionRegistration,
     /// The session's temporary objects, as of the last commit.
@@ -256,7 +256,7 @@ impl Session {
 
     /// Starts cancellation and the timeouts for a new statement. The time spent parsing a query string counts toward its first
     /// statement.
-    pub(super) fn lifetime(&mut self) -> Lifetime {
+    pub(crate) fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
         if matches!(self.block, Block::None) {
             self.listed.limit_transaction(None);

@@ -1,8 +1,7 @@
-//! Client sessions, with their transaction blocks, settings, prepared statements and cursors, and the startup of the node's engine.
+//! Client sessions, with their transaction blocks, settings, prepared statements and cursors, and the creation of the node's engine.
 
 mod accounting;
 pub(crate) mod analysis;
-pub(crate) mod background;
 pub(crate) mod connection;
 pub(crate) mod copy_from_stdin;
 pub(crate) mod cursors;
@@ -13,7 +12,6 @@ pub(crate) mod explain;
 pub(crate) mod forecast;
 pub(crate) mod functions;
 pub(crate) mod handover;
-pub(crate) mod jobs;
 pub(crate) mod known_texts;
 pub(crate) mod moving;
 pub(crate) mod notifications;
@@ -21,7 +19,6 @@ mod pg_cron;
 pub(crate) mod prepared;
 pub(crate) mod prepared_statements;
 pub(crate) mod procedural;
-pub(crate) mod refreshing;
 pub(crate) mod replication;
 pub(crate) mod row_statements;
 pub(crate) mod schema_elements;

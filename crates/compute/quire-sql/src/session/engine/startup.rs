@@ -1,4 +1,4 @@
-//! Starts the engine, opens sessions, and configures DataFusion's planner.
+//! Creates the engine, opens sessions, and configures DataFusion's planner.
 
 use std::sync::Arc;
 
@@ -54,10 +54,9 @@ use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
 use crate::transaction::references::References;
 use crate::transaction::sequences::Sequences;
-use crate::transaction::slots::sweep_temporary_slots;
 
-/// Starts the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
-pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
+/// Creates the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
+pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
     async move {
         let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
         task::spawn("follow the storage group", client.follow_members());
@@ -128,12 +127,6 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
         });
         super::warm_up::warm_up(&engine)?;
         super::index_scopes::register_index_scopes(&engine);
-        task::spawn("sweep temporary slots", sweep_temporary_slots(engine.client.clone(), engine.closing.clone()));
-        super::run_builder::start(&engine);
-        // A proxy is in no group, and refreshes no views.
-        if !options.node.group.is_empty() {
-            task::spawn("refresh views", crate::session::refreshing::keep_fresh(Arc::downgrade(&engine)));
-        }
         Ok(engine)
     }
     .boxed()

@@ -16,11 +16,11 @@ use quire_settings::as_of::SNAPSHOT_LOCKS;
 use quire_types::{Catalog, DatabaseId, TableId};
 
 use crate::SqlError;
+use crate::background::refreshing::refresh::{Refreshed, refresh};
 use crate::base::errors::is_retryable;
 use crate::dml::view_changes::writing::Way;
 use crate::names::materialized_views::owner;
 use crate::planner::engine::Engine;
-use crate::session::refreshing::refresh::{Refreshed, refresh};
 
 /// How often a node looks for new views in the catalog that it knows. That takes no request.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);

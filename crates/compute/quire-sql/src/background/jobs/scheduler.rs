@@ -19,11 +19,11 @@ use quire_types::{DatabaseId, RowId};
 use tokio::sync::Semaphore;
 
 use crate::SqlError;
+use crate::background::jobs::job_tables::{Claim, Installation, JobTables, NextRun, RunEnd};
+use crate::background::jobs::run::{Run, RunClaim};
+use crate::background::sessions::new_pid;
 use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
-use crate::session::background::new_pid;
-use crate::session::jobs::job_tables::{Claim, Installation, JobTables, NextRun, RunEnd};
-use crate::session::jobs::run::{Run, RunClaim};
 use crate::session::transactions::closing_ids::ClosingIds;
 use crate::transaction::locks::advisory_counts::Level;
 use crate::transaction::locks::advisory_locks::Grant;

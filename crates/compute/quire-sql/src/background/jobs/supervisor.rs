@@ -10,10 +10,10 @@ use quire_kit::threads::{self, WorkerTask};
 use tokio::sync::Semaphore;
 
 use crate::SqlError;
+use crate::background::jobs::job_tables::{Installation, JobTables};
+use crate::background::jobs::scheduler::{JobNode, RUNS_MAX, next_second, now, schedule};
 use crate::base::errors::client_error;
 use crate::planner::engine::Engine;
-use crate::session::jobs::job_tables::{Installation, JobTables};
-use crate::session::jobs::scheduler::{JobNode, RUNS_MAX, next_second, now, schedule};
 
 /// Finds the databases that have pg_cron, without asking storage again and again while none has it.
 #[derive(Default)]

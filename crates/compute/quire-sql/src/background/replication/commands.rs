@@ -18,13 +18,13 @@ use quire_types::{FIRST_ROLE, Isolation, RoleId, SqlType, StreamPosition};
 use quire_values::Style;
 
 use crate::SqlError;
+use crate::background::replication::sender::Sender;
 use crate::base::errors::client_error;
 use crate::base::result::{OutputColumn, Rows, Run};
 use crate::base::wire_type::WireType;
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::replication::decoding::{Decoding, Extent, OutputOptions};
-use crate::session::replication::sender::Sender;
 use crate::session::replication::slots::{NewSlot, acquire_slot, check_may_replicate, create_slot, drop_slot};
 use crate::session::show::text_column;
 use crate::session::transactions::transaction_block::Block;

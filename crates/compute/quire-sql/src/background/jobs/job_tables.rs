@@ -10,13 +10,13 @@ use quire_types::{Catalog, DatabaseId, FIRST_ROLE, RightsTarget, SchemaId, SqlTy
 use serde::{Deserialize, Serialize};
 
 use crate::SqlError;
+use crate::background::jobs::schedule::Schedule;
+use crate::background::sessions::{background_options, rest, run_text};
 use crate::base::builtin::{CRON_SCHEMA, PG_CRON};
 use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
 use crate::planner::engine::Engine;
-use crate::session::background::{background_options, rest, run_text};
 use crate::session::connection::Session;
-use crate::session::jobs::schedule::Schedule;
 
 /// How many runs `cron.job_run_details` keeps: a day of one job a second, in some ten MiB.
 const DETAILS_MAX: u64 = 100_000;

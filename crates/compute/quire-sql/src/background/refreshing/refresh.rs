@@ -11,6 +11,7 @@ use quire_settings::definer::{Definer, Definition};
 use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDef, TableId};
 
 use crate::SqlError;
+use crate::background::sessions::{background_session, begin_maintenance, end_statement, rest};
 use crate::base::errors::client_error;
 use crate::ddl::materialized_views::{REFRESH, allow_owner, bind_as_owner, resume_after_query};
 use crate::dml::view_changes::changed_rows::{RowsMark, purged_rows};
@@ -20,7 +21,6 @@ use crate::dml::view_changes::writing::{Basis, Way, bring_up_to_date};
 use crate::dml::write_context::WriteContext;
 use crate::names::materialized_views::query_of;
 use crate::planner::engine::Engine;
-use crate::session::background::{background_session, begin_maintenance, end_statement, rest};
 use crate::session::connection::Session;
 use crate::transaction::state::Transaction;
 

@@ -18,9 +18,9 @@ use quire_table::indexes::run_form::RunForm;
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, TableDef, TableId};
 
+use crate::background::sessions::{background_session, begin_maintenance, end_statement};
 use crate::base::errors::client_error;
 use crate::planner::indexes::index_forms::{all_indexes, lacks_codes};
-use crate::session::background::{background_session, begin_maintenance, end_statement};
 use crate::session::engine::index_scopes::owner_session;
 use crate::{Engine, SqlError};
 

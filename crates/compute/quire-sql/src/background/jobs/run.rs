@@ -14,11 +14,11 @@ use quire_settings::options::SessionOptions;
 use tokio::sync::Semaphore;
 
 use crate::SqlError;
+use crate::background::jobs::job_tables::RunEnd;
+use crate::background::sessions::{background_options, run_text};
 use crate::planner::engine::Engine;
-use crate::session::background::{background_options, run_text};
 use crate::session::connection::Session;
 use crate::session::engine::startup::open_session;
-use crate::session::jobs::job_tables::RunEnd;
 use crate::session::transactions::closing_ids::ClosingIds;
 use crate::session::transactions::transaction_block::TransactionStatus;
 

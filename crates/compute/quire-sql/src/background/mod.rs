@@ -1,0 +1,9 @@
+//! What a compute node runs beside the SQL statements of its clients: scheduled jobs, refreshes of materialized views, builds of index
+//! runs, and the streams of replication connections. This work uses sessions, and no session uses it.
+
+pub(crate) mod jobs;
+mod refreshing;
+pub(crate) mod replication;
+mod run_builder;
+mod sessions;
+pub(crate) mod startup;
