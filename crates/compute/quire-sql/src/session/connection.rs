@@ -14,6 +14,7 @@ use quire_kit::{clock, threads};
 use quire_node::cancel::{CancelHandle, Lifetime};
 use quire_node::open_sessions::{self, OpenSession, SessionRegistration};
 use quire_node::statement_shape::{LastShapes, Shape};
+use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{IS_SUPERUSER, Settings, SharedSettings};
 use quire_settings::transaction_modes::Modes;
@@ -23,7 +24,6 @@ use quire_syntax::short_texts::is_short;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::tokens::long_names;
 use quire_syntax::tokens::own_database::OwnDatabase;
-use quire_table::execution::errors::datafusion_error;
 use quire_types::Catalog;
 
 use crate::SqlError;
@@ -69,7 +69,7 @@ pub struct Session {
     pub(crate) source: SourceText,
     shapes: LastShapes,
     /// The normalized form of the last executed statement, under which its statistics are recorded.
-    pub(super) shape: Option<Shape>,
+    pub(crate) shape: Option<Shape>,
     pub(super) texts: StatementCaches,
     /// The latest catalog of all databases that the session has seen, and the part of that catalog for the session's database.
     pub(super) likely_catalogs: Option<(Arc<Catalog>, Arc<Catalog>)>,
@@ -78,14 +78,14 @@ pub struct Session {
     pub(super) parse_snapshot: Option<Arc<View>>,
     pub(super) sql_bodies: SqlBodies,
     /// Whether the current statement does not count as activity that keeps compute nodes running.
-    pub(super) is_lightweight: bool,
+    pub(crate) is_lightweight: bool,
     /// The value of `is_superuser` that was last reported to the client.
     pub(super) reported_superuser: bool,
     /// The state needed to move the session to another node. Set only if a proxy relays the session.
     pub(super) mobility: Option<Box<RelayState>>,
     /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
     parsed_in: Duration,
-    pub(super) cancel: CancelHandle,
+    pub(crate) cancel: CancelHandle,
     /// The session's entry in the node's list of open sessions, which other sessions can see.
     pub(crate) listed: SessionRegistration,
     /// The session's temporary objects, as of the last commit.
@@ -177,6 +177,11 @@ impl Session {
         async move { listed.is_to_end().await }.boxed()
     }
 
+    /// Whether the client has asked for a replication connection.
+    pub fn is_replication(&self) -> bool {
+        self.listed.is_replication
+    }
+
     /// Returns the transaction status to report in ReadyForQuery.
     pub fn transaction_status(&self) -> TransactionStatus {
         match &self.block {
@@ -251,7 +256,7 @@ impl Session {
 
     /// Starts cancellation and the timeouts for a new statement. The time spent parsing a query string counts toward its first
     /// statement.
-    pub(super) fn lifetime(&mut self) -> Lifetime {
+    pub(crate) fn lifetime(&mut self) -> Lifetime {
         let spent = std::mem::take(&mut self.parsed_in);
         if matches!(self.block, Block::None) {
             self.listed.limit_transaction(None);

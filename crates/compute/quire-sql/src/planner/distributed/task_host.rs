@@ -14,11 +14,11 @@ use datafusion::prelude::SessionConfig;
 use quire_client::StorageClient;
 use quire_distributed::{Host, RowGroup, ScanRows};
 use quire_functions::functions::count_memory_in;
+use quire_operators::errors::datafusion_error;
+use quire_operators::fresh_operators;
+use quire_operators::guarded_operators::union_order;
+use quire_operators::spill_limits::with_session_limit;
 use quire_optimizer::{PhysicalRule, rules_of_run};
-use quire_table::execution::errors::datafusion_error;
-use quire_table::execution::fresh_operators;
-use quire_table::execution::guarded_operators::union_order;
-use quire_table::execution::spill_limits::with_session_limit;
 use quire_table::page_reader::PageColumns;
 use quire_table::scan_exec::{ScanExec, begin_scans};
 
@@ -99,10 +99,16 @@ fn copied(plan: &Plan) -> Result<Plan> {
 
 impl Host for TaskHost {
     fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
-        leaf.downcast_ref().and_then(ScanExec::shared_rows)
+        let scan = leaf.downcast_ref::<ScanExec>()?;
+        let row_groups = scan.shared_segments()?.into_iter().flat_map(|segment| {
+            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
+        });
+        let (_, schema) = scan.filters();
+        Some(ScanRows { schema: schema.clone(), row_groups: row_groups.collect() })
     }
 
     fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {
+        let row_groups = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
         Ok(Arc::new(scan(whole)?.share(row_groups, is_coordinators)))
     }
 

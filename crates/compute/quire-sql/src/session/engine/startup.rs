@@ -1,4 +1,4 @@
-//! Starts the engine, opens sessions, and configures DataFusion's planner.
+//! Creates the engine, opens sessions, and configures DataFusion's planner.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
 use quire_node::admission::Admission;
 use quire_node::open_sessions::OpenSessions;
+use quire_operators::cancellable_rules::{physical_until_cancelled, propagate_cancellation, until_cancelled};
+use quire_operators::errors::datafusion_error;
+use quire_operators::guarded_operators::GuardOperators;
+use quire_operators::held_rows::HeldRows;
+use quire_operators::spill_limits::with_node_limit;
+use quire_operators::wide_casts;
 use quire_optimizer::OptimizerOptions;
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
 use quire_table::document_parts::DocumentParts;
-use quire_table::execution::cancellable_rules::{physical_until_cancelled, propagate_cancellation, until_cancelled};
-use quire_table::execution::errors::datafusion_error;
-use quire_table::execution::guarded_operators::GuardOperators;
-use quire_table::execution::held_rows::HeldRows;
-use quire_table::execution::spill_limits::with_node_limit;
-use quire_table::execution::wide_casts;
 use quire_table::indexes::index_order::IndexOrder;
 use quire_table::join_keys::JoinKeys;
 use quire_table::page_reader::PageColumns;
@@ -54,10 +54,9 @@ use crate::transaction::databases::DatabaseViews;
 use crate::transaction::old_snapshots::keep_readable;
 use crate::transaction::references::References;
 use crate::transaction::sequences::Sequences;
-use crate::transaction::slots::sweep_temporary_slots;
 
-/// Starts the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
-pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
+/// Creates the SQL engine of a compute node: opens the caches and creates the storage client. Storage need not be reachable yet.
+pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Engine>, SqlError>> {
     async move {
         let client = StorageClient::trusting(options.storage.clone(), options.trust.clone());
         task::spawn("follow the storage group", client.follow_members());
@@ -127,12 +126,7 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
             closing: quire_kit::Shutdown::new(),
         });
         super::warm_up::warm_up(&engine)?;
-        task::spawn("sweep temporary slots", sweep_temporary_slots(engine.client.clone(), engine.closing.clone()));
-        super::run_builder::start(&engine);
-        // A proxy is in no group, and refreshes no views.
-        if !options.node.group.is_empty() {
-            task::spawn("refresh views", crate::session::refreshing::keep_fresh(Arc::downgrade(&engine)));
-        }
+        super::index_scopes::register_index_scopes(&engine);
         Ok(engine)
     }
     .boxed()

@@ -1,4 +1,4 @@
-//! The sorts and windows of quire-operators, which run in place of DataFusion's under `quire.direct_windows`.
+//! Quire's sorts and windows, which run in place of DataFusion's under `quire.direct_windows`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
-use quire_functions::functions::sum_overflow;
-use quire_operators::sort::Sort;
-use quire_operators::window::{TopRowsFilter, Window};
 
 use super::changed_input::with_inputs;
 use super::long_limits;
+use crate::sort::Sort;
+use crate::window::{TopRowsFilter, Window};
 
 /// Whether Quire's sorts and windows may replace DataFusion's.
 #[derive(Clone)]
@@ -26,8 +26,8 @@ pub(super) enum ReplacementMode {
     On(Option<TopRowsFilter>),
 }
 
-/// Returns Quire's own operator to run in place of a DataFusion sort or window, if quire-operators supports it. An exchange
-/// with a filter for the top rows is returned over its filtered input.
+/// Returns Quire's own operator to run in place of a DataFusion sort or window, if Quire has one for it. An exchange with a
+/// filter for the top rows is returned over its filtered input.
 pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let ReplacementMode::On(top) = direct else { return Ok(None) };
     if let Some(limit) = long_limits::of(operator.as_ref()) {
@@ -40,13 +40,18 @@ pub(super) fn of(operator: &Arc<dyn ExecutionPlan>, direct: &ReplacementMode) ->
             Arc::new(DirectExec { input, properties, kernel: Kernel::TopRows(top.clone()), metrics: ExecutionPlanMetricsSet::new() });
         return with_inputs(operator, vec![filtered]).map(Some);
     }
-    let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref(), sum_overflow)) {
+    let kernel = match (Sort::of(operator.as_ref())?, Window::of(operator.as_ref())) {
         (Some(sort), _) => Kernel::Sort(sort, top.clone()),
         (_, Some(window)) => Kernel::Window(window),
         (None, None) => return Ok(None),
     };
     let (input, properties) = (operator.children()[0].clone(), operator.properties().clone());
     Ok(Some(Arc::new(DirectExec { input, properties, kernel, metrics: ExecutionPlanMetricsSet::new() })))
+}
+
+/// Whether an operator is Quire's sort or window as [`of`] returns it: alone, or below the limit that `long_limits` has taken from a sort.
+pub(super) fn is_sort_or_window(operator: &Arc<dyn ExecutionPlan>) -> bool {
+    operator.downcast_ref::<LocalLimitExec>().map_or(operator, LocalLimitExec::input).is::<DirectExec>()
 }
 
 #[derive(Clone, Debug)]
