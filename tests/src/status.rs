@@ -1,6 +1,6 @@
 //! Reads a test cluster's status from `quire admin status`, and waits for conditions on it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -9,7 +9,10 @@ use crate::{Cluster, program};
 
 /// The timeout for a cluster to reach a wanted status. It allows for elections and segment writes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
+/// The bounds of the pause between two polls, which is an eighth of the wait so far. Each poll starts a process, so a long wait with short
+/// pauses would take a third of a processor.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The status of one storage node, as `quire admin status` reports it.
 #[derive(Clone, Debug)]
@@ -52,6 +55,7 @@ impl Cluster {
 
     /// Polls the storage nodes' status until it satisfies `wanted`. `what` names the condition in the timeout error.
     pub async fn status_until(&self, what: &str, wanted: impl Fn(&[NodeStatus]) -> bool) -> Result<Vec<NodeStatus>> {
+        let began = Instant::now();
         let mut last = None;
         let polling = async {
             loop {
@@ -60,7 +64,7 @@ impl Cluster {
                     return anyhow::Ok(status);
                 }
                 last = Some(status);
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             }
         };
         match tokio::time::timeout(PATIENCE, polling).await {
