@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, lines, program};
+use quire_tests::{ALLOCATOR_OPTIONS, Quire, lines, program};
 use tokio_postgres::Client;
 
 /// The statements that create the table `pairs`. Its keys are sparse, because a join over dense keys uses a small array.
@@ -164,6 +164,29 @@ async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
         }
         ensure!(Instant::now() < patience, "the process has {mib} MiB");
         tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// All other tests give their nodes [`ALLOCATOR_OPTIONS`], which must be the options that a node sets by itself.
+#[tokio::test]
+async fn a_node_sets_the_options_of_its_allocator() -> Result<()> {
+    let silent_storage = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let storage = silent_storage.local_addr()?.to_string();
+    let any_port = "127.0.0.1:0";
+    let mut command =
+        program::command(&["compute", "--storage", &storage, "--listen", any_port, "--http", any_port, "--touch-memory", "0"])?;
+    let node = command.env_clear().spawn()?;
+    let environment = format!("/proc/{}/environ", node.id().context("the node has ended")?);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let variables = std::fs::read_to_string(&environment)?;
+        let mut options: Vec<_> = variables.split('\0').filter_map(|variable| variable.split_once('=')).collect();
+        options.sort_unstable();
+        if options == ALLOCATOR_OPTIONS {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "the node has set {options:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

@@ -22,7 +22,7 @@ mod link;
 pub use link::Link;
 
 mod process;
-pub use process::Process;
+pub use process::{ALLOCATOR_OPTIONS, Process};
 
 mod shifted_clock;
 pub use shifted_clock::ShiftedClock;

@@ -17,6 +17,11 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
 
+/// The allocator's options, as the program sets them. A node that lacks them executes itself again, and each execution spends 25 ms of a
+/// processor before `main`.
+pub const ALLOCATOR_OPTIONS: [(&str, &str); 3] =
+    [("MIMALLOC_ALLOW_THP", "0"), ("MIMALLOC_ARENA_PURGE_MULT", "10"), ("MIMALLOC_PURGE_DELAY", "10000")];
+
 /// A `quire` process that a test has started. It is killed when dropped, and its log goes to a file.
 pub struct Process {
     name: String,
@@ -57,6 +62,7 @@ impl Process {
         command.env("QUIRE_DRAIN_TIMEOUT", "5s");
         // A plan that DataFusion would have to coerce is an error.
         command.env("QUIRE_CHECK_PLANS", "1");
+        command.envs(ALLOCATOR_OPTIONS);
         command.args(&self.arguments).envs(self.environment.iter().cloned());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.child = Some(command.spawn().with_context(|| format!("cannot start {}", self.name))?);
