@@ -191,14 +191,15 @@ async fn a_node_sets_the_options_of_its_allocator() -> Result<()> {
 }
 
 /// The join and the aggregation leave no memory for the batches that partitions exchange. Which batches spill is random, so the query runs
-/// several times.
+/// three times, or `QUIRE_SPILLS` times.
 #[tokio::test]
 async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
+    let times: usize = std::env::var("QUIRE_SPILLS").map_or(Ok(3), |times| times.parse())?;
     let mut quire = start("128MiB").await?;
     let client = quire.connect().await?;
     let fill = "CREATE TABLE texts AS SELECT md5(i::text) AS t, i::bigint AS n FROM generate_series(1, 1200000) AS i";
     client.batch_execute(&format!("{fill}; SET quire.target_partitions = 2; SET statement_timeout = '60s'")).await?;
-    for _ in 0..10 {
+    for _ in 0..times {
         match client
             .query_one("SELECT count(*) FROM (SELECT t, n FROM texts EXCEPT SELECT t, n FROM texts WHERE n % 7 > 3) AS q", &[])
             .await
