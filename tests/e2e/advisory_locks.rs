@@ -96,6 +96,7 @@ async fn locks_last_as_long_as_they_were_taken_for() -> Result<()> {
     let waiting = blocked(&two, "SELECT pg_advisory_xact_lock(33)", &one).await?;
     ensure!(code(&one, "SELECT 1 / n FROM generate_series(0, 1) AS g (n)").await? == "22012");
     waiting.rows().await.context("an error among the rows releases the locks")?;
+    one.batch_execute("ROLLBACK").await?;
     cluster.stop().await
 }
 

@@ -176,5 +176,6 @@ async fn any_role_imports_a_snapshot_on_any_node_while_its_exporter_is_open() ->
         anyhow::Ok(())
     };
     tokio::time::timeout(Duration::from_secs(60), refused).await.context("the snapshot can still be imported")??;
+    importer.batch_execute("ROLLBACK").await?;
     cluster.stop().await
 }

@@ -216,6 +216,7 @@ async fn a_right_that_is_taken_away_is_gone_everywhere_at_once() -> Result<()> {
     app.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT * FROM t").await?;
     admin.batch_execute("REVOKE ALL ON t FROM app").await?;
     ensure!(code(&app, "SELECT * FROM t").await? == "42501");
+    app.batch_execute("ROLLBACK").await?;
     let rows: i64 = admin.query_one("SELECT count(*) FROM t", &[]).await?.get(0);
     ensure!(rows == 1, "{rows} rows");
     quire.stop().await

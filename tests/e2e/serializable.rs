@@ -90,5 +90,6 @@ async fn the_first_statement_after_a_conflict_fails() -> Result<()> {
     }
     one.batch_execute("INSERT INTO t VALUES (1, 5, '2030-01-04'); COMMIT").await?;
     ensure!(sqlstate(&two, "INSERT INTO t VALUES (2, 5, '2030-01-04')").await? == "40001");
+    two.batch_execute("ROLLBACK").await?;
     quire.stop().await
 }
