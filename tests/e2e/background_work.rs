@@ -5,7 +5,7 @@ use quire_tests::{Quire, lines, until_lines};
 use serde_json::Value;
 use tokio_postgres::Client;
 
-/// `work()` is quick, sleeps, or computes without a pause, as the table `mode` says.
+/// `work()` is quick, sleeps, or computes without a pause, as the table `mode` says. A slow call holds an advisory lock.
 const SETUP: &str = "
     CREATE ROLE ann LOGIN;
     GRANT CREATE ON SCHEMA public TO ann;
@@ -15,6 +15,7 @@ const SETUP: &str = "
     DECLARE
         wanted text := (SELECT name FROM public.mode);
     BEGIN
+        IF wanted <> 'quick' THEN PERFORM pg_advisory_xact_lock_shared(1); END IF;
         IF wanted = 'sleep' THEN PERFORM pg_sleep(600); END IF;
         WHILE wanted = 'compute' LOOP n := -n; END LOOP;
         RETURN n;
@@ -41,7 +42,9 @@ async fn logged(quire: &mut Quire, from: usize, sql: &str, error: &str) -> Resul
 
 /// Stops the slow runs of a background statement in each way. The statement must come again after each.
 async fn stop_in_each_way(quire: &mut Quire, client: &Client, application: &str, sql: &str) -> Result<()> {
-    let running = format!("{} AND clock_timestamp() - query_start > '300 ms'", active("usename, query", application));
+    let slow = format!("{} AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')", active("usename, query", application));
+    // A run that has been stopped may still be shown for a moment.
+    let mut last_start = "-infinity".to_string();
     let cancel = active("pg_cancel_backend(pid)", application);
     let terminate = active("pg_terminate_backend(pid)", application);
     // A timeout applies from the run after the one that is ended here.
@@ -50,7 +53,8 @@ async fn stop_in_each_way(quire: &mut Quire, client: &Client, application: &str,
         ("ALTER ROLE ann SET statement_timeout = '200ms'", &terminate, "canceling statement due to statement timeout"),
     ];
     for (setting, signal, error) in ways {
-        until_lines(client, &running, &[&format!("ann|{sql}")]).await?;
+        until_lines(client, &format!("{slow} AND query_start > '{last_start}'"), &[&format!("ann|{sql}")]).await?;
+        last_start = lines(client, &active("query_start", application)).await?.concat();
         let from = quire.process().log()?.len();
         client.batch_execute(setting).await?;
         ensure!(lines(client, signal).await? == ["t"]);

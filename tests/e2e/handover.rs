@@ -128,7 +128,9 @@ async fn a_temporary_sequence_repeats_no_value_of_a_held_cursor() -> Result<()> 
 
 #[tokio::test]
 async fn a_session_with_too_many_rows_stays_whole_until_it_can_move() -> Result<()> {
-    let (mut cluster, client) = behind_a_proxy().await?;
+    let mut cluster = named(2).proxies(1).compute_flag("--drain-timeout", "10m").start().await?;
+    let client = connect(&cluster.proxy_address(0)).await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["3"]).await?;
     let (listener, mut heard) = listener_at(&cluster.proxy_address(0)).await?;
     listener
         .batch_execute("LISTEN jobs; DECLARE many CURSOR WITH HOLD FOR SELECT i, md5(i::text) FROM generate_series(1, 100000) i")

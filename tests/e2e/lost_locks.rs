@@ -71,6 +71,8 @@ async fn a_hung_node_loses_its_locks_and_cannot_commit_over_others() -> Result<(
     cluster.compute(0).resume()?;
     ensure!(updated? == ["1"]);
     is_ended(&holder).await?;
+    // The node can commit again once it has its new incarnation.
+    cluster.compute(0).logs_after(0, "the log had expelled this node").await?;
     ensure!(lines(&cluster.connect(0).await?, INCREMENT).await? == ["2"]);
     let mut silent = 0;
     for node in 0..3 {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, program};
+use quire_tests::{Quire, http, program};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
@@ -369,6 +369,11 @@ async fn log_in_from(quire: &Quire, from: &str, password: &str) -> Result<String
     }
 }
 
+async fn wrong_passwords(quire: &Quire) -> Result<u64> {
+    let (_, metrics) = http::request(quire.http(), "GET /metrics", "", "").await?;
+    Ok(program::metric(&metrics, "quire_pg_wrong_passwords_total", &[]))
+}
+
 #[tokio::test]
 async fn who_guesses_waits_and_nobody_else_does() -> Result<()> {
     /// The number of wrong passwords to try. The first five are not delayed, and the others are checked at 2.5 per second.
@@ -378,8 +383,11 @@ async fn who_guesses_waits_and_nobody_else_does() -> Result<()> {
     let begun = Instant::now();
     let guesses = futures::future::try_join_all((0..GUESSES).map(|_| log_in_from(&quire, "127.0.0.2", "wrong")));
     let owner = async {
-        // When all of them are there.
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        // The sixth guess is the first that has waited.
+        while wrong_passwords(&quire).await? < 6 {
+            ensure!(begun.elapsed() < PATIENCE, "the guesses are not checked");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         let told = log_in_from(&quire, "127.0.0.3", PASSWORD).await?;
         anyhow::Ok((told, begun.elapsed()))
     };

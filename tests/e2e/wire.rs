@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::{SinkExt, TryStreamExt, pin_mut};
-use quire_tests::Quire;
+use quire_tests::{Quire, until_lines};
 use tokio::io::AsyncReadExt;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
@@ -195,8 +195,9 @@ async fn a_cancel_request_ends_a_statement_that_works_and_one_that_sends() -> Re
         let token = client.cancel_token();
         let working = client.simple_query("SELECT count(*) FROM generate_series(1, 1000000000) a, generate_series(1, 1000) b");
         let cancel = async {
-            tokio::time::sleep(Duration::from_millis(300)).await;
-            token.cancel_query(NoTls).await
+            let running = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND pid <> pg_backend_pid()";
+            until_lines(&quire.connect().await?, running, &["1"]).await?;
+            anyhow::Ok(token.cancel_query(NoTls).await?)
         };
         let (worked, cancelled) = tokio::join!(working, cancel);
         cancelled?;
@@ -215,9 +216,10 @@ async fn a_cancel_request_ends_a_statement_that_works_and_one_that_sends() -> Re
             }
         };
         ensure!(ended.code() == Some(&SqlState::QUERY_CANCELED), "{ended}");
-        // A request that comes when nothing runs cancels nothing. The client does not wait until it has come.
-        token.cancel_query(NoTls).await?;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        // A request that comes when nothing runs cancels nothing. The server closes the request's connection when it has dealt with it.
+        let mut request = tokio::net::TcpStream::connect(quire.address()).await?;
+        token.cancel_query_raw(&mut request, NoTls).await?;
+        request.read_to_end(&mut vec![]).await?;
         ensure!(client.query_one("SELECT 1::int", &[]).await?.get::<_, i32>(0) == 1);
         Ok(())
     })
