@@ -61,7 +61,8 @@ async fn a_database_comes_back_when_only_the_object_store_is_left() -> Result<()
         let written = write(&cluster, writer, stopped.clone()).await?;
         writers.spawn(async move { (writer, written.await) });
     }
-    tokio::time::sleep(Duration::from_secs(8)).await;
+    // The load lasts longer than the archive may lag, so that an archive that stands still loses too much.
+    tokio::time::sleep(2 * LAG_MAX).await;
     let destroyed = Instant::now();
     cluster.kill9_all()?;
     stop.send(true)?;

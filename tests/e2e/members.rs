@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::program::{self, Ran, metric};
-use quire_tests::{Cluster, Quire};
+use quire_tests::{Cluster, Quire, lines, until_lines};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -14,8 +14,6 @@ const WARN: &str = "\"level\":\"WARN\"";
 const WRITERS: i64 = 4;
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// The time after which compute nodes know the new members of the storage group. They ask every second.
-const LEARNED: Duration = Duration::from_secs(2);
 /// The time within which a storage node that could win an election would have become the leader. Writers wait for 15 s.
 const LEADS_WITHIN: Duration = Duration::from_secs(4);
 /// The exit code of a storage node that was removed from the Raft group.
@@ -61,6 +59,18 @@ async fn with_role(cluster: &Cluster, roles: &[&str]) -> Result<Vec<u64>> {
 
 async fn voters(cluster: &Cluster) -> Result<Vec<u64>> {
     with_role(cluster, &["leader", "voter"]).await
+}
+
+/// Waits until the compute node knows the members that were added last, which are given as `N=host:port`.
+async fn until_known(cluster: &mut Cluster, added: [&str; 2]) -> Result<()> {
+    let addresses = added.map(|member| member.split_once('=').map_or(member, |(_, address)| address));
+    let tells_of_all = |line: &str| line.contains("has other members") && addresses.iter().all(|address| line.contains(address));
+    let began = Instant::now();
+    while !cluster.compute(0).log()?.lines().any(tells_of_all) {
+        ensure!(began.elapsed() < PATIENCE, "the compute node does not learn of {added:?}");
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
 }
 
 /// Clients that insert 1, 2, 3, … each. An insert that fails fails the test.
@@ -117,7 +127,7 @@ async fn a_group_grows_and_shrinks_under_load() -> Result<()> {
     change(&cluster, &["add", &second, &third]).await?;
     ensure!(voters(&cluster).await? == [1, 2, 3]);
     cluster.storage(2).ready().await?;
-    tokio::time::sleep(LEARNED).await;
+    until_known(&mut cluster, [&second, &third]).await?;
 
     // The leader is killed while two more join. Asked again, the change goes on.
     let (fourth, fifth) = (cluster.start_spare().await?, cluster.start_spare().await?);
@@ -166,7 +176,9 @@ async fn a_lost_node_is_replaced_and_a_majority_is_kept() -> Result<()> {
     // It stands in for the next one that is lost.
     cluster.storage(3).ready().await?;
     cluster.storage(follower).kill9()?;
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    let client = cluster.connect(0).await?;
+    let before = lines(&client, "SELECT count(*) FROM kept").await?.concat();
+    until_lines(&client, &format!("SELECT count(*) > {before} + 100 FROM kept"), &["t"]).await?;
     writers.check(&cluster).await?;
     cluster.stop().await
 }
@@ -180,7 +192,7 @@ async fn who_once_was_alone_does_not_lead_from_memory() -> Result<()> {
     let writers = Writers::start(&cluster).await?;
     let (second, third) = (cluster.start_spare().await?, cluster.start_spare().await?);
     change(&cluster, &["add", &second, &third]).await?;
-    tokio::time::sleep(LEARNED).await;
+    until_known(&mut cluster, [&second, &third]).await?;
     cluster.storage(0).kill9()?;
     std::fs::remove_dir_all(cluster.data_dir(0))?;
     let peers = [cluster.member(0), second, third].join(",");

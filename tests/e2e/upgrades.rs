@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use quire_tests::{Cluster, program};
+use quire_tests::{Cluster, NodeStatus, program};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -40,6 +40,14 @@ async fn inserted(client: &tokio_postgres::Client, writer: i64, n: i64) -> Resul
         Err(error) if error.code().is_some_and(|code| code.code() == "23505") => Err("23505"),
         Err(_) => Err("lost"),
     }
+}
+
+/// Waits until all storage nodes have sealed more of the writers' rows.
+async fn until_more_is_sealed(cluster: &Cluster) -> Result<()> {
+    let before = cluster.status().await?;
+    // Compaction changes the number of segments too, but only after a seal.
+    let has_changed = |nodes: &[NodeStatus]| nodes.iter().zip(&before).all(|(now, before)| now.segments != before.segments);
+    cluster.status_until("sealing", has_changed).await.map(drop)
 }
 
 /// Only a compute node is upgraded; storage stays at the feature level of the binary in `QUIRE_BEFORE`.
@@ -78,7 +86,7 @@ async fn a_rolling_upgrade_loses_nothing_and_is_hardly_noticed() -> Result<()> {
         writers.spawn(async move { (writer, write(addresses, writer, stopped).await) });
     }
     for node in 0..3 {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        until_more_is_sealed(&cluster).await?;
         cluster.storage(node).stop().await?;
         cluster.storage(node).set_program(None);
         cluster.storage(node).restart().await?;
@@ -102,7 +110,7 @@ async fn a_rolling_upgrade_loses_nothing_and_is_hardly_noticed() -> Result<()> {
         cluster.compute(node).stop().await?;
         cluster.compute(node).set_program(None);
         cluster.compute(node).restart().await?;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        until_more_is_sealed(&cluster).await?;
     }
     stop.send(true)?;
     let client = cluster.connect(0).await?;
