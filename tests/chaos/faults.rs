@@ -36,11 +36,13 @@ impl World {
         Ok(World { cluster })
     }
 
-    /// Injects random faults for `duration`, and lets the cluster recover from each before the next.
-    pub(crate) async fn disturb(&mut self, mut random: Random, tally: &Tally, duration: Duration) -> Result<()> {
-        let mut time = JoinSet::new();
-        time.spawn(tokio::time::sleep(duration));
-        while time.try_join_next().is_none() {
+    /// Injects random faults for `duration`, but at least `faults_min` of them, and lets the cluster recover from each before the next.
+    pub(crate) async fn disturb(&mut self, mut random: Random, tally: &Tally, duration: Duration, faults_min: usize) -> Result<()> {
+        let mut tasks = JoinSet::new();
+        let timer = tasks.spawn(tokio::time::sleep(duration));
+        let mut faults = 0;
+        while !timer.is_finished() || faults < faults_min {
+            faults += 1;
             tally.wait_for(random.between(20, 120), Duration::from_secs(2)).await;
             let fault = Fault::any(&mut random);
             println!("{fault:?}");

@@ -3,7 +3,7 @@
 //! compares what is there with what was said.
 //!
 //!     QUIRE_SEED=…            the seed; it is printed, so that a run can be repeated (the schedule is the same, the timing is not)
-//!     QUIRE_CHAOS_SECONDS=…   how long the faults go on; 30 unless set (10 for histories), and then with the same seed each time
+//!     QUIRE_CHAOS_SECONDS=…   how long the faults go on; 10 unless set, and then with the same seed each time
 //!
 //! The oracle: a transaction that was acknowledged is there whole, one that failed with an error is not there at all, and one whose
 //! outcome was never learnt is there whole or not at all, on every node alike. Nothing is there twice. Beside it, histories of transactions
@@ -35,10 +35,12 @@ const CALM: Duration = Duration::from_secs(3);
 /// The default seed. Its first seventeen faults are kills and a stop, because pauses and network partitions take too long for the regular
 /// checks.
 const KILLS: u64 = 39_084_823;
+/// The first so many faults of the default seed include each kind of kill, and the stop. A slow machine takes longer for them.
+const KILLS_MIN: usize = 7;
 const POLL: Duration = Duration::from_millis(20);
 
-fn seconds(unless_set: u64) -> Result<u64> {
-    std::env::var("QUIRE_CHAOS_SECONDS").map_or(Ok(unless_set), |s| s.parse().context("QUIRE_CHAOS_SECONDS is a number"))
+fn seconds() -> Result<u64> {
+    std::env::var("QUIRE_CHAOS_SECONDS").map_or(Ok(10), |s| s.parse().context("QUIRE_CHAOS_SECONDS is a number"))
 }
 
 fn seed() -> Result<u64> {
@@ -51,14 +53,14 @@ fn seed() -> Result<u64> {
 
 #[tokio::test]
 async fn no_kill_loses_or_doubles_a_transaction() -> Result<()> {
-    let (seed, seconds) = (seed()?, seconds(30)?);
+    let (seed, seconds) = (seed()?, seconds()?);
     println!("QUIRE_SEED={seed} QUIRE_CHAOS_SECONDS={seconds}");
     run(seed, Duration::from_secs(seconds)).await.with_context(|| format!("QUIRE_SEED={seed} QUIRE_CHAOS_SECONDS={seconds}"))
 }
 
 #[tokio::test]
 async fn no_kill_leaves_a_history_without_an_explanation() -> Result<()> {
-    let (seed, seconds) = (seed()?, seconds(10)?);
+    let (seed, seconds) = (seed()?, seconds()?);
     println!("QUIRE_SEED={seed} QUIRE_CHAOS_SECONDS={seconds}");
     explain(seed, Duration::from_secs(seconds)).await.with_context(|| format!("QUIRE_SEED={seed} QUIRE_CHAOS_SECONDS={seconds}"))
 }
@@ -81,7 +83,7 @@ async fn explain(seed: u64, duration: Duration) -> Result<()> {
     let (drawing, given) = (clients("READ COMMITTED", CLIENTS, client::EXPECTED), stop.clone());
     tickets.spawn(async move { workload::tickets(&drawing, given).await });
 
-    world.disturb(Random::new(seed, 0), &Tally::default(), duration).await?;
+    world.disturb(Random::new(seed, 0), &Tally::default(), duration, 1).await?;
     tokio::time::sleep(CALM).await;
     stop.store(true, Ordering::Relaxed);
     let history = histories.join_next().await.context("nobody wrote")???;
@@ -111,7 +113,7 @@ async fn run(seed: u64, duration: Duration) -> Result<()> {
         let other = world.cluster.addresses()[((client + 1) % 2) as usize].clone();
         clients.spawn(write(Random::new(seed, client + 1), client, address, other, tally.clone()));
     }
-    world.disturb(Random::new(seed, 0), &tally, duration).await?;
+    world.disturb(Random::new(seed, 0), &tally, duration, KILLS_MIN).await?;
 
     let before = tally.written();
     tally.wait_for(u64::MAX, CALM).await;
