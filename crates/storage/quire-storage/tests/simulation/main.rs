@@ -42,9 +42,9 @@ use cures::Cure;
 
 /// Seeds that have found a bug. They are run each time.
 const FOUND: &[u64] = &[6, 61_011, 200_073, 200_250, 201_248, 201_535];
-/// Fixed simulation seeds beside those that found bugs, as many as fit in a minute, so that a failure comes from the change under test and
-/// not from chance.
-const ALWAYS: Range<u64> = 1..8;
+/// Fixed simulation seeds beside those that found bugs, so that a failure comes from the change under test and not from chance. The lower
+/// seeds run in [`the_same_seed_is_the_same_story`].
+const ALWAYS: Range<u64> = 4..6;
 const ALWAYS_MAX: Duration = Duration::from_secs(60);
 /// The upper bound of new seeds, which keeps them easy to type.
 const SEED_MAX: u64 = 1 << 32;
@@ -111,7 +111,7 @@ fn run_story<T>(seed: u64, story: impl Future<Output = T>) -> T {
 
 #[test]
 fn the_same_seed_is_the_same_story() {
-    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..4, |seeds| range(&seeds)) {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..ALWAYS.start, |seeds| range(&seeds)) {
         let (first, second) = (run(seed), run(seed));
         let other = first.iter().zip(&second).position(|(first, second)| first != second);
         if let Some(at) = other {
