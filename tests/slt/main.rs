@@ -15,7 +15,7 @@
 //! - `\tag INSERT …`: the command tag
 //!
 //! Labels beside `quire` and `postgres`: `simple` and `extended`; and `workers` in `make distributed-sql`, which skips the records that
-//! show the order in which a table's rows are stored.
+//! show the order in which a table's rows are stored. The test `distributed` always runs a few files in that way.
 
 mod driver;
 mod gaps;
@@ -23,7 +23,7 @@ mod servers;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -52,11 +52,15 @@ const STRICT: (&str, &str) = ("quire.strict_sql", "on");
 /// The sessions of a file with this comment have `quire.postgres_version = 18`. The SQL of later versions in other files must work at 15.
 const AT_18: &str = "# This file reads the catalogs of version 18.";
 
-const PASSES: [Pass; 3] = [
-    Pass { name: "simple", protocol: Protocol::Simple, settings: &[STRICT] },
-    Pass { name: "planned", protocol: Protocol::Simple, settings: &[STRICT, ("quire.row_programs", "off")] },
-    Pass { name: "extended", protocol: Protocol::Extended, settings: &[STRICT] },
-];
+const SIMPLE: Pass = Pass { name: "simple", protocol: Protocol::Simple, settings: &[STRICT] };
+const PLANNED: Pass = Pass { name: "planned", protocol: Protocol::Simple, settings: &[STRICT, ("quire.row_programs", "off")] };
+const EXTENDED: Pass = Pass { name: "extended", protocol: Protocol::Extended, settings: &[STRICT] };
+
+/// The name of the test that runs [`DISTRIBUTED_FILES`] on three compute nodes.
+const DISTRIBUTED: &str = "distributed";
+/// Files with the main kinds of queries: joins, groups, sorts, subqueries and windows.
+const DISTRIBUTED_FILES: [&str; 6] =
+    ["select_aggregates", "select_grouping_sets", "select_joins", "select_orders", "select_subqueries", "select_windows"];
 
 /// Registers a test for each .slt file and configuration. nextest runs each test in its own process, so there a test is a group of files
 /// that share a server.
@@ -65,16 +69,17 @@ fn main() -> Result<ExitCode> {
     let group_files = if std::env::var_os("NEXTEST").is_some() { GROUP_FILES } else { 1 };
     let servers = Arc::new(Servers::default());
     let mut trials = vec![];
-    for pass in PASSES {
+    for pass in [SIMPLE, PLANNED, EXTENDED] {
         for group in files.chunks(group_files) {
             let name = match group {
                 [first, .., last] => format!("{}::{first}..{last}", pass.name),
                 one => format!("{}::{}", pass.name, one.concat()),
             };
             let (servers, group) = (servers.clone(), group.to_vec());
-            trials.push(Trial::test(name, move || Ok(run_group(&servers, &group, pass)?)));
+            trials.push(Trial::test(name, move || Ok(run_group(&servers, &group, pass).map(drop)?)));
         }
     }
+    trials.push(Trial::test(DISTRIBUTED, || Ok(run_distributed()?)));
     Ok(libtest_mimic::run(&Arguments::from_args(), trials).exit_code())
 }
 
@@ -92,35 +97,52 @@ fn files() -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Runs every .slt file of a group, and continues after a failure.
-fn run_group(servers: &Servers, files: &[String], pass: Pass) -> Result<()> {
+/// Runs [`DISTRIBUTED_FILES`] with two workers. `QUIRE_TEST_WORKERS` holds for a whole process, so without it the test runs in a child.
+fn run_distributed() -> Result<()> {
+    if workers::count() == 0 {
+        let child = Command::new(std::env::current_exe()?).args(["--exact", DISTRIBUTED]).env("QUIRE_TEST_WORKERS", "2").output()?;
+        ensure!(child.status.success(), "{}{}", String::from_utf8_lossy(&child.stdout), String::from_utf8_lossy(&child.stderr));
+        return Ok(());
+    }
+    let distributed = run_group(&Servers::default(), &DISTRIBUTED_FILES.map(String::from), PLANNED)?;
+    ensure!(distributed > 0, "no query was distributed");
+    Ok(())
+}
+
+/// Runs every .slt file of a group, and continues after a failure. Returns the number of distributed queries.
+fn run_group(servers: &Servers, files: &[String], pass: Pass) -> Result<u64> {
+    let mut distributed = 0;
     let mut failures = vec![];
     for name in files {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         // A server that is dropped with an unexpected line in its log panics.
         let outcome = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run(servers, name, pass))));
-        if let Err(error) = outcome.unwrap_or_else(|_| Err(anyhow!("the test panicked"))) {
-            failures.push(format!("{name}: {error:#}"));
+        match outcome.unwrap_or_else(|_| Err(anyhow!("the test panicked"))) {
+            Ok(queries) => distributed += queries,
+            Err(error) => failures.push(format!("{name}: {error:#}")),
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(())
+    Ok(distributed)
 }
 
 fn directory() -> PathBuf {
     quire_tests::paths::package().join("slt")
 }
 
-/// Runs an .slt file in a database of its own.
-async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<()> {
+/// Runs an .slt file in a database of its own. Returns the number of distributed queries.
+async fn run(servers: &Servers, name: &str, pass: Pass) -> Result<u64> {
     let text = std::fs::read_to_string(directory().join(format!("{name}.slt")))?;
     let mut database = servers.database_for(name, &text, pass.protocol).await?;
     let before = database.distributed().await?;
     run_records(&database, name, &text, pass).await?;
+    let mut distributed = 0;
     if let Some((before, after)) = before.zip(database.distributed().await?) {
-        println!("distributed: {} queries of {name}.slt, of which {} ran again on one node", after.0 - before.0, after.1 - before.1);
+        distributed = after.0 - before.0;
+        println!("distributed: {distributed} queries of {name}.slt, of which {} ran again on one node", after.1 - before.1);
     }
-    servers.take_back(database).await
+    servers.take_back(database).await?;
+    Ok(distributed)
 }
 
 /// Runs all records of an .slt file, and fails with every difference from the expected results.
