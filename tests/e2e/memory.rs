@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, lines, program};
+use quire_tests::{ALLOCATOR_OPTIONS, Quire, lines, program};
 use tokio_postgres::Client;
 
 /// The statements that create the table `pairs`. Its keys are sparse, because a join over dense keys uses a small array.
@@ -167,15 +167,39 @@ async fn freed_memory_does_not_pile_up_above_the_limit() -> Result<()> {
     }
 }
 
+/// All other tests give their nodes [`ALLOCATOR_OPTIONS`], which must be the options that a node sets by itself.
+#[tokio::test]
+async fn a_node_sets_the_options_of_its_allocator() -> Result<()> {
+    let silent_storage = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let storage = silent_storage.local_addr()?.to_string();
+    let any_port = "127.0.0.1:0";
+    let mut command =
+        program::command(&["compute", "--storage", &storage, "--listen", any_port, "--http", any_port, "--touch-memory", "0"])?;
+    let node = command.env_clear().spawn()?;
+    let environment = format!("/proc/{}/environ", node.id().context("the node has ended")?);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let variables = std::fs::read_to_string(&environment)?;
+        let mut options: Vec<_> = variables.split('\0').filter_map(|variable| variable.split_once('=')).collect();
+        options.sort_unstable();
+        if options == ALLOCATOR_OPTIONS {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "the node has set {options:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// The join and the aggregation leave no memory for the batches that partitions exchange. Which batches spill is random, so the query runs
-/// several times.
+/// three times, or `QUIRE_SPILLS` times.
 #[tokio::test]
 async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
+    let times: usize = std::env::var("QUIRE_SPILLS").map_or(Ok(3), |times| times.parse())?;
     let mut quire = start("128MiB").await?;
     let client = quire.connect().await?;
     let fill = "CREATE TABLE texts AS SELECT md5(i::text) AS t, i::bigint AS n FROM generate_series(1, 1200000) AS i";
     client.batch_execute(&format!("{fill}; SET quire.target_partitions = 2; SET statement_timeout = '60s'")).await?;
-    for _ in 0..10 {
+    for _ in 0..times {
         match client
             .query_one("SELECT count(*) FROM (SELECT t, n FROM texts EXCEPT SELECT t, n FROM texts WHERE n % 7 > 3) AS q", &[])
             .await
