@@ -47,6 +47,7 @@ SUITES = (
     Suite("distributed-sql", 25, "distributed-sql SEED={SEED} SECONDS=5"),
     Suite("distributed", 15, "distributed SEED={SEED} KILLS=20"),
     Suite("contention", 25, "contention SEED={SEED}"),
+    Suite("spills", 5, "cargo 'DO=test --release --workspace --test e2e rows_that_spill_between_partitions' QUIRE_SPILLS=20"),
     Suite("isolation", 10),
     Suite("elastic", 20, "elastic SEED={SEED}"),
     Suite("jobs", 10, "jobs SEED={SEED}"),
