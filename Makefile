@@ -290,8 +290,8 @@ kubernetes: setup-tests release ## try the Helm chart on a real cluster of one n
 
 # `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick cold commits delta floors clicks keys links load planning start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs documents mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions
+BENCHES := quick cold commits clicks keys links load planning start tpcds tpch-versions views
+BENCHES_WITH_POSTGRESQL := applications catalogs mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
@@ -317,4 +317,4 @@ $(addprefix bench-,$(BENCHES) $(BENCHES_WITH_POSTGRESQL)):
 bench-tpch-tests: export PATH := $(CACHE)/bench-venv/bin:$(PATH)
 bench-tpch-tests:
 	@cd benches && python3 -m unittest -b test_layers
-	@for part in tpch analytics cold delta mixed floors statements links steady; do python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done
+	@for part in tpch analytics cold mixed statements links steady; do python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done

@@ -3,10 +3,11 @@
 import statistics
 from dataclasses import asdict
 
-from delta.report import BOUND
 from tpch.markdown import bars, listed, ms, number, table, worst
 from tpch.summary import SHORT_MS, Bar, Record, ratios, totals
 
+# What unsealed and updated rows may cost.
+BOUND = 1.25
 # Writers that achieve less of the wanted rate have made the queries' task too easy. The rest allows for pgbench's random schedule.
 RATE_SHARE_MIN = 0.95
 # Beside writes, the queries share the processors with the writers. Between writes they do not, and pay only for the changed rows.
