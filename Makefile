@@ -59,7 +59,7 @@ demo: $(if $(QUIRE),,setup release) ## build, load TPC-H (SCALE=1), check the 22
 	@$(or $(QUIRE),$(BIN)) demo --out $(or $(OUT),reports/demo) $(if $(SCALE),--scale $(SCALE)) $(if $(filter 1,$(KEEP)),--keep)
 
 cluster-demo: setup release ## the demo with a process for each node (3 storage, 2 compute) and an S3 server
-	@python3 benches/cluster_demo.py $(BIN)
+	@python3 tests/cluster_demo.py $(BIN)
 
 elastic-demo: setup-tests release ## plot a load while compute scales from 1 node to 3, 1, 0 and 1
 	@scripts/elastic.sh $(BIN) elastic.demo $(if $(SECONDS),--seconds $(SECONDS))

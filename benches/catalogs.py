@@ -8,9 +8,9 @@ from typing import Any
 
 import harness
 import psycopg
-from cluster import Dev, Unfit, running
+from harness.postgres import Postgres
+from harness.servers import Dev, Unfit, running
 from oltp.common import Figure, connect, timed
-from postgres import Postgres
 
 # The bar is so many times PostgreSQL's time.
 RATIO_MAX = 3.0

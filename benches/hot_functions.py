@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import harness
 import pgbench
-from cluster import Dev, running
-from contention.tpcc_tables import Size
+from harness.servers import Dev, running
 from oltp import large_table
 from oltp.common import connect
 from oltp.rates import output, prepare_tpcc
+from oltp.tpcc_tables import Size
 
 LIST = pathlib.Path(__file__).parents[1] / "scripts/hot-functions.txt"
 HEADING = "# Written by `make hot-functions`. A size in bytes tells the instances of a generic function apart."

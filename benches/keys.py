@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 import harness
 import psycopg
-from cluster import Unfit, since
+from harness.servers import Unfit, since
 from scaling.team import Team
 from storage.figures import Figure, ratio, report
 from storage.nodes import Storage, seconds_of, voters

@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import harness
-import postgres
 import psycopg
-from cluster import Unfit
+from harness import postgres
+from harness.servers import Unfit
 from pairs import in_turn
 from tpch import schema, servers
 from tpch.load import REST_SECONDS_MAX

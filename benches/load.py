@@ -13,7 +13,7 @@ from typing import Any
 
 import harness
 import psycopg
-from cluster import Dev, Unfit, running
+from harness.servers import Dev, Unfit, running
 from pairs import in_turn
 from tpch import schema
 from tpch.engines import DuckDbFile, Settings

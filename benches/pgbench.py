@@ -14,9 +14,9 @@ import tempfile
 import time
 
 import harness
-import postgres
-from cluster import Dev, Unfit, running
-from machine import machine
+from harness import postgres
+from harness.servers import Dev, Unfit, running
+from harness.machine import machine
 
 # pgbench's names of its scripts, and what Quire's best tps must be, as a share of PostgreSQL's best.
 BARS = {"tpcb-like": 0.35, "simple-update": 0.5, "select-only": 0.25}

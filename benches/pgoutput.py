@@ -7,7 +7,7 @@ import time
 from collections.abc import Generator
 
 import psycopg
-from cluster import Unfit
+from harness.servers import Unfit
 from psycopg import pq
 
 # The time from the Unix epoch to the year 2000, where the protocol's clock begins.

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import harness
 import psycopg
-from cluster import Dev, Unfit, running
+from harness.servers import Dev, Unfit, running
 from pairs import in_turn
 from tpch import texts
 

@@ -5,7 +5,7 @@ import pathlib
 import sys
 
 import harness
-from cluster import Dev, running
+from harness.servers import Dev, running
 
 SHORT_TPCH = ("--systems", "quire,datafusion", "--unseen-repeats", 0)
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import harness
 import psycopg
-from cluster import Cluster, Unfit, running
+from harness.postgres import programs
+from harness.servers import Cluster, Unfit, running
 from oltp.common import connect
-from postgres import programs
 
 # The bars: the share of the inserts a second that order may cost, by the number of compute nodes.
 COSTS_MAX = {1: 0.05, 3: 0.20}

@@ -12,7 +12,7 @@ import time
 
 import harness
 import psycopg
-from cluster import Cluster, Unfit, running
+from harness.servers import Cluster, Unfit, running
 
 # What a node's first statement is.
 STATEMENTS = {

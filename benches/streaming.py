@@ -13,8 +13,8 @@ import harness
 import pgbench
 import pgoutput
 import psycopg
-from cluster import Dev, Process, Unfit, running
-from postgres import Postgres
+from harness.postgres import Postgres
+from harness.servers import Dev, Process, Unfit, running
 
 # The bars: a publication's share of pgbench's rate, the 99th percentile of the delay, and two times as multiples of PostgreSQL's.
 COST_MAX = 0.05

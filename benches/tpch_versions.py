@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
-from cluster import Dev, Unfit, running
+from harness.servers import Dev, Unfit, running
 from storage.figures import Figure, report
 from tpch import memory, texts
 from tpch.again import Again, Recording

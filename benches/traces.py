@@ -17,8 +17,8 @@ from typing import Any
 import harness
 import pgbench
 import psycopg
-from cluster import Dev, free_ports, running
 from google.protobuf import json_format
+from harness.servers import Dev, free_ports, running
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 COST_MAX = 0.03

@@ -10,7 +10,7 @@ from collections import Counter
 
 import harness
 import pgbench
-from cluster import Dev, Unfit, running, since
+from harness.servers import Dev, Unfit, running, since
 
 SCRIPTS = ("select-only", "simple-update", "tpcb-like")
 SCALE = 4

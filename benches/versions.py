@@ -10,7 +10,7 @@ import statistics
 
 import harness
 import pgbench
-from cluster import Dev, Unfit, running
+from harness.servers import Dev, Unfit, running
 
 
 def arguments() -> argparse.Namespace:

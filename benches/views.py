@@ -12,7 +12,7 @@ from typing import Any
 
 import harness
 import psycopg
-from cluster import Dev, Unfit, running
+from harness.servers import Dev, Unfit, running
 from storage.figures import Figure, ratio, report
 
 TIME_RATIO_MAX = 0.1

@@ -12,13 +12,12 @@ import time
 from collections.abc import Iterator
 
 import harness
-import parts
-import postgres
 import psycopg
-from clients.packages import Shelf
-from cluster import Dev, running
 from contention.load import Connection, row
-from parts import require
+from harness import parts, postgres
+from harness.packages import Shelf
+from harness.parts import require
+from harness.servers import Dev, running
 
 BRANCH_MS_MAX = 200
 GROWTH_MAX = 0.01

@@ -7,10 +7,10 @@ import pathlib
 import sys
 import time
 
-import harness  # benches/harness.py
-import s3  # benches/s3.py
-from cluster import Cluster, Process, free_ports, running  # benches/cluster.py
-from machine import machine  # benches/machine.py
+import harness
+from harness import s3
+from harness.servers import Cluster, Process, free_ports, running
+from harness.machine import machine
 from tpch import memory, texts
 from tpch.again import Again, Recording, say
 from tpch.markdown import bars

@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from cluster import Cluster, Metrics, page, since  # benches/cluster.py
+from harness.servers import Cluster, Metrics, page, since
 
 # Pages that were prefetched may still be on their way when the last row has come.
 SETTLE_SECONDS = 0.1

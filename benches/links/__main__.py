@@ -11,9 +11,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import harness  # benches/harness.py
-from cluster import STORAGE_NODES, Cluster, Process, Unfit, free_ports, running  # benches/cluster.py
-from machine import machine  # benches/machine.py
+import harness
+from harness.machine import machine
+from harness.servers import STORAGE_NODES, Cluster, Process, Unfit, free_ports, running
 
 from .commits import commit
 

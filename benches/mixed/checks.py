@@ -3,7 +3,7 @@
 import argparse
 import contextlib
 
-from cluster import Unfit
+from harness.servers import Unfit
 from tpch import schema
 from tpch.compare import difference
 from tpch.engines import Settings

@@ -1,6 +1,6 @@
 import unittest
 
-from cluster import Unfit
+from harness.servers import Unfit
 from tpch.summary import Record
 
 from . import report, writers

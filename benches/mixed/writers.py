@@ -10,8 +10,8 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-import postgres
-from cluster import Process, Unfit, running
+from harness import postgres
+from harness.servers import Process, Unfit, running
 from tpch.summary import Record
 
 # An order's price as TPC-H's generator calculates it from the lines. Every transaction keeps it true.

@@ -5,9 +5,9 @@ import os
 from dataclasses import asdict
 
 import harness
-import postgres
 import psycopg
-from cluster import Dev, Unfit, running
+from harness import postgres
+from harness.servers import Dev, Unfit, running
 from pgbench import Failure
 
 from . import __doc__ as description

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import psycopg
-from cluster import Unfit
+from harness.servers import Unfit
 
 FOLDER = pathlib.Path(__file__).parent
 # The work that follows a load takes seconds for these tables, and up to minutes on a standby.

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import duckdb
 import psycopg
-from cluster import Cluster, running
+from harness.servers import Cluster, running
 
 from .cases import Case
 from .common import Figure, connect, settle, timed

@@ -9,11 +9,11 @@ from subprocess import DEVNULL, run
 from urllib.parse import urlsplit
 
 import pgbench as builtin
-from cluster import Unfit
-from contention.tpcc_tables import VIOLATIONS, Size, definitions
+from harness.servers import Unfit
 
 from .common import FOLDER, Figure, connect, run_file, settle
 from .tpcc_scripts import scripts
+from .tpcc_tables import VIOLATIONS, Size, definitions
 
 # Quire is to have these shares of PostgreSQL's rate. Reading with one client has no bar.
 MANY_CLIENTS_SHARE = 0.9

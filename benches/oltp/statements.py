@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 
 import psycopg
-from cluster import Unfit
+from harness.servers import Unfit
 
 from .cases import CASES, Case
 from .common import Figure, connect, prepare, run_file, settle, timed

@@ -3,7 +3,7 @@
 The scripts have the specification's mix and no waiting times. An order's items ascend, so that no run waits for a deadlock.
 """
 
-from contention.tpcc_tables import DISTRICTS, Size
+from .tpcc_tables import DISTRICTS, Size
 
 LINES_MAX = 15
 DISTRICT = "d_w_id = :w AND d_id = :d"

@@ -14,7 +14,7 @@ from dataclasses import asdict
 
 import harness
 import psycopg
-from machine import machine
+from harness.machine import machine
 from pgbench import Failure
 from tpch.texts import NUMBERS
 

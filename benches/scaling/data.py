@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 import harness
-from cluster import Cluster, Unfit, running
+from harness.servers import Cluster, Unfit, running
 from tpch.memory import rest
 
 from .team import team

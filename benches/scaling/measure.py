@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 import psycopg
-from cluster import Unfit, since
+from harness.servers import Unfit, since
 from tpch.compare import Row, difference, difference_from_reference, reference
 from tpch.texts import validation_text
 

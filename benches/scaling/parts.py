@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cluster import GAUGE_SECONDS, Cluster, Unfit, since
+from harness.servers import GAUGE_SECONDS, Cluster, Unfit, since
 from pgbench import BARS as SCRIPTS
 from pgbench import System, programs
 from tpch.compare import Row, difference

@@ -7,7 +7,7 @@ import pathlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cluster import Unfit
+from harness.servers import Unfit
 
 # The kernel takes no shorter quota or period, and no longer period.
 QUOTA_US_MIN = 1000

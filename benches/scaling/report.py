@@ -4,7 +4,7 @@ import argparse
 import math
 from dataclasses import dataclass
 
-from machine import machine
+from harness.machine import machine
 from tpch import page
 from tpch.page import COLOURS, LEFT, RIGHT, ROW, WIDTH, esc
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import psycopg
-from cluster import POLL_SECONDS, Cluster, Metrics, Process, Unfit, free_ports, page, since
+from harness.servers import POLL_SECONDS, Cluster, Metrics, Process, Unfit, free_ports, page, since
 from tpch.compare import Row, canonical
 from tpch.memory import processor_seconds
 

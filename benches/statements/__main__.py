@@ -8,10 +8,10 @@ import sys
 import time
 from typing import Any
 
-import harness  # benches/harness.py
-from cluster import Cluster, running  # benches/cluster.py
-from machine import machine  # benches/machine.py
-from postgres import Postgres  # benches/postgres.py
+import harness
+from harness.machine import machine
+from harness.postgres import Postgres
+from harness.servers import Cluster, running
 
 from . import report
 from .cases import CASES, TABLES, wide_tables

@@ -15,10 +15,9 @@ import time
 from typing import Any
 
 import harness
-import postgres
-import s3
-from cluster import STORAGE_NODES, Cluster, Process, Unfit, free_ports, page, running
-from machine import machine
+from harness import postgres, s3
+from harness.machine import machine
+from harness.servers import STORAGE_NODES, Cluster, Process, Unfit, free_ports, page, running
 from tpch import memory
 
 from .level import MIB, Series, disk_bytes

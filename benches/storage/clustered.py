@@ -6,7 +6,7 @@ import time
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
 
-from cluster import Process, Unfit
+from harness.servers import Process, Unfit
 from scaling.parts import SETTLE_SECONDS
 from tpch.compare import Row
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 
 import pgbench
-from cluster import Metrics, Process, Unfit, running, since
+from harness.servers import Metrics, Process, Unfit, running, since
 
 from .nodes import Storage
 

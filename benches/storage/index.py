@@ -4,7 +4,7 @@ import argparse
 import time
 from collections.abc import Generator, Iterator
 
-from cluster import Process, Unfit, since
+from harness.servers import Process, Unfit, since
 from scaling.team import Team
 
 from . import events

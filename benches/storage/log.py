@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pgbench
 import psycopg
-from cluster import Unfit, since
+from harness.servers import Unfit, since
 from scaling.team import Team
 
 from . import commits

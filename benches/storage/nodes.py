@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
 
-from cluster import STORAGE_NODES, Cluster, Metrics, Process, Unfit, free_ports, page, since
+from harness.servers import STORAGE_NODES, Cluster, Metrics, Process, Unfit, free_ports, page, since
 from scaling.quota import Quota, Share, quota
 from scaling.team import LOG, Team, team, wait_until
 from tpch.memory import REST_SECONDS, REST_SHARE, peaks, processor_seconds

@@ -5,7 +5,7 @@ import statistics
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cluster import Unfit, since
+from harness.servers import Unfit, since
 from tpch.compare import Row
 
 from . import events

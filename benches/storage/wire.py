@@ -3,7 +3,7 @@
 import re
 import subprocess
 
-from cluster import Process, Unfit
+from harness.servers import Process, Unfit
 
 from .nodes import Storage
 

@@ -10,7 +10,7 @@ import pathlib
 import sys
 from typing import Any
 
-import harness  # benches/harness.py
+import harness
 
 from . import load, markdown, memory, metrics, page, params, servers, texts
 from .compare import reference

@@ -3,10 +3,10 @@
 import argparse
 import contextlib
 
-import harness  # benches/harness.py
-import postgres  # benches/postgres.py
-from cluster import Cluster, Unfit  # benches/cluster.py
-from machine import machine  # benches/machine.py
+import harness
+from harness import postgres
+from harness.machine import machine
+from harness.servers import Cluster, Unfit
 
 from .memory import Pids
 

@@ -11,7 +11,7 @@ from typing import Any
 import harness
 import psycopg
 from clients.servers import Failed
-from cluster import Unfit
+from harness.servers import Unfit
 
 from . import data, measure
 from .workload import COSINE, L2, LIMIT, Workload

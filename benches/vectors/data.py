@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 import numpy as np
-from clients.packages import Shelf
+from harness.packages import Shelf
 from numpy.typing import NDArray
 
 Vectors: TypeAlias = NDArray[np.float32]

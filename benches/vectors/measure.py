@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
-import pgvector_server
 import psycopg
-from cluster import GAUGE_SECONDS, Cluster, Unfit, running
+from harness import pgvector_server
+from harness.servers import GAUGE_SECONDS, Cluster, Unfit, running
 from psycopg.adapt import Dumper
 from tpch.memory import rest
 

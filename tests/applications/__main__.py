@@ -12,14 +12,14 @@ from collections.abc import Iterator
 
 import harness
 from clients import isolation, versions
-from clients.packages import Shelf
 from clients.servers import Failed
-from cluster import Cluster, Unfit, running
-from postgres import Postgres
+from harness.packages import Shelf
+from harness.postgres import Postgres
+from harness.relay import Relay
+from harness.servers import Cluster, Unfit, running
 
 from . import gitea, mediawiki, pg_boss, pgadmin, postgraphile, postgrest, prefect, procrastinate, redmine, synapse
 from .deployment import DATABASE, Application, Deployment, Scenario, expect, logged_errors, psql
-from .relay import Relay
 
 APPLICATIONS = {
     "procrastinate": procrastinate.APPLICATION,

@@ -10,11 +10,10 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from typing import TypeVar
 
-from clients.packages import Shelf
 from clients.servers import Failed
-from cluster import Process, page
-
-from .relay import HOST
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import Process, page
 
 T = TypeVar("T")
 

@@ -3,12 +3,12 @@
 import base64
 import os
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from .api import Api
 from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect, wait_until
-from .relay import HOST
 
 VERSION = "1.25.5"
 ISSUES_PER_CLIENT = 4

@@ -2,7 +2,7 @@
 
 import pathlib
 
-from clients.packages import Shelf
+from harness.packages import Shelf
 
 
 def install(shelf: Shelf) -> pathlib.Path:

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from clients.packages import Shelf
 from clients.servers import Failed
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from .api import Api, cookie_opener
 from .deployment import CLIENTS, DATABASE, PROGRAMS, Application, Deployment, Scenario, each_client, expect, wait_until
-from .relay import HOST
 
 PACKAGE = "pgadmin4==9.18"
 CONFIGURATION = """

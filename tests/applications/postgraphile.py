@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from . import node
 from .api import Api
 from .deployment import CLIENTS, Application, Deployment, Scenario, each_client, expect
-from .relay import HOST
 
 PACKAGE = "postgraphile@5.1.5"
 POSTS_PER_CLIENT = 8

@@ -3,7 +3,7 @@
 No registry has the program. The statements are ours, and use the catalogs, functions and types that its own do.
 """
 
-from clients.packages import Shelf
+from harness.packages import Shelf
 
 from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
 

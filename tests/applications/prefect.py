@@ -2,12 +2,12 @@
 
 import pathlib
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from .api import Api
 from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect, wait_until
-from .relay import HOST
 
 PACKAGE = "prefect==3.9.9"
 FLOWS_PER_CLIENT = 2

@@ -2,7 +2,7 @@
 
 import pathlib
 
-from clients.packages import Shelf
+from harness.packages import Shelf
 
 from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
 

@@ -6,13 +6,13 @@ import os
 import pathlib
 import shutil
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from . import debian
 from .api import Api
 from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect
-from .relay import HOST
 
 PACKAGES = ["redmine", "redmine-pgsql", "puma", "dbconfig-no-thanks"]
 SUBTASKS_PER_CLIENT = 4

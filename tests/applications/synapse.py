@@ -3,12 +3,12 @@
 import json
 import urllib.parse
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness.packages import Shelf
+from harness.relay import HOST
+from harness.servers import free_ports
 
 from .api import Api
 from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect, wait_until
-from .relay import HOST
 
 PACKAGES = ["matrix-synapse==1.163.2", "psycopg2-binary==2.9.13"]
 MESSAGES_PER_CLIENT = 5

@@ -7,11 +7,11 @@ import json
 import pathlib
 import sys
 
-import pgvector_server  # benches/pgvector_server.py
-from cluster import Unfit
+from harness import pgvector_server
+from harness.packages import Shelf
+from harness.servers import Unfit
 
 from . import isolation, report, versions
-from .packages import Shelf
 from .results import Comparison, Outcome, Outcomes
 from .servers import Failed, Kind, Postgres, Quire, running
 from .suites import SUITES, Run, Suite

@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Protocol
 
-from cluster import Process, Unfit  # benches/cluster.py
+from harness.servers import Process, Unfit
 
 # A server that starts on a busy machine.
 READY_SECONDS_MAX = 60.0

@@ -9,7 +9,8 @@ import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from .packages import Shelf
+from harness.packages import Shelf
+
 from .results import Outcome, Outcomes, from_junit, from_lines
 from .servers import Failed, Postgres, Server
 

@@ -7,7 +7,8 @@ import pathlib
 import tempfile
 from collections.abc import Iterator
 
-from .packages import Shelf
+from harness.packages import Shelf
+
 from .servers import SCRATCH
 
 DEFAULT = 15

@@ -4,8 +4,8 @@ import pathlib
 import sys
 
 import harness
-import parts
 from clients.servers import Failed
+from harness import parts
 
 from .dumps import pagila
 from .migrations import FEATURES, adventureworks, features

@@ -3,11 +3,11 @@
 import argparse
 import difflib
 
-from cluster import Dev
 from contention.load import Failed
+from harness.parts import require
+from harness.postgres import Postgres
+from harness.servers import Dev
 from migrate.stage import TABLES, Database
-from parts import require
-from postgres import Postgres
 
 from .servers import load, output, postgres_server, quire_database, quire_server, require_version, with_settings
 

@@ -7,8 +7,8 @@ import textwrap
 import psycopg
 from clients.regress.script import Script
 from contention.load import Failed
+from harness.parts import require
 from migrate.stage import TABLES, Stage
-from parts import require
 
 from .answers import connected
 from .servers import load, postgres_server, quire_server, with_settings

@@ -8,12 +8,12 @@ import pathlib
 import re
 from collections.abc import Sequence
 
-from clients.packages import Shelf
 from clients.regress.script import Script
-from cluster import Dev
+from harness.packages import Shelf
+from harness.parts import require
+from harness.postgres import Postgres
+from harness.servers import Dev
 from migrate.stage import Database
-from parts import require
-from postgres import Postgres
 
 from .answers import EXPLAIN, Answers, connected
 from .servers import postgres_server, quire_database, quire_server, require_version, with_settings

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from urllib.parse import quote
 
 from clients import servers
-from clients.packages import Shelf
-from cluster import Dev, running
 from contention.load import Failed
+from harness.packages import Shelf
+from harness.parts import require
+from harness.postgres import Postgres
+from harness.servers import Dev, running
 from migrate.stage import Database
-from parts import require
-from postgres import Postgres
 
 PACKAGE_VERSION = "18.6"
 SETTINGS = {"wal_level": "logical", "fsync": "off", "max_replication_slots": 40}

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import harness
 import psycopg
-from cluster import Cluster, Unfit, running
+from harness.servers import Cluster, Unfit, running
 
 from .elections import elections
 from .faults import faults

@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from cluster import POLL_SECONDS
+from harness.servers import POLL_SECONDS
 
 from .load import Failed, Load, row
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 import psycopg
-from cluster import POLL_SECONDS, Cluster
+from harness.servers import POLL_SECONDS, Cluster
 
 CLIENTS = 8
 DEADLOCK = "40P01"

@@ -5,7 +5,7 @@ import statistics
 import time
 
 import psycopg
-from cluster import GAUGE_SECONDS
+from harness.servers import GAUGE_SECONDS
 from steady.level import MIB, Series
 from tpch import memory
 

@@ -4,9 +4,9 @@ import random
 from decimal import Decimal
 
 import psycopg
+from oltp.tpcc_tables import DISTRICTS, VIOLATIONS, Size, definitions
 
 from .load import DEADLOCK, Connection, Failed, Load, row, running_clients, summary
-from .tpcc_tables import DISTRICTS, VIOLATIONS, Size, definitions
 
 WAREHOUSES = 2
 CUSTOMER = "c_w_id = %s AND c_d_id = %s AND c_id = %s"

@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 import harness
 import psycopg
-from cluster import Cluster, running
 from contention.load import Failed
+from harness.servers import Cluster, running
 from scaling.team import PATIENCE_SECONDS, said, team
 
 from .answers import WORKERS, Stage, local_answers, tpch

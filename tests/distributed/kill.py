@@ -6,8 +6,8 @@ import threading
 import time
 
 import psycopg
-from cluster import since
 from contention.load import Failed
+from harness.servers import since
 from scaling.team import FALLBACKS, TASKS, Team, said, wait_until
 from tpch.texts import NUMBERS
 

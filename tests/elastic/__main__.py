@@ -12,8 +12,8 @@ import harness
 import pgbench
 import psycopg
 from clients import servers
-from cluster import running
 from contention.load import Failed
+from harness.servers import running
 
 from .admission import admission
 from .cost import cost

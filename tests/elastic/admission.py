@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import psycopg
-from cluster import Metrics, page
 from contention.load import Connection, Failed, row
+from harness.servers import Metrics, page
 
 from .stage import NODES, Stage
 from .traffic import milliseconds, repeated

@@ -5,8 +5,8 @@ import shutil
 import statistics
 
 import pgbench
-from cluster import Process, free_ports, running
 from contention.load import Failed
+from harness.servers import Process, free_ports, running
 
 from .stage import NODES, Stage, url, wait_until
 

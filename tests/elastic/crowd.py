@@ -11,9 +11,9 @@ import statistics
 import time
 from collections import Counter
 
-from cluster import Process
 from contention.load import Connection, row, summary
-from parts import require
+from harness.parts import require
+from harness.servers import Process
 from psycopg import pq
 from scaling.team import Team
 

@@ -14,8 +14,8 @@ from collections.abc import Callable
 import harness
 import pgbench
 import psycopg
-from cluster import Metrics, page, running
 from contention.load import Connection, Failed
+from harness.servers import Metrics, page, running
 
 from . import plot
 from .stage import NODES, Stage, wait_until

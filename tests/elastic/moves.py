@@ -4,9 +4,9 @@ import signal
 import time
 
 import pgbench
-from cluster import Process, running
 from contention.load import Failed
 from contention.tools import total
+from harness.servers import Process, running
 
 from .stage import NODES, Stage
 from .traffic import analysis, repeated, seconds_until_even

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from applications import pg_boss, procrastinate
 from applications.deployment import PROGRAMS
-from clients.packages import Shelf
-from cluster import STORAGE_NODES, Metrics, Process, page
 from contention.load import Connection, row
-from parts import require
+from harness.packages import Shelf
+from harness.parts import require
+from harness.servers import STORAGE_NODES, Metrics, Process, page
 
 from .stage import NODES, Stage, name, wait_until
 

@@ -14,8 +14,8 @@ from functools import cached_property
 import harness
 import pgbench
 import psycopg
-from cluster import POLL_SECONDS, Cluster, Process, Unfit, free_ports
 from contention.load import Connection, Failed
+from harness.servers import POLL_SECONDS, Cluster, Process, Unfit, free_ports
 
 NODES = (0, 1, 2)
 # What takes longer hangs, also on a slow and busy machine.

@@ -1,7 +1,7 @@
 """The parts of `make files`. Each flag can be a variable of the environment, too, as ONLY=text is --only text."""
 
 import harness
-import parts
+from harness import parts
 
 from .columnar import arrow, parquet
 from .containers import archives, folders, limits

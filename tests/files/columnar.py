@@ -10,7 +10,7 @@ import fastparquet
 import pandas
 import pyarrow
 import pyarrow.ipc
-from parts import require
+from harness.parts import require
 
 from .loader import Loader, orders, run_cases
 

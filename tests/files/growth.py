@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import xlsxwriter
-from parts import require
+from harness.parts import require
 
 from .loader import LOAD_SECONDS_MAX, Loader, run_cases
 

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 import numpy
 import pandas
 import psycopg
-from cluster import Dev, running
 from contention.load import Connection, Failed
-from parts import require
+from harness.parts import require
+from harness.servers import Dev, running
 
 LOAD_SECONDS_MAX = 300
 

@@ -7,7 +7,7 @@ import json
 
 import duckdb
 import pandas
-from parts import require
+from harness.parts import require
 
 from .loader import Loader, orders, run_cases
 

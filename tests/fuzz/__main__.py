@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from clients.servers import SCRATCH, Failed, Quire, running
-from cluster import Unfit  # benches/cluster.py
+from harness.servers import Unfit
 
 from .calls import CALL_TARGETS
 from .handover import HANDOVER_TARGETS

@@ -17,7 +17,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from clients.servers import Failed
-from cluster import free_ports  # benches/cluster.py
+from harness.servers import free_ports
 
 from .grpc import (
     FIXED64,

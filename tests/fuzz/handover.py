@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from typing import BinaryIO
 
 from clients.servers import Failed
-from cluster import free_ports  # benches/cluster.py
+from harness.servers import free_ports
 
 from .mutation import mutated
 from .page_servers import call, parts

@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 
 from clients.servers import Failed
-from cluster import Dev, running  # benches/cluster.py
-from postgres import Postgres  # benches/postgres.py
+from harness.postgres import Postgres
+from harness.servers import Dev, running
 
 from .mutation import mutated
 from .standalone import Target

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from clients.servers import Failed
-from cluster import free_ports  # benches/cluster.py
+from harness.servers import free_ports
 
 from .calls import FOUND, PICK, SCAN, WORKER_BYTES_MAX, broken_run, fixed, pick_request, rows_of, sealed_table, until
 from .grpc import NUMBERS, Channel, Stream, encoded, field_mutated, fields_of, part, proto, with_part

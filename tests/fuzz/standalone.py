@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 
 from clients.servers import Failed
-from cluster import Process, free_ports, running  # benches/cluster.py
+from harness.servers import Process, free_ports, running
 
 from .mutation import mutated
 from .samples import TABLES

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 
 from clients.servers import Failed
-from cluster import Unfit
+from harness.servers import Unfit
 
 from . import servers, specs, tester
 from .specs import Spec

@@ -6,7 +6,7 @@ import tempfile
 from collections.abc import Iterator
 
 from clients.servers import SCRATCH, Postgres, Server, started
-from cluster import Cluster, free_ports, running
+from harness.servers import Cluster, free_ports, running
 
 
 @contextlib.contextmanager

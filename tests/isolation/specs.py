@@ -4,8 +4,8 @@ import pathlib
 import subprocess
 from dataclasses import dataclass
 
-from clients.packages import Shelf
 from clients.servers import Failed, Postgres
+from harness.packages import Shelf
 
 SOURCE_PACKAGE = "postgresql-15"
 KNOWN_DIFFERENCES = pathlib.Path(__file__).with_name("known_differences.txt")

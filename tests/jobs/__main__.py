@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import harness
 import psycopg
-from cluster import running
 from contention.load import Failed
 from elastic.stage import Stage
+from harness.servers import running
 
 from .kills import kills
 from .wake import wake

@@ -7,8 +7,8 @@ import shutil
 import sys
 import time
 
-from clients.packages import Shelf
 from clients.servers import Failed
+from harness.packages import Shelf
 
 from . import addons, control, images, steps
 from .release import Release

@@ -3,7 +3,7 @@
 import pathlib
 
 import harness
-import parts
+from harness import parts
 
 from .buckets import buckets
 from .catalog import catalog

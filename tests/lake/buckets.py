@@ -8,9 +8,9 @@ import time
 
 import pyarrow
 import pyarrow.parquet
-import s3
 from contention.load import row
-from parts import require
+from harness import s3
+from harness.parts import require
 
 from .server import Lake, serving, upload
 

@@ -8,9 +8,9 @@ import shutil
 import time
 
 import psycopg
-import s3
 from contention.load import Failed, row
-from parts import require
+from harness import s3
+from harness.parts import require
 
 from .server import PREFIX, Lake, keys, s3_server, secured, started
 from .tables import compare, wait_published

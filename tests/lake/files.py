@@ -8,7 +8,7 @@ import duckdb
 import polars
 import pyarrow.parquet
 from contention.load import Connection
-from parts import require
+from harness.parts import require
 
 from .server import serving
 from .tables import HERE

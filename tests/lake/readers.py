@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import duckdb
 import polars
 import pyarrow
-import s3
+from harness import s3
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import StaticTable
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 import psycopg
 import pyarrow.fs
-import s3
-from cluster import Dev, free_ports, running
 from contention.load import Connection
+from harness import s3
+from harness.servers import Dev, free_ports, running
 
 PASSWORD = "a-password-of-tests"
 # Released data has its storage nodes' addresses in the log.

@@ -5,7 +5,7 @@ import time
 
 import pyarrow
 from contention.load import row
-from parts import require
+from harness.parts import require
 from psycopg import sql
 
 from .readers import Readers, difference

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pyarrow
 from contention.load import row
-from parts import require
+from harness.parts import require
 from psycopg import sql
 from pyiceberg.table import StaticTable
 from pyspark.sql import SparkSession

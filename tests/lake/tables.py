@@ -7,7 +7,7 @@ import time
 import harness
 import pyarrow
 from contention.load import Connection, row
-from parts import require
+from harness.parts import require
 from psycopg import sql
 
 from .readers import Readers, difference

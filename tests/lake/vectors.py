@@ -7,7 +7,7 @@ import harness
 import pyarrow
 import pyarrow.parquet
 from contention.load import row
-from parts import require
+from harness.parts import require
 
 from .readers import Readers, difference
 from .server import Lake, serving

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import harness
 import psycopg
-from cluster import Dev, running
 from contention.load import Failed
-from postgres import Postgres
+from harness.postgres import Postgres
+from harness.servers import Dev, running
 
 from .changes import inheritance, kinds, large, reused_names, schema_changes, stops
 from .deployments import deployments, killed_deployments, missed_deployments, rewrites

@@ -7,7 +7,7 @@ import signal
 import time
 from collections.abc import Iterator
 
-from cluster import Process
+from harness.servers import Process
 
 from .stage import LARGE, OTHER_SESSIONS, POLL_SECONDS, SLOTS, Database, Run, Stage, expect
 

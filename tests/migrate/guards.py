@@ -1,6 +1,6 @@
 """What the command must refuse, and that it leaves the source unharmed."""
 
-from postgres import called
+from harness.postgres import called
 
 from .stage import SLOTS, Database, Stage, expect
 

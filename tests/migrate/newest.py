@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Iterable, Iterator
 
-import pgvector_server
+from harness import pgvector_server
 
 from .changes import WRITE
 from .stage import Stage, expect

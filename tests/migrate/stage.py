@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Any
 
 import psycopg
-from cluster import Dev, Process
 from contention.load import Failed
-from postgres import Postgres
+from harness.postgres import Postgres
+from harness.servers import Dev, Process
 
 POLL_SECONDS = 0.02
 # The command reads the source's catalog every second. The rest is for a busy machine; larger scales get more, to copy a table again.

@@ -10,13 +10,13 @@ import time
 from collections import Counter
 
 import harness
-import parts
 import pgbench
 import psycopg
-from cluster import POLL_SECONDS
 from contention.load import Failed, summary
 from distributed.answers import Stage, local_answers
 from elastic.traffic import Repeated, repeated
+from harness import parts
+from harness.servers import POLL_SECONDS
 from storage.commits import bank
 from storage.nodes import JOBS, RUNNING_JOBS, PageServer, Storage, voters
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pgbench
 from contention.load import Connection, row
 from distributed.answers import Stage
-from parts import require
+from harness.parts import require
 from tpch.texts import NUMBERS
 
 PGBENCH_CLIENTS = 4

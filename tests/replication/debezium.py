@@ -6,10 +6,10 @@ import pathlib
 from collections import Counter
 from urllib.parse import urlsplit
 
-from clients.packages import Shelf
 from compatibility.servers import output
+from harness.packages import Shelf
+from harness.parts import require
 from migrate.stage import Run
-from parts import require
 
 from .stage import GUIDE, Stage, blocks, differences, publisher
 

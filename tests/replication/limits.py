@@ -9,8 +9,8 @@ from collections import Counter
 import pgoutput
 import psycopg
 from contention.load import Failed
+from harness.parts import require
 from migrate.stage import expect
-from parts import require
 
 from .stage import NODES, publisher
 

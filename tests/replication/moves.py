@@ -2,8 +2,8 @@
 
 import argparse
 
-from cluster import Dev, running
 from compatibility.servers import output
+from harness.servers import Dev, running
 from migrate.stage import Database, expect
 
 from .stage import GUIDE, blocks, publisher

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterator, Mapping
 
 import psycopg
 from applications.deployment import logged_errors
-from cluster import STORAGE_NODES, Unfit, running
 from compatibility.servers import programs
 from contention.load import Failed
 from elastic import stage as elastic
+from harness.parts import require
+from harness.postgres import Postgres
+from harness.servers import STORAGE_NODES, Unfit, running
 from migrate.stage import Database, Run
-from parts import require
-from postgres import Postgres
 
 GUIDE = pathlib.Path(__file__).parents[2] / "docs" / "guide"
 NODES = (0, 1)

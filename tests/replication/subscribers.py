@@ -5,8 +5,8 @@ import random
 import time
 
 from compatibility.servers import require_version
+from harness.parts import require
 from migrate.stage import Database
-from parts import require
 
 from .stage import Stage, publisher
 from .writers import create_and_fill, create_tables, whole_tables, writing

@@ -2,10 +2,10 @@
 
 import argparse
 
-import pgvector_server
+from harness import pgvector_server
+from harness.parts import require
 from migrate.stage import Database
 from migrate.vectors import CHANGES, ROWS, TABLES
-from parts import require
 
 from .stage import SETTINGS, publisher
 from .subscribers import CONFLICTS, NOT_COPIED

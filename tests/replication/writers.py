@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 from compatibility.servers import output
 from contention.load import Connection
+from harness.parts import require
 from migrate.stage import LARGE, TABLES, Database
-from parts import require
 
 from .stage import Stage, is_fault
 

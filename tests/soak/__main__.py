@@ -18,14 +18,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 import harness
-import parts
 import pgbench
 import psycopg
 from applications.deployment import logged_errors
-from cluster import STORAGE_NODES, Process, running
 from contention.load import Connection, Failed, summary
 from elastic.stage import NODES, Stage, name, wait_until
 from elastic.traffic import Repeated, repeated
+from harness import parts
+from harness.servers import STORAGE_NODES, Process, running
 from storage.nodes import PageServer
 
 from .clients import PLACES, Analytics, Excuses, Loads, Migrations, Pgbench

@@ -7,15 +7,15 @@ from collections import Counter
 from collections.abc import Iterable
 
 import psycopg
-from cluster import Process
 from contention.load import Connection, row
 from contention.tools import total
 from distributed import answers
 from elastic.kill import ROLLED_BACK, UNKNOWN
 from elastic.stage import Stage, wait_until
 from elastic.traffic import BALANCE
+from harness.parts import require
+from harness.servers import Process
 from pages import loads
-from parts import require
 from scaling.team import Team
 
 # A session learns of its node's death at once, or with its next statement.

@@ -4,7 +4,7 @@ import itertools
 import pathlib
 from collections import defaultdict
 
-from cluster import Process
+from harness.servers import Process
 from steady.level import MIB, Series
 from tpch import memory
 

@@ -6,9 +6,10 @@ import textwrap
 import time
 from collections.abc import Callable
 
-import harness
 import psycopg
 from contention.load import Failed
+
+import harness
 
 Part = Callable[[argparse.Namespace], str]
 

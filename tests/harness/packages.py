@@ -10,7 +10,7 @@ import tarfile
 import tempfile
 from collections.abc import Sequence
 
-from .servers import Failed
+from clients.servers import Failed
 
 LAST_WORDS = 400
 

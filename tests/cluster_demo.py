@@ -10,8 +10,8 @@ import subprocess
 import sys
 
 import harness
-import s3
-from cluster import Cluster, free_ports
+from harness import s3
+from harness.servers import Cluster, free_ports
 
 
 def arguments() -> argparse.Namespace:

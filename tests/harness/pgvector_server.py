@@ -7,8 +7,8 @@ import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
 
-from cluster import Unfit, running
-from postgres import Postgres, called
+from harness.postgres import Postgres, called
+from harness.servers import Unfit, running
 
 PACKAGES = ("postgresql==18.6", "pgvector==0.8.1")
 

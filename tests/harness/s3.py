@@ -3,9 +3,9 @@
 import pathlib
 import sys
 
-from cluster import Process
+from harness.servers import Process
 
-PROGRAM = pathlib.Path(__file__).resolve().parents[1] / "tests/s3/server.py"
+PROGRAM = pathlib.Path(__file__).resolve().parents[1] / "s3/server.py"
 SECRETS = {"AWS_ACCESS_KEY_ID": "quire", "AWS_SECRET_ACCESS_KEY": "quirequire", "AWS_REGION": "us-east-1"}
 
 

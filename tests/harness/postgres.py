@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections.abc import Mapping
 
-from cluster import READY_SECONDS_MAX, Process, Unfit, free_ports
+from harness.servers import READY_SECONDS_MAX, Process, Unfit, free_ports
 
 PROGRAMS = ("initdb", "postgres", "pg_isready")
 

@@ -17,8 +17,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from cluster import Unfit
-from machine import machine
+from harness.machine import machine
+from harness.servers import Unfit
 
 T = TypeVar("T")
 

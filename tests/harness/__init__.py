@@ -1,0 +1,3 @@
+"""What suites and benchmarks share."""
+
+from .options import *  # noqa: F403
