@@ -8,8 +8,7 @@ from typing import Any
 
 import harness
 import psycopg
-from harness.postgres import Postgres
-from harness.servers import Dev, Unfit, running
+from harness import Dev, Failed, Postgres
 from oltp.common import Figure, connect, timed
 
 # The bar is so many times PostgreSQL's time.
@@ -63,7 +62,7 @@ def compared(sessions: list[psycopg.Connection], tables: int, repeats: int) -> l
                 rounds[side].append(list(times))
                 answers.append(answer)
             if answers[0] != answers[1]:
-                raise Unfit(f"the answers to {texts} differ: {answers}")
+                raise Failed(f"the answers to {texts} differ: {answers}")
         for name, part in parts.items():
             postgres, quire = (statistics.median(sum(times[part]) for times in side[WARM_ROUNDS:]) for side in rounds.values())
             figures.append(Figure(f"{tables} tables: {name}", "ms", postgres, quire, RATIO_MAX * postgres))
@@ -72,33 +71,25 @@ def compared(sessions: list[psycopg.Connection], tables: int, repeats: int) -> l
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    harness.bind(args.threads)
     quire = Dev(args.quire, args.work / "quire", args.logs / "quire.log")
     postgres = Postgres(args.work, args.logs)
     figures, created = [], 0
-    with running(quire, postgres):
-        quire.start()
-        postgres.start()
-        with connect(postgres.url) as theirs, connect(quire.url) as ours:
-            versions = {"postgres": theirs.info.server_version, "quire": ours.info.server_version}
-            print("| Median | PostgreSQL | Quire | Ratio | Bar |\n|---|---:|---:|---:|---|", flush=True)
-            for tables in sorted(args.tables):
-                for session in (theirs, ours):
-                    for n in range(created, tables):
-                        session.execute(TABLE.format(n=n, parent=n // 2))
-                created = tables
-                theirs.execute("VACUUM ANALYZE")
-                figures += compared([theirs, ours], tables, args.repeats)
+    with quire, postgres, connect(postgres.url) as theirs, connect(quire.url) as ours:
+        versions = {"postgres": theirs.info.server_version, "quire": ours.info.server_version}
+        print("| Median | PostgreSQL | Quire | Ratio | Bar |\n|---|---:|---:|---:|---|", flush=True)
+        for tables in sorted(args.tables):
+            for session in (theirs, ours):
+                for n in range(created, tables):
+                    session.execute(TABLE.format(n=n, parent=n // 2))
+            created = tables
+            theirs.execute("VACUUM ANALYZE")
+            figures += compared([theirs, ours], tables, args.repeats)
     return harness.conditions("catalogs.py", args) | {"versions": versions, "figures": [asdict(figure) for figure in figures]}
 
 
-def main() -> None:
+if __name__ == "__main__":
     parser = harness.parser("catalogs", __doc__)
     harness.option(parser, "tables", [200, 2000], type=int, nargs="+", help="the sizes of the schema")
     harness.option(parser, "repeats", 100, type=int, help="timed runs of each statement")
     args = parser.parse_args()
-    harness.save(harness.conduct("catalogs", args, measured, psycopg.Error), args.out, "catalogs")
-
-
-if __name__ == "__main__":
-    main()
+    harness.save(harness.conduct("catalogs", args, measured), args.out, "catalogs")

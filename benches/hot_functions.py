@@ -8,10 +8,10 @@ from collections.abc import Iterator
 
 import harness
 import pgbench
-from harness.servers import Dev, running
+from harness import Dev, output
 from oltp import large_table
 from oltp.common import connect
-from oltp.rates import output, prepare_tpcc
+from oltp.rates import prepare_tpcc
 from oltp.tpcc_tables import Size
 
 LIST = pathlib.Path(__file__).parents[1] / "scripts/hot-functions.txt"
@@ -26,7 +26,7 @@ INSTANCES_MAX = 4
 
 def lines_by_symbol(args: argparse.Namespace) -> dict[str, str]:
     def symbols(*options: str) -> list[str]:
-        return output(args, "nm", "--no-sort", "--defined-only", *options, args.quire).splitlines()
+        return output("nm", "--no-sort", "--defined-only", *options, args.quire).splitlines()
 
     names = symbols("--format=just-symbols", "--demangle")
     instances = collections.Counter(names)
@@ -51,7 +51,7 @@ def prepare_lookups(args: argparse.Namespace, url: str) -> pathlib.Path:
 def loads(args: argparse.Namespace, url: str) -> Iterator[list[object]]:
     """The shortest transactions come first, so that their functions lie closest together."""
     command = [pgbench.programs() / "pgbench", "-n", "-c", args.clients, "-T", args.duration]
-    pgbench.System("Quire", url, pgbench.programs()).init(10)
+    pgbench.bank("Quire", url, 10)
     yield [*command, "-M", "prepared", "-b", "select-only"]
     yield [*command, "-M", "prepared", "-b", "tpcb-like"]
     yield prepare_tpcc(args, [url], Size(warehouses=2, items=20_000, customers=1000))
@@ -62,8 +62,8 @@ def loads(args: argparse.Namespace, url: str) -> Iterator[list[object]]:
 
 def sampled(args: argparse.Namespace, server: Dev, load: list[object]) -> list[str]:
     data = args.work / "perf.data"
-    output(args, "perf", "record", "-BN", "-F", SAMPLES_PER_SECOND, "-p", server.process.pid, "-o", data, "--", *load, server.url)
-    samples = output(args, "perf", "script", "-i", data, "--fields=ip,sym", "--no-demangle").splitlines()
+    output("perf", "record", "-BN", "-F", SAMPLES_PER_SECOND, "-p", server.pid, "-o", data, "--", *load, server.url)
+    samples = output("perf", "script", "-i", data, "--fields=ip,sym", "--no-demangle").splitlines()
     return [symbol for symbol, count in collections.Counter(line.split()[-1] for line in samples).items() if count >= SAMPLES_MIN]
 
 
@@ -71,9 +71,7 @@ def write_list(args: argparse.Namespace) -> None:
     os.environ.setdefault("QUIRE_LOG", "error")
     os.environ.setdefault("QUIRE_CACHE_MEMORY", "256MiB")
     lines, listed = lines_by_symbol(args), [HEADING]
-    server = Dev(args.quire, args.work / "quire", args.logs / "dev.log")
-    with running(server):
-        server.start()
+    with Dev(args.quire, args.work / "quire", args.logs / "dev.log") as server:
         for load in loads(args, server.url):
             listed += sorted({lines[symbol] for symbol in sampled(args, server, load) if symbol in lines}.difference(listed))
     LIST.write_text("\n".join(listed) + "\n")
@@ -84,4 +82,4 @@ if __name__ == "__main__":
     parser = harness.parser("hot-functions", __doc__)
     harness.option(parser, "clients", 32, type=int)
     harness.option(parser, "duration", 10, type=int, help="seconds of each load")
-    harness.conduct("hot-functions", parser.parse_args(), write_list, pgbench.Failure)
+    harness.conduct("hot-functions", parser.parse_args(), write_list, is_bound=False)

@@ -1,4 +1,4 @@
-"""Lookups, INSERTs and a load in a table with random keys, beside a table with a serial key: `make bench-keys`.
+"""Lookups, INSERTs and a load in a table with random keys, beside a table with a serial key: `make bench WHAT=keys`.
 
 The compute node has little memory and no disk cache, and no row is asked for twice. Times of statements are processor time of compute and
 storage together. Each flag can be a variable of the environment, too, as ROWS='1000000 10000000' is --rows 1000000 10000000. Exits non-zero
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 import harness
 import psycopg
-from harness.servers import Unfit, since
+from harness import Failed, since
 from scaling.team import Team
 from storage.figures import Figure, ratio, report
 from storage.nodes import Storage, seconds_of, voters
@@ -105,7 +105,7 @@ def run(compute: Team, table: Table, kind: str, numbers: Sequence[int]) -> None:
             found = connection.execute(f"SELECT * FROM items WHERE {kind} = %s", [value(kind, number)]).fetchall()
             # A parallel load may hand out serial keys in another order than that of the numbers.
             if len(found) != 1 or found[0][1] != value("email", found[0][3] if table is SERIAL else number):
-                raise Unfit(f"the lookup of row {number} by {kind} gives {found}")
+                raise Failed(f"the lookup of row {number} by {kind} gives {found}")
 
 
 def cost(storage: Storage, compute: Team, table: Table, kind: str, numbers: Sequence[int]) -> Cost:
@@ -147,10 +147,9 @@ def figures(args: argparse.Namespace, rows: int) -> Iterator[Figure]:
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
     for rows in args.rows:
         report(args, "keys", f"{rows} rows", figures(args, rows))
 
 
 if __name__ == "__main__":
-    harness.conduct("keys", arguments(), measured, psycopg.Error)
+    harness.conduct("keys", arguments(), measured)

@@ -13,11 +13,11 @@ from typing import Any
 
 import harness
 import psycopg
-from harness import postgres
-from harness.servers import Unfit
+from harness import Failed, postgres_programs
 from pairs import in_turn
 from tpch import schema, servers
 from tpch.load import REST_SECONDS_MAX
+from tpch.options import timing_options
 from tpch.systems import Postgres, Quire, Server
 
 # A little less than lineitem has for each 0.01 of scale.
@@ -43,12 +43,12 @@ def load(server: Server) -> None:
 def psql(server: Server, *arguments: str) -> Iterator[bytes]:
     """The lines that it prints."""
     limit = f"SET statement_timeout = '{server.seconds_max:.0f}s'"
-    command = [str(postgres.programs("psql") / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", server.url, "-c", limit, *arguments]
+    command = [str(postgres_programs("psql") / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", server.url, "-c", limit, *arguments]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=os.environ | {"LC_ALL": "C"}) as child:
         assert child.stdout
         yield from child.stdout
     if child.returncode:
-        raise Unfit(f"{server.title}: psql ended with status {child.returncode}")
+        raise Failed(f"{server.title}: psql ended with status {child.returncode}")
 
 
 def select(server: Server, sql: str) -> float:
@@ -57,7 +57,7 @@ def select(server: Server, sql: str) -> float:
     result = server.connection.pgconn.exec_(sql.encode())
     seconds = time.perf_counter() - started
     if result.status != psycopg.pq.ExecStatus.TUPLES_OK:
-        raise Unfit(f"{server.title}: {result.get_error_message()}")
+        raise Failed(f"{server.title}: {result.get_error_message()}")
     return seconds
 
 
@@ -71,12 +71,11 @@ def compared(args: argparse.Namespace, quire: Server, peer: Server, client: Call
     """A first run warms the caches, and must give the same lines, in any order."""
     ours, theirs = (sorted(map(hash, psql(server, "-c", sql))) for server in (quire, peer))
     if ours != theirs or len(ours) != args.rows:
-        raise Unfit(f"{sql}: not the same {args.rows} rows: Quire gives {len(ours)}, PostgreSQL {len(theirs)}")
+        raise Failed(f"{sql}: not the same {args.rows} rows: Quire gives {len(ours)}, PostgreSQL {len(theirs)}")
     return in_turn(sql, peer.title, args.repeats, lambda: client(quire, sql), lambda: client(peer, sql))
 
 
 def measured(args: argparse.Namespace) -> pathlib.Path:
-    harness.bind(args.threads)
     generate(args)
     with contextlib.ExitStack() as stack:
         url, pids = servers.start_quire(args, stack)
@@ -99,5 +98,5 @@ def measured(args: argparse.Namespace) -> pathlib.Path:
 if __name__ == "__main__":
     parser = harness.parser("results", __doc__)
     harness.option(parser, "rows", 2_000_000, type=int, help="of each table")
-    harness.timing_options(parser)
-    print(f"report: {harness.conduct('results', parser.parse_args(), measured, psycopg.Error)}")
+    timing_options(parser)
+    print(f"report: {harness.conduct('results', parser.parse_args(), measured)}")

@@ -6,19 +6,17 @@ All tables by COPY, from CSV and from Parquet, with primary keys in Quire and no
 import argparse
 import contextlib
 import pathlib
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import harness
-import psycopg
-from harness.servers import Dev, Unfit, running
+from harness import Dev, Failed, milliseconds, running
 from pairs import in_turn
 from tpch import schema
 from tpch.engines import DuckDbFile, Settings
 from tpch.load import REST_SECONDS_MAX
-from tpch.systems import Failed, Quire
+from tpch.systems import Quire
 
 
 def checksums(table: str) -> str:
@@ -51,7 +49,7 @@ class Loads:
             seconds = load()
             sums.add(tuple(system.run(checksums(table))[1][0] for table in tables))
             if len(sums) > 1:
-                raise Unfit(f"{what}: the loaded tables differ: {sums}")
+                raise Failed(f"{what}: the loaded tables differ: {sums}")
             return seconds
 
         return in_turn(what, self.duckdb.version(), self.args.repeats, lambda: anew(self.quire, ours), lambda: anew(self.duckdb, theirs))
@@ -65,19 +63,12 @@ class Loads:
         return self.compared(
             "lineitem, quire load from parquet",
             ["lineitem"],
-            lambda: timed(harness.tool, self.args.quire, "load", file, "--url", self.quire.url),
-            lambda: timed(self.duckdb.connection.execute, f"CREATE TABLE lineitem AS FROM '{file}'; CHECKPOINT"),
+            lambda: milliseconds(harness.tool, self.args.quire, "load", file, "--url", self.quire.url) / 1e3,
+            lambda: milliseconds(self.duckdb.connection.execute, f"CREATE TABLE lineitem AS FROM '{file}'; CHECKPOINT") / 1e3,
         )
 
 
-def timed(work: Callable[..., object], *arguments: object) -> float:
-    started = time.perf_counter()
-    work(*arguments)
-    return time.perf_counter() - started
-
-
 def measured(args: argparse.Namespace) -> pathlib.Path:
-    harness.bind(args.threads)
     files = args.work / "files"
     harness.tool(args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", files)
     duckdb = DuckDbFile(Settings("duckdb-file", args.threads, files, files))
@@ -85,7 +76,7 @@ def measured(args: argparse.Namespace) -> pathlib.Path:
         # This writes the Parquet files.
         duckdb.load()
         server.start()
-        with contextlib.closing(Quire(server.url, files, {"quire": server.process.pid}, seconds_max=0)) as quire:
+        with contextlib.closing(Quire(server.url, files, {"quire": server.pid}, seconds_max=0)) as quire:
             loads = Loads(args, quire, duckdb)
             cases = [loads.lineitem(), loads.all_tables("csv"), loads.all_tables("parquet")]
     return harness.save(harness.conditions("load", args) | {"scale": args.scale, "cases": cases}, args.out, f"load-sf{args.scale:g}")
@@ -95,4 +86,4 @@ if __name__ == "__main__":
     parser = harness.parser("load", __doc__)
     harness.option(parser, "scale", 1.0, type=float, help="scale factor; 1 is about 1 GB of text")
     harness.option(parser, "repeats", 3, type=int, help="loads by each; the median counts")
-    print(f"report: {harness.conduct('load', parser.parse_args(), measured, Failed, psycopg.Error)}")
+    print(f"report: {harness.conduct('load', parser.parse_args(), measured)}")

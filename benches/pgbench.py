@@ -1,22 +1,18 @@
-"""pgbench against PostgreSQL and Quire in turn, with a check of the balances after each run: `make bench-pgbench`.
+"""pgbench against PostgreSQL and Quire in turn, with a check of the balances after each run: `make bench WHAT=pgbench`.
 
 Exits non-zero when a run does not complete or the balances are wrong, not when Quire is slower than a bar.
 """
 
-import argparse
-import json
+import functools
 import os
-import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 import time
+from typing import Any
 
 import harness
-from harness import postgres
-from harness.servers import Dev, Unfit, running
-from harness.machine import machine
+from harness import Dev, Failed, Replicated, machine, output, postgres_programs, psql, require
 
 # pgbench's names of its scripts, and what Quire's best tps must be, as a share of PostgreSQL's best.
 BARS = {"tpcb-like": 0.35, "simple-update": 0.5, "select-only": 0.25}
@@ -46,35 +42,29 @@ SUMS = {
 }
 
 
-class Failure(Exception):
-    """A program that did not do what it was called for. Nothing after it can be measured."""
+def figure(text: str, name: str) -> Any:
+    """Reads one of FIGURES from what pgbench has printed."""
+    number, pattern = FIGURES[name]
+    if not (found := re.search(pattern, text)):
+        raise Failed(f"pgbench does not say its {name}:\n{text}")
+    return number(found[1])
 
 
 class System:
     """One of the two servers, and the sums over its tables after the last run."""
 
-    def __init__(self, name, url, programs):
-        self.name, self.url, self.programs = name, url, programs
+    def __init__(self, name, url):
+        self.name, self.url, self.programs = name, url, programs()
         self.version = self.psql("SELECT version()")[0]
         self.sums = None
         self.init_seconds = None
 
     def call(self, program, *arguments, timeout):
-        command = [str(self.programs / program), *arguments]
-        try:
-            done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
-        except subprocess.TimeoutExpired:
-            raise Failure(f"{self.name}: no end after {timeout} s: {' '.join(command)}") from None
-        if done.returncode != 0:
-            words = "\n".join(done.stderr.splitlines()[-20:])
-            raise Failure(f"{self.name}: status {done.returncode} from {' '.join(command)}\n{words}")
-        return done.stdout
+        return output(self.programs / program, *arguments, timeout=timeout)
 
     def psql(self, *statements):
         """The lines of the answers."""
-        commands = [word for statement in statements for word in ("-c", statement)]
-        options = ["-XAtq", "-v", "ON_ERROR_STOP=1", "-d", self.url]
-        return self.call("psql", *options, *commands, timeout=OVERTIME_SECONDS_MAX).splitlines()
+        return psql(self.url, *statements, timeout=OVERTIME_SECONDS_MAX)
 
     def read_sums(self):
         return dict(zip(SUMS, map(int, self.psql(*SUMS.values())), strict=True))
@@ -93,14 +83,22 @@ class System:
         options = ["-n", "-b", script, "-M", "prepared", "-c", str(clients), "-T", str(seconds), "--random-seed=1"]
         options += ["-j", str(min(clients, machine()["cpus"])), f"--max-tries={TRIES_MAX}"]
         text = self.call("pgbench", *options, self.url, timeout=seconds + OVERTIME_SECONDS_MAX)
-        figures = {}
-        for name, (number, pattern) in FIGURES.items():
-            found = re.search(pattern, text)
-            if not found:
-                raise Failure(f"{self.name}: pgbench does not say its {name}:\n{text}")
-            figures[name] = number(found[1])
+        figures = {name: figure(text, name) for name in FIGURES}
         before, self.sums = self.sums, self.read_sums()
         return figures | {"wrong": wrong(script, figures["transactions"], before, self.sums)}
+
+    def rate(self, script: str, clients: int, seconds: int) -> float:
+        """Transactions a second of one run, after which the balances must be right."""
+        run = self.run(script, clients, seconds)
+        require(not run["wrong"], f"{self.name}, {script}: wrong balances: {'; '.join(run['wrong'])}")
+        return run["tps"]
+
+
+def bank(name: str, url: str, scale: int) -> System:
+    """A server with pgbench's tables, which are made now."""
+    system = System(name, url)
+    system.init(scale)
+    return system
 
 
 def wrong(script, transactions, before, after):
@@ -205,14 +203,63 @@ def report(args, systems, runs, fsyncs):
     writes = [run for run in runs if run["script"] != "select-only"]
     right = sum(not run["wrong"] for run in writes)
     print(f"\nBalances and history agree after {right} of {len(writes)} write runs.")
-    about = {"name": "pgbench", "at_unix_seconds": int(time.time()), "machine": machine()}
-    about |= {"bench": "benches/pgbench.py", "fdatasync_per_second": fsyncs, "scale": args.scale}
+    about = harness.conditions("pgbench.py", args) | {"name": "pgbench", "fdatasync_per_second": fsyncs, "scale": args.scale}
     about |= {"duration_seconds": args.duration, "rounds": args.rounds, "tries_max": TRIES_MAX}
     about["systems"] = {s.name: {"version": s.version, "init_seconds": s.init_seconds} for s in systems}
-    args.json.write_text(json.dumps(about | {"verdicts": found, "runs": runs}, indent=1) + "\n")
+    record = about | {"verdicts": found, "runs": runs}
+    print(f"measurements: {harness.save(record, args.out, 'pgbench')}")
 
 
-def arguments():
+@functools.cache
+def programs():
+    """pgbench tries again after a conflict since version 15."""
+    found = postgres_programs("psql", "pgbench")
+    if "--max-tries" not in output(found / "pgbench", "--help"):
+        raise Failed("there is no PostgreSQL 15 or later: apt-get install postgresql-contrib")
+    return found
+
+
+def measured(args):
+    """Whether all runs completed and were right."""
+    if args.postgres_url and args.quire_url:
+        return compared(args, args.postgres_url, args.quire_url)
+    # What libpq, and so pgbench, asks both servers for.
+    os.environ["PGSSLMODE"] = "require" if args.tls else "disable"
+    # PostgreSQL writes no line for each statement unless told to, and here Quire does not either.
+    os.environ.setdefault("QUIRE_LOG", "error")
+    # Scale 10 stays in memory, and a standby that is slow for a while is not lost.
+    theirs = Replicated(args.work, args.logs, {"shared_buffers": "1GB", "wal_keep_size": "2GB"}, bool(args.tls))
+    tls = ["--tls-cert", theirs.certificate, "--tls-key", theirs.key] if args.tls else []
+    ours = Dev(args.quire, args.work / "quire", args.logs / "server.log", *tls)
+    with theirs, ours:
+        print("PostgreSQL: ANY 1 of 2 standbys, shared_buffers 1GB; Quire: 3 storage nodes, 1 compute node; other settings: defaults")
+        is_right = compared(args, theirs.url, ours.url)
+        if not theirs.is_whole():
+            raise Failed("PostgreSQL lost a standby meanwhile: its figures are not those of three copies")
+    return is_right
+
+
+def compared(args, postgres_url, quire_url):
+    fsyncs = fsync_rate(args.work)
+    runs, systems, failure = [], [], None
+    try:
+        systems += [System("PostgreSQL", postgres_url), System("Quire", quire_url)]
+        about = machine()
+        print(f"{about['cpu']}, {about['cpus']} cores, {about['memory_bytes'] >> 30} GiB, {fsyncs:.0f} fdatasync/s")
+        for system in systems:
+            print(f"{system.name}: {system.version}")
+        print(f"scale {args.scale}, {args.duration} s a run, median of {args.rounds}, -M prepared", flush=True)
+        measure(args, systems, runs)
+    except Failed as what:
+        failure = what
+    if runs:
+        report(args, systems, runs, fsyncs)
+    if failure:
+        print(failure, file=sys.stderr)
+    return not failure and not any(run["wrong"] for run in runs)
+
+
+if __name__ == "__main__":
     parser = harness.parser("pgbench", __doc__, out="reports/pgbench")
     harness.option(parser, "scale", 10, type=int, help="100,000 accounts each")
     harness.option(parser, "duration", 10, type=int, help="seconds of one run")
@@ -222,61 +269,4 @@ def arguments():
     harness.option(parser, "tls", "", metavar="1", help="pgbench talks to both over TLS")
     parser.add_argument("--postgres-url", help="of a server that runs already, with an empty database")
     parser.add_argument("--quire-url", help="likewise")
-    return parser.parse_args()
-
-
-def programs():
-    """pgbench tries again after a conflict since version 15."""
-    found = postgres.programs("psql", "pgbench")
-    if "--max-tries" not in subprocess.run([found / "pgbench", "--help"], capture_output=True, text=True, check=True).stdout:
-        raise Unfit("there is no PostgreSQL 15 or later: apt-get install postgresql-contrib")
-    return found
-
-
-def measured(args):
-    """Whether all runs completed and were right."""
-    found = programs()
-    if args.postgres_url and args.quire_url:
-        return compared(args, found, args.postgres_url, args.quire_url)
-    # What libpq, and so pgbench, asks both servers for.
-    os.environ["PGSSLMODE"] = "require" if args.tls else "disable"
-    # PostgreSQL writes no line for each statement unless told to, and here Quire does not either.
-    os.environ.setdefault("QUIRE_LOG", "error")
-    # Scale 10 stays in memory, and a standby that is slow for a while is not lost.
-    theirs = postgres.Replicated(args.work, args.logs, {"shared_buffers": "1GB", "wal_keep_size": "2GB"}, bool(args.tls))
-    tls = ["--tls-cert", theirs.certificate, "--tls-key", theirs.key] if args.tls else []
-    ours = Dev(args.quire, args.work / "quire", args.logs / "server.log", *tls)
-    with running(theirs, ours):
-        theirs.start()
-        ours.start()
-        print("PostgreSQL: ANY 1 of 2 standbys, shared_buffers 1GB; Quire: 3 storage nodes, 1 compute node; other settings: defaults")
-        is_right = compared(args, found, theirs.url, ours.url)
-        if theirs.following() < len(theirs.standbys):
-            raise Unfit("PostgreSQL lost a standby meanwhile: its figures are not those of three copies")
-    return is_right
-
-
-def compared(args, found, postgres_url, quire_url):
-    args.json = args.out / "pgbench.json"
-    fsyncs = fsync_rate(args.work)
-    runs, systems, failure = [], [], None
-    try:
-        systems += [System("PostgreSQL", postgres_url, found), System("Quire", quire_url, found)]
-        about = machine()
-        print(f"{about['cpu']}, {about['cpus']} cores, {about['memory_bytes'] >> 30} GiB, {fsyncs:.0f} fdatasync/s")
-        for system in systems:
-            print(f"{system.name}: {system.version}")
-        print(f"scale {args.scale}, {args.duration} s a run, median of {args.rounds}, -M prepared", flush=True)
-        measure(args, systems, runs)
-    except Failure as what:
-        failure = what
-    if runs:
-        report(args, systems, runs, fsyncs)
-        print(f"measurements: {args.json}")
-    if failure:
-        print(failure, file=sys.stderr)
-    return not failure and not any(run["wrong"] for run in runs)
-
-
-if __name__ == "__main__":
-    sys.exit(0 if harness.conduct("pgbench", arguments(), measured) else 1)
+    sys.exit(0 if harness.conduct("pgbench", parser.parse_args(), measured, is_bound=False) else 1)

@@ -7,7 +7,7 @@ import time
 from collections.abc import Generator
 
 import psycopg
-from harness.servers import Unfit
+from harness import Failed
 from psycopg import pq
 
 # The time from the Unix epoch to the year 2000, where the protocol's clock begins.
@@ -36,9 +36,9 @@ def messages(url: str, slot: str, publication: str, silence_seconds_max: float) 
                 continue
             if size < 0:
                 result = server.get_result()
-                raise psycopg.errors.error_from_result(result) if result else Unfit("the server has ended the stream")
+                raise psycopg.errors.error_from_result(result) if result else Failed("the server has ended the stream")
             if (now := time.monotonic()) - heard > silence_seconds_max:
-                raise Unfit(f"the slot {slot} has sent no message for {silence_seconds_max:.0f} s")
+                raise Failed(f"the slot {slot} has sent no message for {silence_seconds_max:.0f} s")
             if now - reported > STATUS_SECONDS:
                 server.put_copy_data(b"r" + 3 * confirmed + struct.pack("!q?", int((time.time() - EPOCH_SECONDS) * 1e6), False))
                 server.flush()

@@ -1,17 +1,16 @@
-"""How long the 22 TPC-H queries take to prepare, and to plan, on two versions of the program in turn: `make bench-planning FROM=PATH`."""
+"""How long the 22 TPC-H queries take to prepare, and to plan, on two versions of the program in turn: `make bench WHAT=planning FROM=PATH`."""
 
 import argparse
 import contextlib
 import functools
 import os
-import pathlib
 import time
 from collections.abc import Callable
 
 import harness
 import psycopg
-from harness.servers import Dev, Unfit, running
-from pairs import in_turn
+from harness import Failed
+from pairs import both_versions, in_turn, versions_parser
 from tpch import texts
 
 SCALE = 0.01
@@ -30,30 +29,25 @@ def seconds(connection: psycopg.Connection, step: Step) -> float:
     for sql in queries:
         result = step(connection, sql)
         if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
-            raise Unfit(result.get_error_message())
+            raise Failed(result.get_error_message())
     return time.perf_counter() - started
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
     os.environ.setdefault("QUIRE_LOG", "error")
-    programs = {"now": args.quire, "before": args.before}
-    servers = [Dev(program, args.work / name, args.logs / f"{name}.log") for name, program in programs.items()]
-    with running(*servers), contextlib.ExitStack() as stack:
+    with both_versions(args) as servers, contextlib.ExitStack() as stack:
         connections = []
         for server in servers:
-            server.start()
             harness.tool(args.quire, "tpch", "load", "--url", server.url, "--scale", SCALE)
             connections.append(stack.enter_context(psycopg.connect(server.url, autocommit=True)))
             # No cache may answer.
             connections[-1].execute("SET plan_cache_mode = force_custom_plan")
         for name, step in STEPS.items():
-            now, before = (functools.partial(seconds, connection, step) for connection in connections)
+            before, now = (functools.partial(seconds, connection, step) for connection in connections)
             in_turn(f"{name} of 22 queries", "the other version", args.rounds, now, before)
 
 
 if __name__ == "__main__":
-    parser = harness.parser("planning", __doc__)
-    parser.add_argument("--before", type=lambda text: pathlib.Path(text).resolve(), required=True, help="the other program")
+    parser = versions_parser("planning", __doc__)
     harness.option(parser, "rounds", 15, type=int, help="pairs of runs; their medians count")
-    harness.conduct("planning", parser.parse_args(), measured, psycopg.Error)
+    harness.conduct("planning", parser.parse_args(), measured)

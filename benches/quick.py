@@ -5,7 +5,7 @@ import pathlib
 import sys
 
 import harness
-from harness.servers import Dev, running
+from harness import Dev
 
 SHORT_TPCH = ("--systems", "quire,datafusion", "--unseen-repeats", 0)
 
@@ -15,9 +15,7 @@ def tpch(args: argparse.Namespace) -> None:
 
 
 def commits(args: argparse.Namespace) -> None:
-    server = Dev(args.quire, args.work / "data", args.logs / "server.log")
-    with running(server):
-        server.start()
+    with Dev(args.quire, args.work / "data", args.logs / "server.log") as server:
         flags = ["--clients", "1,8,64", "--fsync-dir", args.work, "--json", args.out / "commits.json"]
         harness.tool(args.quire, "bench", "commits", "--url", server.url, *flags)
 
@@ -28,4 +26,4 @@ if __name__ == "__main__":
     parser = harness.parser("quick", __doc__)
     parser.add_argument("--only", nargs="+", choices=list(PARTS), default=list(PARTS))
     harness.option(parser, "scale", 1.0, type=float, help="scale factor of TPC-H")
-    harness.conduct("quick", parser.parse_args(), lambda args: [PARTS[part](args) for part in args.only])
+    harness.conduct("quick", parser.parse_args(), lambda args: [PARTS[part](args) for part in args.only], is_bound=False)

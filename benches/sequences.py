@@ -1,34 +1,27 @@
 """What `quire.ordered_sequences` costs inserts into a table with a serial key, on one and on three compute nodes: `make bench WHAT=sequences`."""
 
 import argparse
-import os
-import re
 import statistics
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import harness
-import psycopg
-from harness.postgres import programs
-from harness.servers import Cluster, Unfit, running
+import pgbench
+from harness import Cluster, Failed, output, postgres_programs
 from oltp.common import connect
+from pairs import alternately
 
 # The bars: the share of the inserts a second that order may cost, by the number of compute nodes.
 COSTS_MAX = {1: 0.05, 3: 0.20}
 TABLE = "DROP TABLE IF EXISTS event; CREATE TABLE event (id bigserial PRIMARY KEY, client int NOT NULL, note text)"
 INSERT = "INSERT INTO event (client, note) VALUES (:client_id, 'an event') RETURNING id;\n"
-RESULT = re.compile(r"actually processed: (?P<count>\d+).*^tps = (?P<rate>[\d.]+)", re.DOTALL | re.MULTILINE)
 
 
 def inserted(args: argparse.Namespace, url: str, clients: int, ordered: str) -> tuple[int, float]:
     """Runs pgbench on one node, and gives the number of its inserts and their rate."""
-    command = [programs("pgbench") / "pgbench", "-n", "-M", "prepared", "-c", clients, "-T", args.seconds, "-f", args.work / "insert.sql", url]
-    environment = os.environ | {"PGOPTIONS": f"-c quire.ordered_sequences={ordered}"}
-    done = subprocess.run([str(word) for word in command], env=environment, capture_output=True, text=True, check=False)
-    if done.returncode or not (found := RESULT.search(done.stdout)):
-        raise Unfit(f"pgbench has failed:\n{done.stderr}")
-    return int(found["count"]), float(found["rate"])
+    command = [postgres_programs("pgbench") / "pgbench", "-n", "-M", "prepared", "-c", clients, "-T", args.seconds, "-f", args.work / "insert.sql", url]
+    printed = output(*command, env={"PGOPTIONS": f"-c quire.ordered_sequences={ordered}"})
+    return pgbench.figure(printed, "transactions"), pgbench.figure(printed, "tps")
 
 
 def rate(args: argparse.Namespace, urls: list[str], clients: int, ordered: str) -> float:
@@ -38,15 +31,12 @@ def rate(args: argparse.Namespace, urls: list[str], clients: int, ordered: str) 
         counts, rates = zip(*pool.map(lambda url: inserted(args, url, clients, ordered), urls), strict=True)
         rows = session.execute("SELECT count(DISTINCT id) FROM event").fetchall()[0][0]
     if rows != sum(counts):
-        raise Unfit(f"{sum(counts)} inserts have left {rows} keys")
+        raise Failed(f"{sum(counts)} inserts have left {rows} keys")
     return float(sum(rates))
 
 
 def compared(args: argparse.Namespace, urls: list[str], clients: int) -> dict[str, Any]:
-    rates: dict[str, list[float]] = {"off": [], "on": []}
-    for number in range(args.repeats):
-        for ordered in sorted(rates, reverse=number % 2 == 1):
-            rates[ordered].append(rate(args, urls, clients, ordered))
+    rates = alternately(args.repeats, ("off", "on"), lambda ordered: rate(args, urls, clients, ordered))
     off, on = map(statistics.median, rates.values())
     cost, bar = 1 - on / off, COSTS_MAX[len(urls)]
     verdict = f"{100 * bar:.0f} %: {'met' if cost <= bar else 'MISSED'}"
@@ -55,28 +45,21 @@ def compared(args: argparse.Namespace, urls: list[str], clients: int) -> dict[st
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    harness.bind(args.threads)
     (args.work / "insert.sql").write_text(INSERT)
     print("| Compute nodes | Clients of each | Inserts a second, off | On | Cost | Bar |\n|---:|---:|---:|---:|---:|---|", flush=True)
     figures = []
     for nodes in COSTS_MAX:
         work, logs = args.work / f"nodes-{nodes}", args.logs / f"nodes-{nodes}"
         logs.mkdir(exist_ok=True)
-        cluster = Cluster(args.quire, work, logs, f"file://{work}/objects", compute_nodes=nodes)
-        with running(cluster):
-            cluster.start()
+        with Cluster(args.quire, work, logs, compute_nodes=nodes) as cluster:
             figures += [compared(args, cluster.urls, clients) for clients in args.clients]
     return harness.conditions("sequences.py", args) | {"figures": figures}
 
 
-def main() -> None:
+if __name__ == "__main__":
     parser = harness.parser("sequences", __doc__)
     harness.option(parser, "clients", [1, 8], type=int, nargs="+", help="of each compute node")
     harness.option(parser, "seconds", 5, type=int, help="of each run")
     harness.option(parser, "repeats", 3, type=int, help="runs with each value of the setting")
     args = parser.parse_args()
-    harness.save(harness.conduct("sequences", args, measured, psycopg.Error), args.out, "sequences")
-
-
-if __name__ == "__main__":
-    main()
+    harness.save(harness.conduct("sequences", args, measured), args.out, "sequences")

@@ -1,18 +1,17 @@
-"""How soon a compute node that is started answers, from exec on, and in how much memory: `make bench-start`.
+"""How soon a compute node that is started answers, from exec on, and in how much memory: `make bench WHAT=start`.
 
 Storage has TPC-H and runs; each node begins with empty caches. `--data` starts on what an earlier run with KEEP=1 has left.
 """
 
 import argparse
-import json
 import pathlib
-import re
 import statistics
 import time
 
 import harness
 import psycopg
-from harness.servers import Cluster, Unfit, running
+from harness import Cluster, wait_until
+from tpch.memory import fields
 
 # What a node's first statement is.
 STATEMENTS = {
@@ -24,41 +23,28 @@ ANSWER_SECONDS_MAX = 30.0
 PAUSE_SECONDS = 0.001
 
 
-def arguments() -> argparse.Namespace:
-    made = harness.parser("start", __doc__)
-    harness.option(made, "scale", 1.0, type=float, help="scale factor of TPC-H")
-    harness.option(made, "starts", 10, type=int, help="starts for each first statement")
-    made.add_argument("--data", type=pathlib.Path, metavar="DIR", help="storage that was loaded before")
-    return made.parse_args()
-
-
 def first_answer(cluster: Cluster, statement: str) -> tuple[float, float]:
     """Milliseconds from exec to the answer, and the node's memory then, in MiB."""
     cluster.empty_caches()
     began = time.monotonic()
-    cluster.compute.start()
-    while True:
-        try:
-            with psycopg.connect(cluster.url, autocommit=True) as connection:
-                connection.execute(statement).fetchall()
-                milliseconds = (time.monotonic() - began) * 1e3
-            break
-        except psycopg.OperationalError as error:
-            # It does not listen yet.
-            if time.monotonic() - began > ANSWER_SECONDS_MAX:
-                raise Unfit(f"no answer within {ANSWER_SECONDS_MAX:.0f} s: {error}") from None
-            time.sleep(PAUSE_SECONDS)
-    status = pathlib.Path(f"/proc/{cluster.compute.pid}/status").read_text()
-    memory = re.search(r"^VmRSS:\s+(\d+) kB", status, re.MULTILINE)
+    cluster.compute.launch()
+    answered: list[float] = []
+
+    def answers() -> bool:
+        with psycopg.connect(cluster.url, autocommit=True) as connection:
+            connection.execute(statement).fetchall()
+            answered.append(time.monotonic())
+        return True
+
+    wait_until("an answer", answers, ANSWER_SECONDS_MAX, PAUSE_SECONDS, tolerated=(psycopg.OperationalError,))
+    resident = fields(cluster.compute.pid).get("VmRSS", 0)
     cluster.compute.stop()
-    return milliseconds, int(memory[1]) / 1024 if memory else 0.0
+    return (answered[0] - began) * 1e3, resident / (1 << 20)
 
 
 def measured(args: argparse.Namespace) -> None:
     work = args.data or args.work
-    cluster = Cluster(args.quire, work, args.logs, f"file://{work / 'objects'}")
-    with running(cluster):
-        cluster.start()
+    with Cluster(args.quire, work, args.logs) as cluster:
         if not args.data:
             harness.tool(args.quire, "tpch", "load", "--url", cluster.url, "--scale", f"{args.scale:g}")
             cluster.wait_sealed(600)
@@ -69,8 +55,12 @@ def measured(args: argparse.Namespace) -> None:
             times, memory = zip(*(first_answer(cluster, statement) for _ in range(args.starts)), strict=True)
             results.append({"first": name, "median_ms": statistics.median(times), "max_ms": max(times), "memory_mib": max(memory)})
             print(f"{name}: {statistics.median(times):.0f} ms, at most {max(times):.0f} ms and {max(memory):.0f} MiB")
-    (args.out / "start.json").write_text(json.dumps({"scale": args.scale, "segments": segments, "starts": results}, indent=2) + "\n")
+    harness.save({"scale": args.scale, "segments": segments, "starts": results}, args.out, "start")
 
 
 if __name__ == "__main__":
-    harness.conduct("start", arguments(), measured)
+    parser = harness.parser("start", __doc__)
+    harness.option(parser, "scale", 1.0, type=float, help="scale factor of TPC-H")
+    harness.option(parser, "starts", 10, type=int, help="starts for each first statement")
+    parser.add_argument("--data", type=pathlib.Path, metavar="DIR", help="storage that was loaded before")
+    harness.conduct("start", parser.parse_args(), measured, is_bound=False)

@@ -3,7 +3,6 @@
 import argparse
 import contextlib
 import os
-import re
 import statistics
 import time
 from collections.abc import Iterator
@@ -13,8 +12,8 @@ import harness
 import pgbench
 import pgoutput
 import psycopg
-from harness.postgres import Postgres
-from harness.servers import Dev, Process, Unfit, running
+from harness import Dev, Failed, Postgres, Process, running, wait_until
+from pairs import alternately
 
 # The bars: a publication's share of pgbench's rate, the 99th percentile of the delay, and two times as multiples of PostgreSQL's.
 COST_MAX = 0.05
@@ -33,9 +32,7 @@ def published(system: pgbench.System) -> Iterator[None]:
     """A publication of all tables, and a slot that begins now."""
     system.psql("CREATE PUBLICATION p FOR ALL TABLES", "SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
     yield
-    end = time.monotonic() + pgbench.OVERTIME_SECONDS_MAX
-    while system.psql("SELECT active FROM pg_replication_slots") == ["t"] and time.monotonic() < end:
-        time.sleep(0.1)
+    wait_until("the slot is free", lambda: system.psql("SELECT active FROM pg_replication_slots") != ["t"])
     system.psql("SELECT pg_drop_replication_slot('s')", "DROP PUBLICATION p")
 
 
@@ -45,17 +42,18 @@ def tpcb(args: argparse.Namespace, system: pgbench.System, *flags: object) -> li
 
 def rate(args: argparse.Namespace, system: pgbench.System) -> float:
     printed = system.call("pgbench", *tpcb(args, system, "-T", args.duration), timeout=SECONDS_MAX)
-    return float(re.findall(pgbench.FIGURES["tps"][1], printed)[0])
+    return pgbench.figure(printed, "tps")
 
 
 def cost(args: argparse.Namespace, system: pgbench.System) -> dict[str, Any]:
     """Runs with and without a publication take turns at being first. Nothing reads the slot."""
+
+    def rate_of(name: str) -> float:
+        with published(system) if name == "with" else contextlib.nullcontext():
+            return rate(args, system)
+
     rate(args, system)
-    rates: dict[str, list[float]] = {"with": [], "without": []}
-    for number in range(args.repeats):
-        for name in sorted(rates, reverse=number % 2 == 1):
-            with published(system) if name == "with" else contextlib.nullcontext():
-                rates[name].append(rate(args, system))
+    rates = alternately(args.repeats, ("with", "without"), rate_of)
     return {"transactions_per_second": rates, "cost": 1 - statistics.median(rates["with"]) / statistics.median(rates["without"])}
 
 
@@ -95,7 +93,7 @@ def receive(args: argparse.Namespace, system: pgbench.System, bytes_min: int) ->
     seconds, size = time.monotonic() - began, file.stat().st_size
     file.unlink()
     if size < bytes_min:
-        raise Unfit(f"{system.name} has sent {size} bytes instead of at least {bytes_min}")
+        raise Failed(f"{system.name} has sent {size} bytes instead of at least {bytes_min}")
     return seconds
 
 
@@ -116,10 +114,8 @@ def backlog_seconds(args: argparse.Namespace, system: pgbench.System) -> float:
 
 
 def figures(args: argparse.Namespace, name: str, server: Postgres | Dev) -> dict[str, Any]:
-    with running(server):
-        server.start()
-        system = pgbench.System(name, server.url, pgbench.programs())
-        system.init(args.scale)
+    with server:
+        system = pgbench.bank(name, server.url, args.scale)
         found = cost(args, system) | delay(args, system)
         return found | {"load_seconds": load_seconds(args, system), "backlog_seconds": backlog_seconds(args, system)}
 
@@ -143,7 +139,6 @@ def show(args: argparse.Namespace, systems: dict[str, dict[str, Any]]) -> None:
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    harness.bind(args.threads)
     os.environ["PGSSLMODE"] = "disable"
     systems = {"PostgreSQL": figures(args, "PostgreSQL", Postgres(args.work, args.logs, settings=SETTINGS))}
     if args.on == "quire":
@@ -152,7 +147,7 @@ def measured(args: argparse.Namespace) -> dict[str, Any]:
     return harness.conditions("streaming.py", args) | {"figures": systems}
 
 
-def main() -> None:
+if __name__ == "__main__":
     parser = harness.parser("replication", __doc__)
     harness.option(parser, "on", "quire", choices=["quire", "postgres"], help="postgres measures the peer alone")
     harness.option(parser, "scale", 10, type=int, help="of pgbench")
@@ -163,8 +158,4 @@ def main() -> None:
     harness.option(parser, "rows", 1_000_000, type=int, help="of the load")
     harness.option(parser, "transactions", 100_000, type=int, help="of the backlog")
     args = parser.parse_args()
-    harness.save(harness.conduct("replication", args, measured, psycopg.Error, pgbench.Failure), args.out, "replication")
-
-
-if __name__ == "__main__":
-    main()
+    harness.save(harness.conduct("replication", args, measured), args.out, "replication")

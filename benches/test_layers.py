@@ -32,7 +32,3 @@ class Layers(unittest.TestCase):
     def test_what_nobody_claims(self):
         self.assertEqual(self.layer("compute", "schedule", "tokio::runtime::park"), layers.RUNTIME)
         self.assertTrue(self.layer("compute", "[unknown]").startswith("unknown"))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -5,55 +5,45 @@ time and their processor times are compared, and each query runs on both in turn
 """
 
 import argparse
-import pathlib
 import statistics
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
-from harness.servers import Dev, Unfit, running
+from harness import Dev, Failed
+from pairs import alternately, both_versions, versions_parser
 from storage.figures import Figure, report
 from tpch import memory, texts
 from tpch.again import Again, Recording
-from tpch.systems import Failed
+from tpch.options import tpch_options
 
 RATIO_MAX = 1.03
 REST_SECONDS_MAX = 300.0
 
 
-def arguments() -> argparse.Namespace:
-    made = harness.parser("tpch-versions", __doc__)
-    made.add_argument("--before", type=lambda text: pathlib.Path(text).resolve(), required=True, help="the other program")
-    harness.tpch_options(made)
-    return made.parse_args()
-
-
 def load(args: argparse.Namespace, server: Dev) -> float:
     """Returns the server's processor seconds until it rests."""
-    pids = {"quire dev": server.process.pid}
+    pids = {"quire dev": server.pid}
     harness.tool(args.quire, "tpch", "load", "--url", server.url, "--scale", f"{args.scale:g}")
     server.wait_sealed(REST_SECONDS_MAX)
     memory.rest(pids, REST_SECONDS_MAX)
-    return memory.processor_seconds(server.process.pid)
+    return memory.processor_seconds(server.pid)
 
 
 def query_ratio(args: argparse.Namespace, again: Again, systems: Sequence[Recording], number: int) -> float:
     for system in systems:
         result = again.query(system, number, repeats=1)
         if result.bad:
-            raise Unfit(f"Q{number}: {result.problem}")
-    ratios = []
-    for turn in range(args.repeats):
-        ms = {system: system.run(again.texts[number])[0] for system in (reversed(systems) if turn % 2 else systems)}
-        ratios.append(ms[systems[1]] / ms[systems[0]])
-    return statistics.median(ratios)
+            raise Failed(f"Q{number}: {result.problem}")
+    before, now = alternately(args.repeats, systems, lambda system: system.run(again.texts[number])[0]).values()
+    return statistics.median(ours / theirs for ours, theirs in zip(now, before, strict=True))
 
 
 def figures(args: argparse.Namespace, servers: Sequence[Dev]) -> Iterator[Figure]:
     with ThreadPoolExecutor(len(servers)) as pool:
         before, now = pool.map(lambda server: load(args, server), servers)
     yield Figure("the load's processor time, now over before", now / before, at_most=RATIO_MAX)
-    systems = [Recording(server.url, {"quire dev": server.process.pid}, args.timeout) for server in servers]
+    systems = [Recording(server.url, {"quire dev": server.pid}, args.timeout) for server in servers]
     again = Again(args.scale)
     ratios = {number: query_ratio(args, again, systems, number) for number in texts.NUMBERS}
     worst = max(ratios, key=ratios.__getitem__)
@@ -62,14 +52,11 @@ def figures(args: argparse.Namespace, servers: Sequence[Dev]) -> Iterator[Figure
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
-    programs = {"before": args.before, "now": args.quire}
-    servers = [Dev(program, args.work / name, args.logs / f"{name}.log", "--seal-age", "2s") for name, program in programs.items()]
-    with running(*servers):
-        for server in servers:
-            server.start()
+    with both_versions(args, "--seal-age", "2s") as servers:
         report(args, "tpch-versions", f"scale {args.scale:g}", figures(args, servers))
 
 
 if __name__ == "__main__":
-    harness.conduct("tpch-versions", arguments(), measured, Failed)
+    parser = versions_parser("tpch-versions", __doc__)
+    tpch_options(parser)
+    harness.conduct("tpch-versions", parser.parse_args(), measured)

@@ -4,7 +4,7 @@ Exits non-zero when an error or a slow statement does not reach a collector, not
 """
 
 import argparse
-import http.server
+import contextlib
 import json
 import os
 import statistics
@@ -18,8 +18,10 @@ import harness
 import pgbench
 import psycopg
 from google.protobuf import json_format
-from harness.servers import Dev, free_ports, running
+from harness import Dev, free_ports, in_thread, running, start_together
+from harness.collector import Collector
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from pairs import alternately
 
 COST_MAX = 0.03
 SCRIPTS = ["select-only", "tpcb-like"]
@@ -37,37 +39,14 @@ def with_base64_ids(fields: dict[str, Any]) -> dict[str, Any]:
     return fields
 
 
-class Collector:
-    """Keeps the requests, and decodes them only afterwards, because it shares the processors with what is measured."""
-
-    def __init__(self) -> None:
-        self.port = free_ports(1)
-        self.bodies: list[bytes] = []
-
-    def start(self) -> None:
-        bodies = self.bodies
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
-                self.send_response(200)
-                self.send_header("Content-Length", "2")
-                self.end_headers()
-                self.wfile.write(b"{}")
-
-            def log_message(self, *_: object) -> None:
-                """Keeps the requests out of the report."""
-
-        threading.Thread(target=http.server.HTTPServer(("127.0.0.1", self.port), Handler).serve_forever, daemon=True).start()
-
-    def traces(self) -> set[int]:
-        """The ids of the traces that have arrived."""
-        found: set[int] = set()
-        for body in self.bodies:
-            request = json_format.ParseDict(json.loads(body, object_hook=with_base64_ids), ExportTraceServiceRequest())
-            scopes = (scope for resource in request.resource_spans for scope in resource.scope_spans)
-            found.update(int.from_bytes(span.trace_id, "big") for scope in scopes for span in scope.spans)
-        return found
+def trace_ids(collector: Collector) -> set[int]:
+    """Decodes the requests only afterwards, because the collector shares the processors with what is measured."""
+    found: set[int] = set()
+    for body in collector.bodies:
+        request = json_format.ParseDict(json.loads(body, object_hook=with_base64_ids), ExportTraceServiceRequest())
+        scopes = (scope for resource in request.resource_spans for scope in resource.scope_spans)
+        found.update(int.from_bytes(span.trace_id, "big") for scope in scopes for span in scope.spans)
+    return found
 
 
 def trouble(url: str, sent: list[int], stop: threading.Event) -> None:
@@ -82,52 +61,44 @@ def trouble(url: str, sent: list[int], stop: threading.Event) -> None:
                     continue
 
 
-def rate(system: Any, script: str, args: argparse.Namespace, sent: list[int]) -> float:
+def rate(system: pgbench.System, script: str, args: argparse.Namespace, sent: list[int]) -> float:
     stop = threading.Event()
     beside = threading.Thread(target=trouble, args=(system.url, sent, stop))
     beside.start()
     try:
-        run = system.run(script, args.clients, args.duration)
+        return system.rate(script, args.clients, args.duration)
     finally:
         stop.set()
         beside.join()
-    if run["wrong"]:
-        raise pgbench.Failure(f"{system.name}: {run['wrong']}")
-    return float(run["tps"])
 
 
 def measured(args: argparse.Namespace) -> bool:
     """Whether all errors and slow statements have arrived."""
-    programs: Any = pgbench.programs
-    system_of: Any = pgbench.System
     os.environ |= {"PGSSLMODE": "disable", "QUIRE_LOG": os.environ.get("QUIRE_LOG", "error")}
-    collectors = {"live": Collector(), "dead": Collector()}
-    collectors["live"].start()
-    flags = {name: ["--otlp-endpoint", f"http://127.0.0.1:{one.port}"] for name, one in collectors.items()}
+    ports = {"live": free_ports(1), "dead": free_ports(1)}
+    collectors = {"live": Collector(ports["live"])}
+    flags = {name: ["--otlp-endpoint", f"http://127.0.0.1:{port}"] for name, port in ports.items()}
     flags["none"] = []
     servers = {name: Dev(args.quire, args.work / name, args.logs / f"{name}.log", *more) for name, more in flags.items()}
     sent: dict[str, list[int]] = {name: [] for name in servers}
-    rates: dict[str, dict[str, list[float]]] = {script: {name: [] for name in servers} for script in SCRIPTS}
-    with running(*servers.values()):
-        systems = []
-        for name, server in servers.items():
-            server.start()
-            systems.append(system_of(name, server.url, programs()))
-            systems[-1].init(args.scale)
-        for script in SCRIPTS:
-            for _ in range(args.rounds):
-                for system in systems:
-                    rates[script][system.name].append(rate(system, script, args, sent[system.name]))
-                systems.append(systems.pop(0))
+    with in_thread(collectors["live"]), contextlib.ExitStack() as later, running(*servers.values()):
+        start_together(list(servers.values()))
+        systems = {name: pgbench.bank(name, server.url, args.scale) for name, server in servers.items()}
+
+        def rates_of(script: str) -> dict[str, list[float]]:
+            return alternately(args.rounds, systems, lambda name: rate(systems[name], script, args, sent[name]))
+
+        rates = {script: rates_of(script) for script in SCRIPTS}
         # The dead collector comes back, and gets the rest when the node stops.
-        collectors["dead"].start()
+        collectors["dead"] = Collector(ports["dead"])
+        later.enter_context(in_thread(collectors["dead"]))
         time.sleep(1)
     for script, by in rates.items():
         print(f"{script}: {statistics.median(by['none']):.0f} tps without a collector, from {min(by['none']):.0f} to {max(by['none']):.0f}")
         for name in collectors:
             cost = 1 - statistics.median(ours / plain for ours, plain in zip(by[name], by["none"], strict=True))
             print(f"- {name} collector: costs {cost:.1%}, bar {COST_MAX:.0%}: {'met' if cost < COST_MAX else 'MISSED'}")
-    missing = {name: len(set(sent[name]) - collector.traces()) for name, collector in collectors.items()}
+    missing = {name: len(set(sent[name]) - trace_ids(collector)) for name, collector in collectors.items()}
     for name, count in missing.items():
         print(f"{name} collector: {len(sent[name]) - count} of {len(sent[name])} errors and slow statements have arrived")
     record = harness.conditions("traces.py", args) | {"tps": rates, "missing": missing}
@@ -135,14 +106,10 @@ def measured(args: argparse.Namespace) -> bool:
     return all(sent.values()) and not any(missing.values())
 
 
-def arguments() -> argparse.Namespace:
+if __name__ == "__main__":
     parser = harness.parser("traces", __doc__)
     harness.option(parser, "scale", 2, type=int, help="100,000 accounts each")
     harness.option(parser, "duration", 3, type=int, help="seconds of one run")
     harness.option(parser, "rounds", 9, type=int, help="the median of so many counts")
     harness.option(parser, "clients", 8, type=int)
-    return parser.parse_args()
-
-
-if __name__ == "__main__":
-    sys.exit(0 if harness.conduct("traces", arguments(), measured, pgbench.Failure) else 1)
+    sys.exit(0 if harness.conduct("traces", parser.parse_args(), measured, is_bound=False) else 1)

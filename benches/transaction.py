@@ -10,7 +10,7 @@ from collections import Counter
 
 import harness
 import pgbench
-from harness.servers import Dev, Unfit, running, since
+from harness import Dev, Failed, output, since
 
 SCRIPTS = ("select-only", "simple-update", "tpcb-like")
 SCALE = 4
@@ -33,13 +33,8 @@ def thread_counts(pid: int) -> Counter[str]:
 def allocator_addresses(program: pathlib.Path, pid: int) -> list[int]:
     mappings = pathlib.Path(f"/proc/{pid}/maps").read_text().splitlines()
     start = next(int(mapping.split("-")[0], 16) for mapping in mappings if mapping.endswith(str(program.resolve())))
-    symbols = subprocess.run(["nm", "--defined-only", program], check=True, capture_output=True, text=True).stdout
+    symbols = output("nm", "--defined-only", program)
     return [start + int(offset, 16) for name in ALLOCATORS for offset in re.findall(rf"^(\w+) \w {name}$", symbols, re.MULTILINE)]
-
-
-def transactions(printed: str) -> int:
-    """Reads the number of transactions from what pgbench has printed."""
-    return int(re.findall(pgbench.FIGURES["transactions"][1], printed)[0])
 
 
 def allocations(program: pathlib.Path, pid: int, client: list[str]) -> str:
@@ -51,8 +46,8 @@ def allocations(program: pathlib.Path, pid: int, client: list[str]) -> str:
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     calls = re.findall(r"^(\d+),", done.stderr, re.MULTILINE)
     if done.returncode or not calls:
-        raise Unfit(f"perf cannot count the allocations:\n{done.stderr}")
-    return f"{sum(map(int, calls)) / transactions(done.stdout):.0f}"
+        raise Failed(f"perf cannot count the allocations:\n{done.stderr}")
+    return f"{sum(map(int, calls)) / pgbench.figure(done.stdout, 'transactions'):.0f}"
 
 
 def costs(args: argparse.Namespace, dev: Dev, system: pgbench.System, script: str) -> list[str]:
@@ -60,23 +55,19 @@ def costs(args: argparse.Namespace, dev: Dev, system: pgbench.System, script: st
     timeout = args.duration + pgbench.OVERTIME_SECONDS_MAX
     # The first run fills the caches.
     system.call("pgbench", *client, timeout=timeout)
-    metrics, threads = dev.storage_metrics(), thread_counts(dev.process.pid)
-    count = transactions(system.call("pgbench", *client, timeout=timeout))
-    threads, now = thread_counts(dev.process.pid) - threads, dev.storage_metrics()
+    metrics, threads = dev.storage_metrics(), thread_counts(dev.pid)
+    count = pgbench.figure(system.call("pgbench", *client, timeout=timeout), "transactions")
+    threads, now = thread_counts(dev.pid) - threads, dev.storage_metrics()
     round_trips = sum(since(metrics, now, f"quire_client_{name}_count") for name in ("snapshot_callers", "commits_per_request"))
     totals = (round_trips, since(metrics, now, "quire_storage_fsync_seconds_count"), threads["runs"])
-    allocated = allocations(args.quire, dev.process.pid, [str(system.programs / "pgbench"), *client])
+    allocated = allocations(args.quire, dev.pid, [str(system.programs / "pgbench"), *client])
     return [*(f"{total / count:.1f}" for total in totals), allocated, f"{threads['nanoseconds'] / 1000 / count:.0f}"]
 
 
 def measure(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
     os.environ["PGSSLMODE"] = "disable"
-    dev = Dev(args.quire, args.work / "quire", args.logs / "dev.log")
-    with running(dev):
-        dev.start()
-        system = pgbench.System("Quire", dev.url, pgbench.programs())
-        system.init(SCALE)
+    with Dev(args.quire, args.work / "quire", args.logs / "dev.log") as dev:
+        system = pgbench.bank("Quire", dev.url, SCALE)
         print("| | Round trips to the leader | Fsyncs | Wake-ups | Allocations | Processor time, µs |\n|---|---:|---:|---:|---:|---:|")
         for script in SCRIPTS:
             print(f"| {script} | {' | '.join(costs(args, dev, system, script))} |", flush=True)
@@ -85,4 +76,4 @@ def measure(args: argparse.Namespace) -> None:
 if __name__ == "__main__":
     parser = harness.parser("transaction", __doc__)
     harness.option(parser, "duration", 5, type=int, help="seconds of one run")
-    harness.conduct("transaction", parser.parse_args(), measure, pgbench.Failure)
+    harness.conduct("transaction", parser.parse_args(), measure)

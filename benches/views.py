@@ -1,19 +1,20 @@
 """How long a view of sums over TPC-H's `lineitem` and `orders` takes to refresh itself: `make bench WHAT=views`.
 
-Each flag can be a variable of the environment, too, as SCALE=10 is --scale 10. Exits non-zero when a statement fails or
+Exits non-zero when a statement fails or
 a view is wrong, not when a bound is missed.
 """
 
 import argparse
+import functools
 import statistics
-import time
 from collections.abc import Iterator
 from typing import Any
 
 import harness
 import psycopg
-from harness.servers import Dev, Unfit, running
+from harness import Dev, Failed, milliseconds, wait_until
 from storage.figures import Figure, ratio, report
+from tpch.options import tpch_options
 
 TIME_RATIO_MAX = 0.1
 REVENUE = "sum(l_extendedprice * (1 - l_discount)) AS revenue FROM lineitem JOIN orders ON o_orderkey = l_orderkey"
@@ -26,13 +27,6 @@ QUERIES = {
 CHOICES = {"of the newest orders": "l_orderkey DESC", "all over the table": "md5(l_orderkey::text)"}
 
 
-def arguments() -> argparse.Namespace:
-    made = harness.parser("views", __doc__)
-    harness.tpch_options(made)
-    harness.option(made, "rows", 1000, type=int, help="changed rows before each refresh")
-    return made.parse_args()
-
-
 def run(connection: psycopg.Connection[Any], sql: str) -> list[tuple[Any, ...]]:
     cursor = connection.execute(sql.encode())
     return cursor.fetchall() if cursor.description else []
@@ -40,27 +34,22 @@ def run(connection: psycopg.Connection[Any], sql: str) -> list[tuple[Any, ...]]:
 
 def next_refresh(connection: psycopg.Connection[Any], seconds_max: float) -> tuple[str, float]:
     """Waits until the view has all commits so far. Returns the way and the milliseconds of its last refresh."""
-    now, began = run(connection, "SELECT clock_timestamp()::text")[0][0], time.monotonic()
-    while not (
-        found := run(connection, f"SELECT way, refresh_ms FROM quire_materialized_views WHERE fresh_as_of > '{now}'")
-    ):
-        if time.monotonic() - began > seconds_max:
-            raise Unfit(
-                f"the view is not refreshed: {run(connection, 'SELECT last_error FROM quire_materialized_views')}"
-            )
-        time.sleep(0.2)
+    now = run(connection, "SELECT clock_timestamp()::text")[0][0]
+    fresh = f"SELECT way, refresh_ms FROM quire_materialized_views WHERE fresh_as_of > '{now}'"
+    errors = functools.partial(run, connection, "SELECT last_error FROM quire_materialized_views")
+    found: list[tuple[Any, ...]] = []
+
+    def is_fresh() -> bool:
+        found.extend(run(connection, fresh))
+        return bool(found)
+
+    wait_until("the view is refreshed", is_fresh, seconds_max, 0.2, details=errors)
     return found[0][0], found[0][1]
-
-
-def full_ms(connection: psycopg.Connection[Any]) -> float:
-    began = time.monotonic()
-    run(connection, "REFRESH MATERIALIZED VIEW revenue")
-    return (time.monotonic() - began) * 1000
 
 
 def figures(connection: psycopg.Connection[Any], args: argparse.Namespace, way: str) -> Iterator[Figure]:
     run(connection, f"CREATE MATERIALIZED VIEW revenue AS {QUERIES[way]}")
-    full = statistics.median(full_ms(connection) for _ in range(args.repeats))
+    full = statistics.median(milliseconds(run, connection, "REFRESH MATERIALIZED VIEW revenue") for _ in range(args.repeats))
     yield Figure("full refresh: ms", full)
     run(connection, "ALTER MATERIALIZED VIEW revenue SET (refresh_every = '200 ms')")
     next_refresh(connection, args.timeout)
@@ -72,10 +61,10 @@ def figures(connection: psycopg.Connection[Any], args: argparse.Namespace, way: 
                 connection,
                 f"UPDATE lineitem SET l_extendedprice = l_extendedprice + 1 WHERE (l_orderkey, l_linenumber) IN ({chosen})",
             )
-            taken, milliseconds = next_refresh(connection, args.timeout)
+            taken, refresh_ms = next_refresh(connection, args.timeout)
             if taken != way:
-                raise Unfit(f"the view was refreshed in the way {taken}, not {way}")
-            times.append(milliseconds)
+                raise Failed(f"the view was refreshed in the way {taken}, not {way}")
+            times.append(refresh_ms)
         median = statistics.median(times[1:])
         yield Figure(f"{args.rows} rows {title}: ms", median)
         yield Figure(
@@ -84,15 +73,12 @@ def figures(connection: psycopg.Connection[Any], args: argparse.Namespace, way: 
             at_most=TIME_RATIO_MAX if way == "changes" else None,
         )
     if sorted(run(connection, "SELECT * FROM revenue")) != sorted(run(connection, QUERIES[way])):
-        raise Unfit("the view differs from its query")
+        raise Failed("the view differs from its query")
     run(connection, "DROP MATERIALIZED VIEW revenue")
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
-    server = Dev(args.quire, args.work / "data", args.logs / "quire.log")
-    with running(server):
-        server.start()
+    with Dev(args.quire, args.work / "data", args.logs / "quire.log") as server:
         harness.tool(args.quire, "tpch", "load", "--url", server.url, "--scale", f"{args.scale:g}")
         server.wait_sealed(args.timeout)
         with psycopg.connect(server.url, autocommit=True) as connection:
@@ -101,4 +87,7 @@ def measured(args: argparse.Namespace) -> None:
 
 
 if __name__ == "__main__":
-    harness.conduct("views", arguments(), measured, psycopg.Error)
+    parser = harness.parser("views", __doc__)
+    tpch_options(parser)
+    harness.option(parser, "rows", 1000, type=int, help="changed rows before each refresh")
+    harness.conduct("views", parser.parse_args(), measured)

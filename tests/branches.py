@@ -1,23 +1,16 @@
-"""The parts of `make branches`. Each flag can be a variable of the environment, too, as SCALE=10 is --scale 10."""
+"""The parts of `make branches`."""
 
 import argparse
-import contextlib
 import hashlib
 import os
 import pathlib
 import re
 import statistics
 import subprocess
-import time
-from collections.abc import Iterator
 
 import harness
 import psycopg
-from contention.load import Connection, row
-from harness import parts, postgres
-from harness.packages import Shelf
-from harness.parts import require
-from harness.servers import Dev, running
+from harness import Connection, Dev, Shelf, milliseconds, output, parts, postgres_programs, require, row
 
 BRANCH_MS_MAX = 200
 GROWTH_MAX = 0.01
@@ -29,11 +22,8 @@ ROUNDS = 5
 DJANGO_LABELS = ["aggregation", "basic", "bulk_create", "delete", "many_to_many", "transactions", "update"]
 
 
-@contextlib.contextmanager
-def serving(args: argparse.Namespace, name: str = "quire") -> Iterator[Dev]:
-    with running(quire := Dev(args.quire, args.work / name, args.logs / f"{name}.log")):
-        quire.start()
-        yield quire
+def serving(args: argparse.Namespace, name: str = "quire") -> Dev:
+    return Dev(args.quire, args.work / name, args.logs / f"{name}.log")
 
 
 def url(quire: Dev, database: str) -> str:
@@ -44,23 +34,14 @@ def connect(quire: Dev, database: str = "quire") -> Connection:
     return psycopg.connect(url(quire, database), autocommit=True)
 
 
-def milliseconds(connection: Connection, statement: str) -> float:
-    began = time.perf_counter()
-    connection.execute(statement)
-    return (time.perf_counter() - began) * 1000
-
-
 def output_of(program: str, *arguments: object) -> str:
-    command = [str(postgres.programs(program) / program), *map(str, arguments)]
-    ran = subprocess.run(command, capture_output=True, text=True, check=False)
-    require(ran.returncode == 0, ran.stderr)
-    return ran.stdout
+    return output(postgres_programs(program) / program, *arguments)
 
 
 def dump(quire: Dev, database: str) -> tuple[str, int]:
     """Digests of the definitions in their order, and of all lines in any order: a scan promises none."""
     definitions = re.sub(r"(?m)^\\(un)?restrict .*", "", output_of("pg_dump", "--schema-only", url(quire, database)))
-    command = [str(postgres.programs("pg_dump") / "pg_dump"), url(quire, database)]
+    command = [str(postgres_programs("pg_dump") / "pg_dump"), url(quire, database)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, bufsize=1 << 20) as process:
         lines = sum(hash(line) for line in process.stdout or [] if not line.startswith((b"\\restrict", b"\\unrestrict")))
     require(process.returncode == 0, f"pg_dump of {database} has failed")
@@ -77,7 +58,7 @@ def tpch(args: argparse.Namespace) -> str:
         harness.tool(args.quire, "tpch", "load", "--url", quire.url, "--scale", args.scale)
         quire.wait_sealed(600)
         before = bytes_below(args.work / "quire/objects")
-        times = [milliseconds(source, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(ROUNDS)]
+        times = [milliseconds(source.execute, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(ROUNDS)]
         print(f"branched in {[round(one) for one in times]} ms; comparing the dumps", flush=True)
         require(dump(quire, "quire") == dump(quire, "branch_0"), "the dumps differ")
         growth = bytes_below(args.work / "quire/objects") / before - 1
@@ -107,7 +88,7 @@ def costs(quire: Dev, database: str) -> tuple[float, float]:
     times = []
     with connect(quire, database) as connection:
         for _ in range(100):
-            times.append(milliseconds(connection, "CREATE TABLE made (id serial PRIMARY KEY, name text)"))
+            times.append(milliseconds(connection.execute, "CREATE TABLE made (id serial PRIMARY KEY, name text)"))
             connection.execute("DROP TABLE made")
     return float(re.findall(r"latency average = ([\d.]+)", report)[0]), statistics.median(times)
 
@@ -122,7 +103,7 @@ def many(args: argparse.Namespace) -> str:
                     connection.execute(f"CREATE TABLE t{n} (id serial PRIMARY KEY); INSERT INTO t{n} DEFAULT VALUES")
         crowded.wait_sealed(600)
         with connect(crowded) as connection:
-            times = [milliseconds(connection, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(BRANCHES)]
+            times = [milliseconds(connection.execute, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(BRANCHES)]
         rounds = [(*costs(alone, "quire"), *costs(crowded, "branch_7")) for _ in range(ROUNDS)]
     pgbench, create, crowded_pgbench, crowded_create = map(statistics.median, zip(*rounds, strict=True))
     said = f"with {BRANCHES} branches of {TABLES + 4} tables pgbench takes {crowded_pgbench / pgbench:.2f} of"
@@ -134,7 +115,7 @@ def many(args: argparse.Namespace) -> str:
 
 def django(args: argparse.Namespace) -> str:
     """Django gives each process of a parallel run a branch of the test database."""
-    shelf = Shelf(args.packages, {})
+    shelf = Shelf(args.packages)
     python = shelf.python("django", ["django>=5.2,<5.3", "psycopg[binary]"])
     with serving(args) as quire:
         host, port = quire.address.split(":")
@@ -150,7 +131,6 @@ def django(args: argparse.Namespace) -> str:
 
 if __name__ == "__main__":
     parser = parts.parser("branches", __doc__)
-    parser.add_argument("--packages", type=pathlib.Path, required=True, help="where Django is installed")
     harness.option(parser, "scale", 1.0, type=float, help="of TPC-H")
     harness.option(parser, "sql", ["tests/golden/released/3242435/make.sql"], nargs="+", help="scripts, such as Pagila's")
     parts.run(parser, tpch, scripts, many, django)

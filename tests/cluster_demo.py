@@ -7,37 +7,18 @@ import argparse
 import contextlib
 import pathlib
 import subprocess
-import sys
 
 import harness
-from harness import s3
-from harness.servers import Cluster, free_ports
-
-
-def arguments() -> argparse.Namespace:
-    made = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    made.add_argument("quire", type=lambda text: pathlib.Path(text).resolve(), metavar="PROGRAM")
-    harness.option(made, "scale", 1.0, type=float, help="answers are checked at 0.01, 0.1 and 1")
-    harness.option(made, "out", "reports/cluster", type=lambda text: pathlib.Path(text).resolve(), help="where the report and the logs go")
-    harness.option(made, "object-store", "", metavar="URL", help="instead of the S3 server of tests/s3")
-    return made.parse_args()
+from harness import Cluster, output, parts, require, s3
 
 
 def start(args: argparse.Namespace, data: pathlib.Path, stack: contextlib.ExitStack) -> list[str]:
     store, environment = args.object_store, {}
     if not store:
-        port = free_ports(1)
-        subprocess.run([sys.executable, str(s3.PROGRAM), "--install"], check=True)
-        server = s3.server(port, data / "s3", args.out / "s3.log")
-        stack.callback(server.stop)
-        server.start()
-        store, environment = "s3://quire/cluster", s3.environment(f"http://127.0.0.1:{port}")
-        # any answer will do, also that the request is not signed
-        server.wait_for(f"{environment['AWS_ENDPOINT']}/quire", any_answer=True)
+        server = stack.enter_context(s3.Server(data / "s3", args.logs / "s3.log"))
+        store, environment = "s3://quire/cluster", s3.environment(server.address)
     print(f"starting three storage nodes over {store}, and two compute nodes", flush=True)
-    cluster = Cluster(args.quire, data, args.out, store, environment, compute_nodes=2)
-    stack.callback(cluster.stop)
-    cluster.start()
+    cluster = stack.enter_context(Cluster(args.quire, data, args.logs, store, environment, compute_nodes=2))
     harness.tool(args.quire, "admin", "status", "--storage", cluster.storage_addresses)
     return cluster.urls
 
@@ -52,26 +33,18 @@ def run(args: argparse.Namespace, load_url: str, run_url: str) -> bool:
     is_right = subprocess.run(list(map(str, asked)), check=False).returncode == 0
     if measured.exists():
         # once more, with the load
-        command = [args.quire, "tpch", "report", load, measured, "--out", report]
-        subprocess.run(list(map(str, command)), check=True, stdout=subprocess.DEVNULL)
+        output(args.quire, "tpch", "report", load, measured, "--out", report)
         print(f"report: {report}")
     return is_right
 
 
-def main() -> int:
-    args = arguments()
-    harness.stop_at_signals()
-    args.out.mkdir(parents=True, exist_ok=True)
-    with harness.folder("demo") as data, contextlib.ExitStack() as stack:
-        try:
-            is_right = run(args, *start(args, data, stack))
-        except (harness.Unfit, subprocess.CalledProcessError) as error:
-            print(error, file=sys.stderr)
-            is_right = False
-    if not is_right:
-        print(f"failed; logs: {args.out}/*.log", file=sys.stderr)
-    return 0 if is_right else 1
+def show(args: argparse.Namespace) -> None:
+    with contextlib.ExitStack() as stack:
+        require(run(args, *start(args, args.work, stack)), "an answer is wrong or missing")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = parts.parser("cluster", __doc__)
+    harness.option(parser, "scale", 1.0, type=float, help="answers are checked at 0.01, 0.1 and 1")
+    harness.option(parser, "object-store", "", metavar="URL", help="instead of the S3 server of tests/s3")
+    harness.conduct("demo", parser.parse_args(), show, is_bound=False)

@@ -5,12 +5,12 @@ import contextlib
 import sys
 
 import harness
-import psycopg
 from tpch import load, markdown, servers
 from tpch.engines import Settings
 from tpch.measure import Answers, Lane, say, take_turns, unseen_lanes
+from tpch.options import queries_option, timing_options, unseen_option
 from tpch.summary import KINDS, Record, with_ratios
-from tpch.systems import Failed, Library
+from tpch.systems import Library
 
 from .systems import DuckDb, Quire
 from .workload import Workload
@@ -18,9 +18,9 @@ from .workload import Workload
 
 def parser(name: str, description: str | None, queries: int) -> argparse.ArgumentParser:
     made = harness.parser(name, description)
-    harness.timing_options(made)
-    harness.queries_option(made, range(1, queries + 1))
-    harness.unseen_option(made)
+    timing_options(made)
+    queries_option(made, range(1, queries + 1))
+    unseen_option(made)
     servers.quire_options(made)
     return made
 
@@ -46,7 +46,6 @@ def measure(workload: Workload, duckdb: Library, lanes: list[Lane], numbers: lis
 
 
 def measured(args: argparse.Namespace, workload: Workload) -> list[Record]:
-    harness.bind(args.threads)
     with contextlib.ExitStack() as stack:
         url, pids = servers.given_or_started_quire(args, stack)
         quire = Quire(url, workload.folder, pids, args.timeout)
@@ -68,7 +67,7 @@ def measured(args: argparse.Namespace, workload: Workload) -> list[Record]:
 
 
 def main(name: str, args: argparse.Namespace, workload: Workload) -> None:
-    systems = harness.conduct(name, args, lambda args: measured(args, workload), Failed, psycopg.Error)
+    systems = harness.conduct(name, args, lambda args: measured(args, workload))
     record = with_ratios(harness.conditions(name, args) | {"workload": workload.name, "systems": systems})
     print(markdown.medians(record))
     for kind, suffix in KINDS.items():

@@ -1,7 +1,6 @@
 """Tables and queries that are made when they are first needed, and then kept in the user's cache."""
 
 import hashlib
-import os
 import pathlib
 import subprocess
 import sys
@@ -9,7 +8,9 @@ import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass
 
-CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "quire/bench-data"
+import harness
+
+CACHE = harness.CACHE / "bench-data"
 
 
 @dataclass(frozen=True)

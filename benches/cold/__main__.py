@@ -1,26 +1,21 @@
-"""TPC-H with empty caches, and the object store behind a proxy that makes it far away: `make bench-cold`."""
+"""TPC-H with empty caches, and the object store behind a proxy that makes it far away: `make bench WHAT=cold`."""
 
 import argparse
-import json
-import os
-import pathlib
 import sys
-import time
 
 import harness
-from harness import s3
-from harness.servers import Cluster, Process, free_ports, running
-from harness.machine import machine
+from harness import Cluster
+from harness.options import bind
 from tpch import memory, texts
 from tpch.again import Again, Recording, say
 from tpch.markdown import bars
-from tpch.systems import Failed
+from tpch.options import tpch_options
 
 from . import report
 from .moved import Record, Watch
+from .store import Store
 from .summary import complete
 
-PROXY = pathlib.Path(__file__).with_name("slow_proxy.py")
 # Until delta rows of small tables are segments, and merges are done.
 SEAL_SECONDS_MAX = 300.0
 # For the load, so that nobody waits for the few rows that are left over.
@@ -36,41 +31,10 @@ IN_TURN = "one after the other"
 
 def arguments() -> argparse.Namespace:
     parser = harness.parser("cold", __doc__)
-    harness.tpch_options(parser)
+    tpch_options(parser)
     harness.option(parser, "latency-ms", 20.0, type=float, help="before the first byte of each response of the object store")
     harness.option(parser, "mb-per-second", 200.0, type=float, help="of each connection to it")
     return parser.parse_args()
-
-
-class Store:
-    """An S3 server, and the proxy before it, which answers reads itself: see there."""
-
-    def __init__(self, args: argparse.Namespace) -> None:
-        port = free_ports(3)
-        copies = args.work / "copies"
-        copies.mkdir()
-        proxy = [sys.executable, PROXY, "--port", port + 1, "--to", port, "--control", port + 2, "--copies", copies]
-        proxy += ["--latency-ms", args.latency_ms, "--mb-per-second", args.mb_per_second]
-        self.server = s3.server(port, args.work / "s3", args.logs / "s3.log")
-        self.proxy = Process("proxy", args.logs / "proxy.log", proxy)
-        self.address, self.control = f"http://127.0.0.1:{port + 1}", f"http://127.0.0.1:{port + 2}"
-        self.env = s3.environment(self.address)
-
-    def start(self) -> None:
-        self.server.start()
-        self.proxy.start()
-        self.proxy.wait_for(f"{self.control}/stats")
-        # any answer will do, also that the request is not signed; the proxy hangs up until the server is there
-        self.server.wait_for(f"{self.address}/quire", any_answer=True)
-
-    def stop(self) -> None:
-        try:
-            self.proxy.stop()
-        finally:
-            self.server.stop()
-
-    def processor_seconds(self) -> float:
-        return sum(memory.processor_seconds(process.pid) for process in (self.server, self.proxy))
 
 
 class Bench:
@@ -99,6 +63,8 @@ class Bench:
         """Nodes with empty caches, which have connections to each other and to the object store as in a cluster that runs."""
         self.cluster.stop()
         self.cluster.empty_caches()
+        for voter in self.cluster.storage:
+            voter.flags = ()
         self.cluster.start()
         system = self.connect()
         system.run(GREETING)
@@ -136,31 +102,25 @@ class Bench:
 
 
 def measured(args: argparse.Namespace) -> Record:
-    store = Store(args)
-    with running(store):
-        store.start()
+    (copies := args.work / "copies").mkdir()
+    store = Store(args, args.work / "s3", "--copies", copies, "--mb-per-second", args.mb_per_second)
+    with store.server, store.proxy:
         # the database and this client; the object store stands for machines of its own, if there are processors for it
-        harness.bind(args.threads)
+        bind(args.threads)
         cluster = Cluster(args.quire, args.work, args.logs, "s3://quire/cold", store.env)
-        with running(cluster):
-            cluster.start(*SEALED)
+        for voter in cluster.storage:
+            voter.flags = SEALED
+        with cluster:
             found = Bench(args, store, cluster).run()
-    head = {
-        "bench": "benches/cold",
-        "at_unix_seconds": int(time.time()),
-        "machine": machine() | {"processors": os.cpu_count()},
-        "scale": args.scale,
-        "threads": args.threads,
-        "link": {"latency_ms": args.latency_ms, "bytes_per_second": args.mb_per_second * 1e6},
-    }
-    return complete(head | found)
+    link = {"latency_ms": args.latency_ms, "bytes_per_second": args.mb_per_second * 1e6}
+    return complete(harness.conditions("cold", args) | {"scale": args.scale, "link": link} | found)
 
 
-def main() -> int:
+if __name__ == "__main__":
     args = arguments()
-    record = harness.conduct("cold", args, measured, Failed)
+    record = harness.conduct("cold", args, measured, is_bound=False)
     stem = args.out / f"cold-sf{args.scale:g}"
-    stem.with_name(f"{stem.name}.json").write_text(json.dumps(record, indent=1) + "\n")
+    harness.save(record, args.out, stem.name)
     stem.with_name(f"{stem.name}.md").write_text(report.report(record))
     print(bars(record))
     print(f"report: {stem}.md, .json")
@@ -168,8 +128,4 @@ def main() -> int:
     bad = sum(one["answer"] in ("wrong", "failed") for queries in runs for one in queries)
     if bad:
         print(f"{bad} answers are wrong or missing", file=sys.stderr)
-    return 1 if bad else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(1 if bad else 0)

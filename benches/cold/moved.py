@@ -3,15 +3,13 @@
 import json
 import time
 from dataclasses import dataclass
-from typing import Any
 
-from harness.servers import Cluster, Metrics, page, since
+from harness import Cluster, Metrics, page, since
+from tpch.summary import Record
 
 # Pages that were prefetched may still be on their way when the last row has come.
 SETTLE_SECONDS = 0.1
 SETTLE_SECONDS_MAX = 10.0
-
-Record = dict[str, Any]
 
 
 @dataclass
@@ -23,7 +21,7 @@ class Watch:
 
     def __post_init__(self) -> None:
         self.settle()
-        self.storage, self.compute = self.cluster.storage_metrics(), self.cluster.compute_metrics()
+        self.storage, self.compute = self.cluster.storage_metrics(), self.cluster.compute.metrics()
         page(f"{self.control}/reset")
 
     def proxy(self) -> Record:
@@ -43,7 +41,7 @@ class Watch:
 
     def moved(self) -> Record:
         proxy = self.settle()
-        storage, compute = self.cluster.storage_metrics(), self.cluster.compute_metrics()
+        storage, compute = self.cluster.storage_metrics(), self.cluster.compute.metrics()
         return {"proxy": proxy} | storage_figures(self.storage, storage, proxy) | compute_figures(self.compute, compute)
 
 

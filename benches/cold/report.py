@@ -1,8 +1,7 @@
 """The report as Markdown."""
 
 from tpch.markdown import NOT_TPC, bars, listed, machine_line, ms, number, table, when
-
-from .moved import Record
+from tpch.summary import Record
 
 HEAD = ("Query", "warm, ms", "cold, ms", "bound, ms", "", "cold / warm", "MB moved", "reads", "reading, ms", "in flight, mean", "most")
 PAGE_HEAD = ("pages", "asked twice", "MB read twice, at most")

@@ -2,9 +2,7 @@
 
 from dataclasses import asdict
 
-from tpch.summary import Bar
-
-from .moved import Record
+from tpch.summary import Bar, Record
 
 # Of the time when warm; the time to move the bytes once comes on top.
 WARM_TIMES = 2.0

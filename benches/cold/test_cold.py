@@ -1,7 +1,7 @@
 import unittest
 from typing import Any
 
-from harness.servers import Metrics, since
+from harness import Metrics, since
 
 from . import report
 from .moved import storage_figures

@@ -181,7 +181,3 @@ class SlowProxy(unittest.TestCase):
     def test_a_union_of_spans(self) -> None:
         self.assertEqual(union_bytes([]), 0)
         self.assertEqual(union_bytes([(5, 10), (0, 3), (2, 6), (20, 21), (20, 21)]), 11)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,19 +1,19 @@
-"""Large transactions over slow links between storage nodes, while others commit: `make bench-links`."""
+"""Large transactions over slow links between storage nodes, while others commit: `make bench WHAT=links`."""
 
 import argparse
 import base64
-import json
+import contextlib
 import multiprocessing
 import os
 import pathlib
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import harness
-from harness.machine import machine
-from harness.servers import STORAGE_NODES, Cluster, Process, Unfit, free_ports, running
+import psycopg
+from harness import STORAGE_NODES, Cluster, Failed, Process, free_ports
 
 from .commits import commit
 
@@ -27,36 +27,17 @@ DELETED_ROWS = 5_000_000
 AROUND_SECONDS = 2.0
 
 
-class Linked(Cluster):
-    """Its storage nodes reach each other over slow links."""
-
-    def __init__(self, args: argparse.Namespace) -> None:
-        super().__init__(args.quire, args.work, args.logs, f"file://{args.work / 'objects'}")
-        self.first_link = free_ports(len(STORAGE_NODES))
-        links = [f"{self.link(node)}={self.port + node - 1}" for node in STORAGE_NODES]
-        command = [sys.executable, PROXY, "--mb-per-second", args.link_mb_per_second, *links]
-        self.links = Process("links", args.logs / "links.log", command)
-
-    def link(self, node: int) -> int:
-        return self.first_link + node - 1
-
-    def dialled_address(self, node: int) -> str:
-        return f"127.0.0.1:{self.link(node)}"
-
-    def start(self, *storage_flags: str) -> None:
-        self.links.start()
-        super().start(*storage_flags)
-
-    def stop(self) -> None:
-        try:
-            super().stop()
-        finally:
-            self.links.stop()
+@contextlib.contextmanager
+def linked(args: argparse.Namespace) -> Iterator[Cluster]:
+    """A cluster whose storage nodes reach each other over slow links."""
+    first = free_ports(len(STORAGE_NODES))
+    cluster = Cluster(args.quire, args.work, args.logs, dialled_port=first)
+    links = [f"{first + number}={voter.port}" for number, voter in enumerate(cluster.storage)]
+    with Process("links", args.logs / "links.log", [sys.executable, PROXY, "--mb-per-second", args.link_mb_per_second, *links]), cluster:
+        yield cluster
 
 
 def beside_others(cluster: Cluster, what: str, transaction: Callable[[Any], None]) -> dict[str, Any]:
-    import psycopg
-
     ours, theirs = multiprocessing.Pipe()
     others = multiprocessing.get_context("spawn").Process(target=commit, args=(cluster.url, theirs), daemon=True)
     with psycopg.connect(cluster.url, autocommit=True) as session:
@@ -87,16 +68,11 @@ def insert_block(session: Any) -> None:
 def delete_rows(session: Any) -> None:
     deleted = session.execute("DELETE FROM many").rowcount
     if deleted != DELETED_ROWS:
-        raise Unfit(f"{deleted} rows were deleted, not {DELETED_ROWS}")
+        raise Failed(f"{deleted} rows were deleted, not {DELETED_ROWS}")
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    import psycopg
-
-    harness.bind(args.threads)
-    cluster = Linked(args)
-    with running(cluster):
-        cluster.start()
+    with linked(args) as cluster:
         with psycopg.connect(cluster.url, autocommit=True) as session:
             session.execute("CREATE TABLE small (id int); CREATE TABLE large (id int PRIMARY KEY, filler text)")
             session.execute(f"CREATE TABLE many AS SELECT i AS id FROM generate_series(1, {DELETED_ROWS}) AS s(i)")
@@ -104,18 +80,13 @@ def measured(args: argparse.Namespace) -> dict[str, Any]:
             beside_others(cluster, f"a block of {INSERTS * INSERT_BYTES / 1e6:.0f} MB", insert_block),
             beside_others(cluster, f"a DELETE of {DELETED_ROWS / 1e6:.0f} million rows", delete_rows),
         ]
-    head = {"bench": "benches/links", "at_unix_seconds": int(time.time()), "machine": machine() | {"processors": os.cpu_count()}}
-    return head | {"mb_per_second": args.link_mb_per_second, "transactions": found}
+    return harness.conditions("links", args) | {"mb_per_second": args.link_mb_per_second, "transactions": found}
 
 
-def main() -> int:
+if __name__ == "__main__":
     parser = harness.parser("links", __doc__)
     harness.option(parser, "link-mb-per-second", 60.0, type=float, help="of each way to a storage node, and from it")
     args = parser.parse_args()
     record = harness.conduct("links", args, measured)
-    (args.out / "links.json").write_text(json.dumps(record, indent=1) + "\n")
-    return 0 if all(one["gap_seconds"] <= GAP_SECONDS_MAX for one in record["transactions"]) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    harness.save(record, args.out, "links")
+    sys.exit(0 if all(one["gap_seconds"] <= GAP_SECONDS_MAX for one in record["transactions"]) else 1)

@@ -3,11 +3,11 @@
 import time
 from multiprocessing.connection import Connection
 
+import psycopg
+
 
 def commit(url: str, pipe: Connection) -> None:
     """Single-row commits, one after the other, until told to stop: how many, and the longest time between two."""
-    import psycopg
-
     with psycopg.connect(url, autocommit=True) as session:
         count, longest, last = 0, 0.0, time.perf_counter()
         while not pipe.poll():

@@ -1,5 +1,3 @@
-"""python3 -m unittest discover -s benches/links -t benches"""
-
 import asyncio
 import unittest
 
@@ -21,7 +19,3 @@ class Lines(unittest.TestCase):
             return order
 
         self.assertEqual(asyncio.run(sent()), ["first", "second"])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -12,13 +12,13 @@ import time
 from collections.abc import Callable, Container
 
 import harness
-import psycopg
 from tpch import load, servers, texts
 from tpch.again import Again
 from tpch.compare import difference, difference_from_reference
 from tpch.measure import Result
+from tpch.options import tpch_options
 from tpch.summary import Record
-from tpch.systems import Failed, Quire
+from tpch.systems import Quire
 
 from . import checks, report, writers
 
@@ -32,7 +32,7 @@ Around = Callable[[], contextlib.AbstractContextManager[None]]
 
 def arguments() -> argparse.Namespace:
     parser, option = harness.parser("mixed", __doc__), harness.option
-    harness.tpch_options(parser)
+    tpch_options(parser)
     option(parser, "percent", 1.0, type=float, help="of the rows of both tables change in a minute")
     option(parser, "lead", 60.0, type=float, help="seconds of writes before the queries count")
     option(parser, "duration", 60.0, type=float, help="seconds for which they count in each part, at least; a delta is sealed after 60")
@@ -115,7 +115,6 @@ def compared(args: argparse.Namespace, quire: Quire) -> Record:
 
 
 def measured(args: argparse.Namespace) -> Record:
-    harness.bind(args.threads)
     with contextlib.ExitStack() as stack:
         url, pids = servers.given_or_started_quire(args, stack)
         quire = stack.enter_context(contextlib.closing(Quire(url, pathlib.Path(), pids, args.timeout)))
@@ -126,14 +125,10 @@ def measured(args: argparse.Namespace) -> Record:
         return harness.conditions("mixed", args) | head | compared(args, quire)
 
 
-def main() -> None:
+if __name__ == "__main__":
     args = arguments()
-    record = report.complete(harness.conduct("mixed", args, measured, Failed, psycopg.Error))
+    record = report.complete(harness.conduct("mixed", args, measured))
     print(report.report(record))
     print(f"report: {harness.save(record, args.out, f'mixed-sf{args.scale:g}')}")
     if record["problems"]:
         sys.exit("\n".join(record["problems"]))
-
-
-if __name__ == "__main__":
-    main()

@@ -3,7 +3,7 @@
 import argparse
 import contextlib
 
-from harness.servers import Unfit
+from harness import Failed
 from tpch import schema
 from tpch.compare import difference
 from tpch.engines import Settings
@@ -20,7 +20,7 @@ BROKEN_ORDERS = f"""
 def whole_orders(quire: Quire, when: str) -> None:
     """A snapshot that shows part of a transaction, loses a row or shows two versions of one fails this check."""
     if broken := int(quire.one(BROKEN_ORDERS)):
-        raise Unfit(f"{when}, {broken} orders do not agree with their lines")
+        raise Failed(f"{when}, {broken} orders do not agree with their lines")
 
 
 def export(quire: Quire, settings: Settings) -> None:

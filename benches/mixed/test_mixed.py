@@ -1,6 +1,6 @@
 import unittest
 
-from harness.servers import Unfit
+from harness import Failed
 from tpch.summary import Record
 
 from . import report, writers
@@ -18,7 +18,7 @@ class Writers(unittest.TestCase):
         self.assertEqual((done["latency_ms"]["median"], done["latency_ms"]["max"]), (2, 9))
 
     def test_a_failed_transaction_fails_the_run(self) -> None:
-        with self.assertRaises(Unfit):
+        with self.assertRaises(Failed):
             list(writers.parsed(["0 1 failed 0 100 0 5"]))
 
 

@@ -10,8 +10,7 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from harness import postgres
-from harness.servers import Process, Unfit, running
+from harness import Failed, Process, postgres_programs
 from tpch.summary import Record
 
 # An order's price as TPC-H's generator calculates it from the lines. Every transaction keeps it true.
@@ -102,7 +101,7 @@ def writing(args: argparse.Namespace, url: str, last_key: int) -> Iterator[int]:
     sizes = {"parts": 200_000, "suppliers": 10_000, "customers": 150_000}
     variables = {name: round(rows * args.scale) for name, rows in sizes.items()}
     variables |= {"orders": generated_orders(args.scale), "clients": args.clients, "last_key": last_key, "placed": 0}
-    command = [postgres.programs("pgbench") / "pgbench", "-n", "-M", "prepared", "-c", args.clients, "-T", SECONDS_MAX]
+    command = [postgres_programs("pgbench") / "pgbench", "-n", "-M", "prepared", "-c", args.clients, "-T", SECONDS_MAX]
     command += [f"--rate={wanted_rate(args)}", "--log", f"--log-prefix={args.work / 'transactions'}"]
     command += [f"--define={name}={value}" for name, value in variables.items()]
     for name, script in {"change": CHANGE, "place": place(), "cancel": CANCEL}.items():
@@ -110,12 +109,11 @@ def writing(args: argparse.Namespace, url: str, last_key: int) -> Iterator[int]:
         path.write_text(script)
         command.append(f"--file={path}@{WEIGHTS[name]}")
     pgbench = Process("pgbench", args.logs / "pgbench.log", [*command, url], stop_signal=signal.SIGALRM)
-    with running(pgbench):
-        pgbench.start()
+    with pgbench:
         child = pgbench.child
         yield pgbench.pid
     if child is None or child.returncode != 0:
-        raise Unfit(f"pgbench failed:\n{pgbench.last_words()}")
+        raise Failed(f"pgbench failed:\n{pgbench.last_words()}")
 
 
 @dataclass(frozen=True)
@@ -130,7 +128,7 @@ def parsed(lines: Iterable[str]) -> Iterator[Transaction]:
     for line in lines:
         _client, _number, microseconds, script, seconds, fraction, *_ = line.split()
         if not microseconds.isdigit():
-            raise Unfit(f"a writer's transaction did not commit: {line}")
+            raise Failed(f"a writer's transaction did not commit: {line}")
         yield Transaction(list(WEIGHTS)[int(script)], int(seconds) + int(fraction) / 1e6, int(microseconds) / 1e3)
 
 
@@ -142,7 +140,7 @@ def achieved(transactions: list[Transaction], start: float, end: float, orders: 
     """What the writers did between two times. `present` is the share of the generated orders that exist: picking another changes no row."""
     within = [one for one in transactions if start <= one.ended_unix_seconds < end]
     if len(within) < 2:
-        raise Unfit(f"the writers committed {len(within)} transactions beside the queries")
+        raise Failed(f"the writers committed {len(within)} transactions beside the queries")
     changed = sum(1 if one.kind == "place" else present for one in within)
     percentiles = statistics.quantiles((one.latency_ms for one in within), n=100, method="inclusive")
     return {

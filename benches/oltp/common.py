@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import psycopg
-from harness.servers import Unfit
+from harness import Failed, wait_until
 
 FOLDER = pathlib.Path(__file__).parent
 # The work that follows a load takes seconds for these tables, and up to minutes on a standby.
@@ -44,7 +44,7 @@ def run_file(connection: psycopg.Connection, name: str) -> None:
 
 def prepare(connection: psycopg.Connection, name: bytes, sql: str) -> None:
     if message := connection.pgconn.prepare(name, sql.encode()).error_message:
-        raise Unfit(f"{sql}\n{message.decode()}")
+        raise Failed(f"{sql}\n{message.decode()}")
 
 
 def timed(
@@ -59,17 +59,16 @@ def timed(
     result = connection.pgconn.exec_prepared(prepared_as, values) if prepared_as else connection.pgconn.exec_params(text, values)
     ms = (time.perf_counter() - started) * 1000
     if result.error_message:
-        raise Unfit(f"{sql}\n{result.error_message.decode()}")
+        raise Failed(f"{sql}\n{result.error_message.decode()}")
     rows = [[result.get_value(row, column) for column in range(result.nfields)] for row in range(result.ntuples)]
     return ms, [result.command_status, *rows]
 
 
 def wait_for_no_rows(connection: psycopg.Connection, sql: str, complaint: str) -> None:
-    end = time.monotonic() + SETTLED_SECONDS_MAX
-    while rows := connection.execute(sql).fetchall():
-        if time.monotonic() > end:
-            raise Unfit(f"{rows} {complaint} after {SETTLED_SECONDS_MAX} s")
-        time.sleep(0.2)
+    def rows() -> list[object]:
+        return list(connection.execute(sql))
+
+    wait_until(f"none {complaint}", lambda: not rows(), SETTLED_SECONDS_MAX, 0.2, details=rows)
 
 
 def settle(postgres: psycopg.Connection, quire: psycopg.Connection) -> None:

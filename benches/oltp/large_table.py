@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import duckdb
 import psycopg
-from harness.servers import Cluster, running
+from harness import Cluster
 
 from .cases import Case
 from .common import Figure, connect, settle, timed
@@ -62,13 +62,6 @@ def first_statement(url: str, case: Case, run: int) -> float:
         return timed(connection, case.sql, case.parameters(run))[0]
 
 
-def replace_compute(cluster: Cluster) -> None:
-    cluster.compute.stop()
-    shutil.rmtree(cluster.cache_dir(0))
-    cluster.compute.start()
-    cluster.compute.wait_for(f"http://{cluster.compute_http}/readyz")
-
-
 def measure_lookup(case: Case, postgres_url: str, cluster: Cluster) -> Iterator[Figure]:
     """A warm lookup asks for rows that the node has read before. PostgreSQL has no new node: it gets a new connection."""
     with connect(postgres_url) as postgres, connect(cluster.url) as quire:
@@ -78,7 +71,7 @@ def measure_lookup(case: Case, postgres_url: str, cluster: Cluster) -> Iterator[
         yield Figure(f"{case.name}, warm", "ms", theirs, ours, WARM_MS_MAX)
     firsts = []
     for run in range(1000, 1000 + STARTS):
-        replace_compute(cluster)
+        cluster.replace_compute()
         firsts.append([first_statement(url, case, run) for url in (postgres_url, cluster.url)])
     theirs, ours = map(statistics.median, zip(*firsts, strict=True))
     yield Figure(f"{case.name}, new node", "ms", theirs, ours, NEW_NODE_MS_MAX)
@@ -87,10 +80,7 @@ def measure_lookup(case: Case, postgres_url: str, cluster: Cluster) -> Iterator[
 def large_table(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
     file = args.work / "reading.csv"
     generate(file, args.rows)
-    cluster = Cluster(args.quire, args.work, args.logs, f"file://{args.work}/objects")
-    cluster.compute.command += ["--memory-limit", "256MiB"]
-    with running(cluster):
-        cluster.start()
+    with Cluster(args.quire, args.work, args.logs, compute_flags=("--memory-limit", "256MiB")) as cluster:
         with connect(urls[0]) as postgres, connect(cluster.url) as quire:
             # These take minutes, and no bar depends on them. They come first, or they would push Quire's files out of the system's cache.
             theirs = [load(postgres, file, indexed) for indexed in ([], INDEXED)]

@@ -5,11 +5,10 @@ import re
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from subprocess import DEVNULL, run
 from urllib.parse import urlsplit
 
 import pgbench as builtin
-from harness.servers import Unfit
+from harness import Failed, output
 
 from .common import FOLDER, Figure, connect, run_file, settle
 from .tpcc_scripts import scripts
@@ -23,16 +22,6 @@ SYSBENCH_SHARE = TPCC_SHARE = 0.8
 PGBENCH_SCALE = 32
 SYSBENCH_ROWS = 1_000_000
 TPCC_SIZE = Size(warehouses=4, items=100_000, customers=3000)
-# A server that hangs fails the run.
-OVERTIME_SECONDS_MAX = 600
-
-
-def output(args: argparse.Namespace, *command: object) -> str:
-    words, seconds = [str(word) for word in command], args.duration + OVERTIME_SECONDS_MAX
-    done = run(words, check=False, stdin=DEVNULL, capture_output=True, text=True, timeout=seconds)
-    if done.returncode:
-        raise Unfit(f"status {done.returncode} from {' '.join(words)}\n{done.stdout[-1000:]}{done.stderr[-1000:]}")
-    return done.stdout
 
 
 def compared(args: argparse.Namespace, urls: Sequence[str], name: str, share: float | None, rate: Callable[[str], float]) -> Figure:
@@ -55,21 +44,11 @@ def pgbench_command(args: argparse.Namespace, clients: int) -> list[object]:
     return [builtin.programs() / "pgbench", "-n", "-M", "prepared", "-c", clients, "-j", min(clients, args.threads), "-T", args.duration]
 
 
-def figure_of(text: str, name: str) -> float:
-    """Reads a figure from what pgbench has printed."""
-    return float(re.findall(builtin.FIGURES[name][1], text)[0])
-
-
 def builtin_scripts(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
     def rate(script: str, clients: int, url: str) -> float:
-        figures = systems[url].run(script, clients, args.duration)
-        if figures["wrong"]:
-            raise Unfit(f"{url}: the balances are wrong after {script}: {figures['wrong']}")
-        return figures["tps"]
+        return systems[url].rate(script, clients, args.duration)
 
-    systems = {url: builtin.System(url, url, builtin.programs()) for url in urls}
-    for system in systems.values():
-        system.init(PGBENCH_SCALE)
+    systems = {url: builtin.bank(url, url, PGBENCH_SCALE) for url in urls}
     for script, share in {"select-only": None, "simple-update": ONE_WRITER_SHARE, "tpcb-like": ONE_WRITER_SHARE}.items():
         yield from with_one_and_many(args, urls, f"pgbench {script}", share, partial(rate, script))
 
@@ -80,15 +59,15 @@ def check_posts(url: str, expected: int) -> None:
     with connect(url) as connection:
         [(posts, users)] = connection.execute(f"SELECT (SELECT count(*) FROM posts), ({miscounted})").fetchall()
     if (posts, users) != (expected, 0):
-        raise Unfit(f"{url}: there are {posts} posts where {expected} were committed, and {users} users have a wrong counter")
+        raise Failed(f"{url}: there are {posts} posts where {expected} were committed, and {users} users have a wrong counter")
 
 
 def application(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
     def rate(clients: int, url: str) -> float:
         # With one seed, both servers are asked for the same users.
-        text = output(args, *pgbench_command(args, clients), "--random-seed=1", "-f", FOLDER / "application.pgbench", url)
-        posts[url] += int(figure_of(text, "transactions"))
-        return figure_of(text, "tps")
+        text = output(*pgbench_command(args, clients), "--random-seed=1", "-f", FOLDER / "application.pgbench", url)
+        posts[url] += builtin.figure(text, "transactions")
+        return builtin.figure(text, "tps")
 
     posts: dict[str, int] = {}
     for url in urls:
@@ -114,16 +93,16 @@ def sysbench_command(url: str) -> list[str]:
 
 def sysbench(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
     def rate(url: str) -> float:
-        text = output(args, *sysbench_command(url), f"--threads={args.clients}", f"--time={args.duration}", "run")
+        text = output(*sysbench_command(url), f"--threads={args.clients}", f"--time={args.duration}", "run")
         return float(re.findall(r"transactions: +\d+ +\(([\d.]+) per sec", text)[0])
 
     for url in urls:
-        output(args, *sysbench_command(url), "prepare")
+        output(*sysbench_command(url), "prepare")
     yield compared(args, urls, "sysbench oltp_read_write", SYSBENCH_SHARE, rate)
     with connect(urls[1]) as quire:
         counts = quire.execute("SELECT count(*), count(DISTINCT id) FROM sbtest1").fetchone()
     if counts != (SYSBENCH_ROWS, SYSBENCH_ROWS):
-        raise Unfit(f"sysbench has left these numbers of rows and keys: {counts}")
+        raise Failed(f"sysbench has left these numbers of rows and keys: {counts}")
 
 
 def prepare_tpcc(args: argparse.Namespace, urls: Sequence[str], size: Size) -> list[object]:
@@ -142,8 +121,8 @@ def prepare_tpcc(args: argparse.Namespace, urls: Sequence[str], size: Size) -> l
 
 def tpcc(args: argparse.Namespace, urls: Sequence[str]) -> Iterator[Figure]:
     command = prepare_tpcc(args, urls, TPCC_SIZE)
-    yield compared(args, urls, "TPC-C", TPCC_SHARE, lambda url: figure_of(output(args, *command, url), "tps"))
+    yield compared(args, urls, "TPC-C", TPCC_SHARE, lambda url: builtin.figure(output(*command, url), "tps"))
     with connect(urls[1]) as quire:
         for condition, violations in VIOLATIONS.items():
             if quire.execute(f"SELECT count(*) FROM {violations}").fetchone() != (0,):
-                raise Unfit(f"TPC-C's consistency condition {condition} is violated")
+                raise Failed(f"TPC-C's consistency condition {condition} is violated")

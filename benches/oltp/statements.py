@@ -7,7 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 
 import psycopg
-from harness.servers import Unfit
+from harness import Failed
 
 from .cases import CASES, Case
 from .common import Figure, connect, prepare, run_file, settle, timed
@@ -36,7 +36,7 @@ def medians(case: Case, connections: Sequence[psycopg.Connection]) -> list[float
     checks = [[timed(connection, case.check, ()) for connection in connections]] if case.check else []
     for (_, expected), (_, answer) in [*zip(*runs, strict=True), *checks]:
         if answer != expected:
-            raise Unfit(f"{case.name}: Quire answers {answer}, and PostgreSQL {expected}")
+            raise Failed(f"{case.name}: Quire answers {answer}, and PostgreSQL {expected}")
     return [statistics.median(ms for ms, _ in of_server[1:]) for of_server in runs]
 
 

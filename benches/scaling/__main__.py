@@ -1,7 +1,4 @@
-"""TPC-H on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves: `make bench-scaling`.
-
-Each flag can be a variable of the environment, too, as NODES='2 4' is --nodes 2 4.
-"""
+"""TPC-H on 1, 2 and 4 compute nodes with equal shares of the processors, and what pushdown saves: `make bench WHAT=scaling`."""
 
 import argparse
 import datetime
@@ -9,13 +6,11 @@ import json
 import os
 import pathlib
 import sys
-from collections.abc import Collection
 from dataclasses import asdict
 
 import harness
-import psycopg
-from harness.machine import machine
-from pgbench import Failure
+from harness import machine
+from tpch.options import tpch_options
 from tpch.texts import NUMBERS
 
 from . import report
@@ -33,22 +28,17 @@ COMPUTE_SHARE = 0.7
 
 def arguments() -> argparse.Namespace:
     made = harness.parser("scaling", __doc__)
-    harness.tpch_options(made)
+    tpch_options(made)
     made.set_defaults(scale=os.environ.get("SCALE") or 2.0, repeats=os.environ.get("REPEATS") or 3)
-    harness.option(made, "only", list(PARTS), nargs="+", help="the parts to run")
-    harness.option(made, "queries", list(NUMBERS), nargs="+", type=int, help="of the parts speed and pushdown, warm")
+    harness.option(made, "only", list(PARTS), nargs="+", choices=list(PARTS), help="the parts to run")
+    harness.option(made, "queries", list(NUMBERS), nargs="+", type=int, choices=NUMBERS, metavar="N", help="of the parts speed and pushdown, warm")
     harness.option(made, "nodes", [2, 4], nargs="+", type=int, help="sizes of the groups beside the one node with off")
-    harness.option(made, "modes", ["auto", "always"], nargs="+", help=f"of quire.distribute in these groups: {', '.join(MODES)}")
+    harness.option(made, "modes", ["auto", "always"], nargs="+", choices=MODES, help="of quire.distribute in these groups")
     harness.option(made, "warm-ups", WARM_UPS_MIN, type=int, help="runs of each query before the timed ones")
     harness.option(made, "share", None, type=float, help=f"processors of a node; by default 4 nodes, or more, have {COMPUTE_SHARE} of all")
     harness.option(made, "period-ms", 10.0, type=float, help="in which a node gets its share")
     harness.option(made, "data", None, type=pathlib.Path, metavar="DIR", help="loaded if it is empty, and kept for later runs")
     args = made.parse_args()
-
-    choices: dict[str, Collection[object]] = {"only": PARTS, "queries": NUMBERS, "modes": MODES}
-    for flag, known in choices.items():
-        if not set(getattr(args, flag)) <= set(known):
-            made.error(f"--{flag} takes {' '.join(map(str, known))}")
     if args.warm_ups < WARM_UPS_MIN or min(args.repeats, args.threads, *args.nodes) < 1:
         made.error(f"--warm-ups is at least {WARM_UPS_MIN}; --repeats, --threads and --nodes are at least 1")
     args.queries, args.nodes = sorted(set(args.queries)), sorted(set(args.nodes))
@@ -72,7 +62,6 @@ def write(args: argparse.Namespace, results: Results) -> None:
 
 def measured(args: argparse.Namespace) -> list[str]:
     """Returns the problems. The parts that have ended are reported, whatever becomes of a later one."""
-    harness.bind(args.threads)
     if set(args.only) & {"speed", "memory"}:
         # It says what is missing, and should before the load.
         hierarchy()
@@ -90,5 +79,5 @@ def measured(args: argparse.Namespace) -> list[str]:
 
 if __name__ == "__main__":
     given = arguments()
-    if problems := harness.conduct("scaling", given, measured, psycopg.Error, Failure):
+    if problems := harness.conduct("scaling", given, measured):
         sys.exit("\n".join([*problems, f"logs: {given.logs}/*.log"]))

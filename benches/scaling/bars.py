@@ -2,8 +2,8 @@
 
 import statistics
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from tpch.summary import Bar
 from tpch.texts import NUMBERS
 
 from .measure import Comparison
@@ -23,38 +23,22 @@ WARM_SLOWDOWN_MAX = 1.03
 RATE_SHARE_MIN = 0.95
 
 
-@dataclass
-class Bar:
-    what: str
-    value: float
-    bound: str
-    is_met: bool
-
-
-def at_least(what: str, value: float, bound: float) -> Bar:
-    return Bar(what, value, f"at least {bound:g}", value >= bound)
-
-
-def at_most(what: str, value: float, bound: float) -> Bar:
-    return Bar(what, value, f"at most {bound:g}", value <= bound)
-
-
 def of_speed(speed: Comparison) -> Iterator[Bar]:
     for variant in (one for one in speed.variants if one.distribute == "auto"):
         if variant.nodes in SCAN_SPEED_UPS:
             for query in (one for one in speed.queries if one in SCANS):
-                yield at_least(f"{variant.title}: speed-up of Q{query}", speed.speed_up(variant, [query]), SCAN_SPEED_UPS[variant.nodes])
+                yield Bar(f"{variant.title}: speed-up of Q{query}", SCAN_SPEED_UPS[variant.nodes], speed.speed_up(variant, [query]), least=True)
             if set(speed.queries) == set(NUMBERS):
-                yield at_least(f"{variant.title}: speed-up of all 22", speed.speed_up(variant, speed.queries), SUM_SPEED_UPS[variant.nodes])
+                yield Bar(f"{variant.title}: speed-up of all 22", SUM_SPEED_UPS[variant.nodes], speed.speed_up(variant, speed.queries), least=True)
         slowdown, query = max((1 / speed.speed_up(variant, [query]), query) for query in speed.queries)
-        yield at_most(f"{variant.title}: time over that of off, at worst (Q{query})", slowdown, SLOWDOWN_MAX)
+        yield Bar(f"{variant.title}: time over that of off, at worst (Q{query})", SLOWDOWN_MAX, slowdown)
 
 
 def judged(results: Results) -> list[Bar]:
     bars = list(of_speed(results.speed)) if results.speed and results.speed.queries else []
-    bars += [at_most(f"cold, {one.name}: bytes over those of off", one.share, MOVED_SHARE_MAX) for one in results.cold if one.is_selective]
+    bars += [Bar(f"cold, {one.name}: bytes over those of off", MOVED_SHARE_MAX, one.share) for one in results.cold if one.is_selective]
     if (warm := results.warm) and warm.queries:
-        bars.append(at_most("warm, pushdown auto: time over that of off", 1 / warm.speed_up(warm.variants[1], warm.queries), WARM_SLOWDOWN_MAX))
+        bars.append(Bar("warm, pushdown auto: time over that of off", WARM_SLOWDOWN_MAX, 1 / warm.speed_up(warm.variants[1], warm.queries)))
     for script, ratios in results.rates.items():
-        bars.append(at_least(f"pgbench, {script}: rate over that of off", statistics.median(ratios), RATE_SHARE_MIN))
+        bars.append(Bar(f"pgbench, {script}: rate over that of off", RATE_SHARE_MIN, statistics.median(ratios), least=True))
     return bars

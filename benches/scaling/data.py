@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 import harness
-from harness.servers import Cluster, Unfit, running
+from harness import Cluster, Failed
 from tpch.memory import rest
 
 from .team import team
@@ -21,17 +21,15 @@ REST_SECONDS_MAX = 300.0
 def loaded(args: argparse.Namespace) -> Iterator[Cluster]:
     work = (args.data or args.work).resolve()
     work.mkdir(parents=True, exist_ok=True)
-    storage = Cluster(args.quire, work, args.logs, (work / "objects").as_uri(), compute_nodes=0)
+    before = {"port": 0}
     if is_loaded := (work / LOADED).exists():
         before = json.loads((work / LOADED).read_text())
         if before["scale"] != args.scale:
-            raise Unfit(f"{work} has scale {before['scale']:g}, not {args.scale:g}")
-        storage.port = before["port"]
+            raise Failed(f"{work} has scale {before['scale']:g}, not {args.scale:g}")
     elif any(work.iterdir()):
-        raise Unfit(f"{work} is not empty, and has no finished load")
-    with running(storage):
-        # The small tables would wait a minute for their segments.
-        storage.start("--seal-age", "1s")
+        raise Failed(f"{work} is not empty, and has no finished load")
+    # The small tables would wait a minute for their segments.
+    with Cluster(args.quire, work, args.logs, compute_nodes=0, storage_flags=("--seal-age", "1s"), port=before["port"]) as storage:
         if not is_loaded:
             with team(args, storage, "load", 1) as loader:
                 harness.tool(args.quire, "tpch", "load", "--url", loader.url, "--scale", f"{args.scale:g}")

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 import psycopg
-from harness.servers import Unfit, since
+from harness import Failed, since
 from tpch.compare import Row, difference, difference_from_reference, reference
 from tpch.texts import validation_text
 
@@ -100,7 +100,7 @@ class Rounds:
                 run, rows = run_once(team, variant, validation_text(query, self.args.scale), pause_seconds)
             except psycopg.Error as error:
                 if team.connection.closed:
-                    raise Unfit(f"Q{query}, {variant.title}: {said(error)}") from None
+                    raise Failed(f"Q{query}, {variant.title}: {said(error)}") from None
                 return self.drop(query, variant, said(error))
             if problem := self.wrong(query, rows):
                 return self.drop(query, variant, f"wrong answer: {problem}")

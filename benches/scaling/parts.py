@@ -6,12 +6,11 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from harness.servers import GAUGE_SECONDS, Cluster, Unfit, since
+from harness import GAUGE_SECONDS, Cluster, Failed, since
 from pgbench import BARS as SCRIPTS
-from pgbench import System, programs
+from pgbench import bank
 from tpch.compare import Row, difference
 from tpch.texts import validation_text
-from versions import rate
 
 from .measure import Comparison, Rounds, Variant
 from .team import SCAN_BYTES, moved_bytes, team
@@ -109,7 +108,7 @@ def memory(args: argparse.Namespace, storage: Cluster, results: Results) -> None
         time.sleep(GAUGE_SECONDS)
         results.pages_bytes = round(alone.metrics().total("quire_cache_memory_bytes", cache="compute"))
     if not results.pages_bytes:
-        raise Unfit("a compute node has no pages in memory after its queries")
+        raise Failed("a compute node has no pages in memory after its queries")
     cache_kib = round(results.pages_bytes * CACHE_SHARE) >> 10
     results.cache_bytes = cache_kib << 10
     results.memory = on_teams(args, storage, "memory", MEMORY_QUERIES, ("--cache-memory", f"{cache_kib}KiB"))
@@ -125,12 +124,11 @@ def pushdown(args: argparse.Namespace, storage: Cluster, results: Results) -> No
 
 def pgbench(args: argparse.Namespace, storage: Cluster, results: Results) -> None:
     with team(args, storage, "pgbench", max(args.nodes)) as group:
-        system = System("Quire", group.url, programs())
-        system.init(PGBENCH_SCALE)
+        system = bank("Quire", group.url, PGBENCH_SCALE)
 
         def rate_with(mode: str, script: str) -> float:
             system.url = f"{group.url}?options=-cquire.distribute%3D{mode}%20-cquire.pushdown%3D{mode}"
-            return rate(system, script, PGBENCH_CLIENTS, PGBENCH_SECONDS)
+            return system.rate(script, PGBENCH_CLIENTS, PGBENCH_SECONDS)
 
         for script in SCRIPTS:
             # It fills the caches.

@@ -7,7 +7,7 @@ import pathlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from harness.servers import Unfit
+from harness import Failed
 
 # The kernel takes no shorter quota or period, and no longer period.
 QUOTA_US_MIN = 1000
@@ -38,7 +38,7 @@ class Share:
 def hierarchy() -> tuple[pathlib.Path, int]:
     """Where groups with a quota can be made, and their version."""
     if os.geteuid() != 0:
-        raise Unfit("equal shares of the processors need control groups, and so root; ONLY= can choose parts that run without")
+        raise Failed("equal shares of the processors need control groups, and so root; ONLY= can choose parts that run without")
     for line in pathlib.Path("/proc/self/mounts").read_text().splitlines():
         _, place, kind, options, *_ = line.split()
         root = pathlib.Path(place)
@@ -46,7 +46,7 @@ def hierarchy() -> tuple[pathlib.Path, int]:
             return root, 1
         if kind == "cgroup2" and "cpu" in (root / "cgroup.subtree_control").read_text().split():
             return root, 2
-    raise Unfit("no hierarchy of control groups hands out the controller cpu; ONLY= can choose parts that run without")
+    raise Failed("no hierarchy of control groups hands out the controller cpu; ONLY= can choose parts that run without")
 
 
 class Quota:
@@ -61,7 +61,7 @@ class Quota:
                 (self.path / "cpu.cfs_period_us").write_text(str(share.period_us))
                 (self.path / "cpu.cfs_quota_us").write_text(str(share.quota_us))
         except OSError as error:
-            raise Unfit(f"cannot give {self.path} {share.processors:g} processors: {error.strerror}") from None
+            raise Failed(f"cannot give {self.path} {share.processors:g} processors: {error.strerror}") from None
 
     def around(self, command: list[str]) -> list[str]:
         """The process joins before exec, because a node counts its processors as it starts."""
@@ -76,7 +76,7 @@ def quota(name: str, share: Share) -> Iterator[Quota]:
     try:
         made.path.mkdir()
     except OSError as error:
-        raise Unfit(f"cannot make a control group in {root}: {error.strerror}; ONLY= can choose parts that run without") from None
+        raise Failed(f"cannot make a control group in {root}: {error.strerror}; ONLY= can choose parts that run without") from None
     try:
         made.limit(share)
         yield made

@@ -4,11 +4,12 @@ import argparse
 import math
 from dataclasses import dataclass
 
-from harness.machine import machine
+from harness import machine
 from tpch import page
 from tpch.page import COLOURS, LEFT, RIGHT, ROW, WIDTH, esc
+from tpch.summary import Bar
 
-from .bars import SCALE_MIN, Bar
+from .bars import SCALE_MIN
 from .measure import Comparison, Variant
 from .parts import Cold, Results
 
@@ -101,8 +102,8 @@ def sections(args: argparse.Namespace, results: Results, bars: list[Bar]) -> lis
     if (warm := results.warm) and warm.queries:
         found.append(Section("Pushdown, warm", f"One node without a quota. {medians}", times(warm)))
     if bars:
-        rows = [[bar.what, f"{bar.value:.3f}", bar.bound, "met" if bar.is_met else "**missed**"] for bar in bars]
-        note = f"{sum(bar.is_met for bar in bars)} of {len(bars)} are met."
+        rows = [[bar.what, f"{bar.value:.3f}", f"at {'least' if bar.least else 'most'} {bar.bound:g}", "met" if bar.met else "**missed**"] for bar in bars]
+        note = f"{sum(bar.met for bar in bars)} of {len(bars)} are met."
         note += f" Those of speed are meant for scale {SCALE_MIN:g} and above." if results.speed and args.scale < SCALE_MIN else ""
         found.append(Section("Bars", note, [["", "measured", "bar", ""], *rows]))
     return found

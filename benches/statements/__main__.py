@@ -1,17 +1,13 @@
-"""Long statements beside PostgreSQL, whether they can be ended, and what other sessions notice of them: `make bench-statements`."""
+"""Long statements beside PostgreSQL, whether they can be ended, and what other sessions notice of them: `make bench WHAT=statements`."""
 
 import argparse
-import json
-import os
 import re
 import sys
 import time
 from typing import Any
 
 import harness
-from harness.machine import machine
-from harness.postgres import Postgres
-from harness.servers import Cluster, running
+from harness import Cluster, Postgres
 
 from . import report
 from .cases import CASES, TABLES, wide_tables
@@ -55,25 +51,11 @@ def rounds(args: argparse.Namespace, systems: list[System]) -> list[dict[str, An
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    harness.bind(args.threads)
     postgres = Postgres(args.work, args.logs)
-    cluster = Cluster(args.quire, args.work, args.logs, f"file://{args.work / 'objects'}")
-    with running(postgres, cluster):
-        postgres.start()
-        cluster.start(*SEALED)
-
-        def restart_postgres() -> None:
-            postgres.stop()
-            postgres.start()
-
-        def restart_compute() -> None:
-            cluster.compute.stop()
-            cluster.compute.start()
-            cluster.compute.wait_for(f"http://{cluster.compute_http}/readyz")
-
+    with postgres, Cluster(args.quire, args.work, args.logs, storage_flags=SEALED) as cluster:
         systems = [
-            System("PostgreSQL", postgres.url, restart_postgres),
-            System("Quire", cluster.url, restart_compute, f"http://{cluster.compute_http}/healthz"),
+            System("PostgreSQL", postgres.url, postgres.restart),
+            System("Quire", cluster.url, cluster.compute.restart, f"http://{cluster.compute.http}/healthz"),
         ]
         for system in systems:
             prepare(system)
@@ -81,24 +63,14 @@ def measured(args: argparse.Namespace) -> dict[str, Any]:
         found = rounds(args, systems)
         with systems[1].connect() as session:
             version = session.execute("SELECT version()").fetchone()[0]
-    return {
-        "bench": "benches/statements",
-        "at_unix_seconds": int(time.time()),
-        "machine": machine() | {"processors": os.cpu_count()},
-        "version": version,
-        "cases": found,
-    }
-
-
-def main() -> int:
-    args = arguments()
-    record = harness.conduct("statements", args, measured)
-    (args.out / "statements.json").write_text(json.dumps(record, indent=1) + "\n")
-    (args.out / "statements.md").write_text(report.report(record))
-    print(report.bars(record))
-    print(f"report: {args.out / 'statements.md'}, .json")
-    return 1 if any(not one["same"] or one["Quire"]["errors"] for one in record["cases"]) else 0
+    return harness.conditions("statements", args) | {"version": version, "cases": found}
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    args = arguments()
+    record = harness.conduct("statements", args, measured)
+    harness.save(record, args.out, "statements")
+    (args.out / "statements.md").write_text(report.report(record))
+    print(report.bars(record))
+    print(f"report: {args.out / 'statements.md'}, .json")
+    sys.exit(1 if any(not one["same"] or one["Quire"]["errors"] for one in record["cases"]) else 0)

@@ -4,10 +4,13 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
 from statistics import median
 from typing import Any
+
+import psycopg
 
 from .cases import Case
 from .others import Others
@@ -43,14 +46,10 @@ class System:
     health: str = ""
 
     def connect(self) -> Any:
-        import psycopg
-
         return psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
 
 
 def run_on(session: Any, statements: list[str]) -> Run:
-    import psycopg
-
     run, began = Run(0.0, []), time.perf_counter()
     for text in statements:
         started = time.perf_counter()
@@ -70,15 +69,11 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
     if case.restarted:
         system.restart()
     sessions = [system.connect() for _ in range(case.clients)]
-    runs: list[Run] = []
     for session in sessions:
         session.execute(f"SET statement_timeout = '{SECONDS_MAX}s'")
     began = time.perf_counter()
-    threads = [threading.Thread(target=lambda s=session: runs.append(run_on(s, statements))) for session in sessions]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(case.clients) as threads:
+        runs = list(threads.map(lambda session: run_on(session, statements), sessions))
     ms = 1000 * (time.perf_counter() - began)
     for session in sessions:
         session.close()

@@ -2,32 +2,22 @@
 never waits for the one that measures."""
 
 import multiprocessing
-import time
-import urllib.request
 from multiprocessing.connection import Connection
+
+import psycopg
+from harness import milliseconds, page
 
 # Between two questions: a pause shorter than what would be noticed.
 PAUSE_SECONDS = 0.005
 
 
 def ask(url: str, health: str, pipe: Connection) -> None:
-    import psycopg
-
     worst = {"select_ms": 0.0, "health_ms": 0.0}
     with psycopg.connect(url, autocommit=True, prepare_threshold=None) as session:
-
-        def select() -> None:
-            session.execute("SELECT 1").fetchall()
-
-        def healthz() -> None:
-            with urllib.request.urlopen(health, timeout=60) as answer:
-                answer.read()
-
+        questions = {"select_ms": lambda: session.execute("SELECT 1").fetchall(), "health_ms": lambda: page(health, 60)}
         while True:
-            for name, question in (("select_ms", select), ("health_ms", healthz)):
-                began = time.perf_counter()
-                question()
-                worst[name] = max(worst[name], 1000 * (time.perf_counter() - began))
+            for name, question in questions.items():
+                worst[name] = max(worst[name], milliseconds(question))
             if pipe.poll(PAUSE_SECONDS):
                 if not pipe.recv():
                     return

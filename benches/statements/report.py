@@ -1,10 +1,7 @@
 """Bars and the report as Markdown."""
 
-from typing import Any
-
 from tpch.markdown import machine_line, ms, number, table, when
-
-Record = dict[str, Any]
+from tpch.summary import Record
 
 # Quire's time over PostgreSQL's, and how long others may wait and a statement go on after its end.
 RATIO_MAX = 3.0

@@ -1,5 +1,3 @@
-"""python3 -m unittest discover -s benches/statements -t benches"""
-
 import unittest
 
 from statements.cases import CASES, listed
@@ -31,7 +29,3 @@ class Statements(unittest.TestCase):
         self.assertEqual(listed(3, str, " OR "), "0 OR 1 OR 2")
         for case in CASES:
             self.assertTrue(all(case.statements(3)), case.name)
-
-
-if __name__ == "__main__":
-    unittest.main()

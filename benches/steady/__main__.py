@@ -1,4 +1,4 @@
-"""Steady updates against real processes, then their archive behind a slow proxy: `make bench-steady`.
+"""Steady updates against real processes, then their archive behind a slow proxy: `make bench WHAT=steady`.
 
 The two parts can run apart: `--only load --data DIR` now, `--only archive --data DIR` later.
 """
@@ -9,20 +9,18 @@ import json
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
 import time
-from typing import Any
 
 import harness
-from harness import postgres, s3
-from harness.machine import machine
-from harness.servers import STORAGE_NODES, Cluster, Process, Unfit, free_ports, page, running
+from cold.store import Store
+from harness import STORAGE_NODES, Cluster, Failed, Process, output, page, postgres_programs, psql, s3, wait_until
+from pgbench import figure
 from tpch import memory
+from tpch.summary import Record
 
 from .level import MIB, Series, disk_bytes
 
-PROXY = pathlib.Path(__file__).parents[1] / "cold/slow_proxy.py"
 STORE = "s3://quire/steady"
 # What the load leaves for the second part, in the folder of the data.
 LOADED = "loaded.json"
@@ -45,8 +43,6 @@ RESTORE_SECONDS_MAX = 30.0
 AS_OF_SECONDS_MAX = 10.0
 COMMAND_SECONDS_MAX = 600.0
 
-Record = dict[str, Any]
-
 
 def arguments() -> argparse.Namespace:
     parser = harness.parser("steady", __doc__, out="reports/bench")
@@ -61,38 +57,12 @@ def arguments() -> argparse.Namespace:
     return args
 
 
-def output(*command: object, env: dict[str, str] | None = None) -> str:
-    """What a command prints that must succeed."""
-    words = [str(word) for word in command]
-    done = subprocess.run(
-        words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX, env=env, check=False
-    )
-    if done.returncode:
-        raise Unfit(f"{' '.join(words)} ended with status {done.returncode}:\n{done.stderr}")
-    return done.stdout.strip()
-
-
-def psql(cluster: Cluster, *statements: str) -> str:
-    commands = [word for statement in statements for word in ("-c", statement)]
-    return output(postgres.programs("psql") / "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", cluster.url, *commands)
-
-
-def start_store(server: Process, port: int) -> None:
-    server.start()
-    deadline = time.monotonic() + COMMAND_SECONDS_MAX
-    while "running and ready to use" not in server.log.read_text(errors="replace"):
-        if not server.runs() or time.monotonic() > deadline:
-            raise Unfit(f"the S3 server does not get ready:\n{server.last_words()}")
-        time.sleep(0.1)
-    server.wait_for(f"http://127.0.0.1:{port}/quire", any_answer=True)
-
-
 def sizes(cluster: Cluster) -> dict[str, int]:
     """What each node takes now."""
     found = {}
     for name, pid in cluster.pids.items():
         if "RssAnon" not in (status := memory.fields(pid)):
-            raise Unfit(f"{name} has ended")
+            raise Failed(f"{name} has ended")
         found[f"{name} memory"] = status["RssAnon"]
     for node in STORAGE_NODES:
         found[f"storage {node} disk"] = disk_bytes(cluster.data_dir(node) / "log")
@@ -102,7 +72,7 @@ def sizes(cluster: Cluster) -> dict[str, int]:
 
 def point(cluster: Cluster) -> Record:
     """A time, and between which numbers the updates were then."""
-    least, at, most = psql(cluster, SUM, "SELECT clock_timestamp()", SUM).splitlines()
+    least, at, most = psql(cluster.url, SUM, "SELECT clock_timestamp()", SUM)
     # A commit has its time before it can be seen: at most one of each client is on its way.
     return {"at": at, "least": int(least), "most": int(most) + CLIENTS}
 
@@ -111,57 +81,50 @@ def update(args: argparse.Namespace, cluster: Cluster) -> Record:
     """Runs the updates, and samples the nodes meanwhile."""
     script, seconds = args.data / "update.sql", round(60 * args.minutes)
     script.write_text(UPDATE)
-    command = [postgres.programs("pgbench") / "pgbench", "-n", "-f", script, "-M", "prepared", "-c", CLIENTS]
+    command = [postgres_programs("pgbench") / "pgbench", "-n", "-f", script, "-M", "prepared", "-c", CLIENTS]
     command += ["-R", args.rate, "-T", seconds, "-P", 60, "--max-tries=100", cluster.url]
     pgbench = Process("pgbench", args.logs / "pgbench.log", command)
     samples: list[dict[str, int]] = []
     points: list[Record] = []
-    with running(pgbench):
-        pgbench.start()
+    with pgbench:
         began = time.monotonic()
         while pgbench.runs():
             samples.append(sizes(cluster))
             if len(points) + 1 < POINTS_NOTED * min(1.0, (time.monotonic() - began) / seconds):
                 points.append(point(cluster))
             time.sleep(max(0.0, began + len(samples) * SAMPLE_SECONDS - time.monotonic()))
-        failed = pgbench.child is None or pgbench.child.returncode != 0
-    processed = re.search(r"actually processed: (\d+)", pgbench.log.read_text())
-    if failed or not processed:
-        raise Unfit(f"pgbench failed:\n{pgbench.last_words()}")
+        commits = figure(pgbench.ends(0), "transactions")
     points.append(point(cluster))
-    if points[-1]["least"] != int(processed[1]):
-        raise Unfit(f"{processed[1]} updates were acknowledged, and the table has {points[-1]['least']}")
+    if points[-1]["least"] != commits:
+        raise Failed(f"{commits} updates were acknowledged, and the table has {points[-1]['least']}")
     series = [
         Series(name, [sample[name] for sample in samples], CACHE_BYTES if name.endswith("cache") else None)
         for name in samples[0]
     ]
     shown = [dataclasses.asdict(one) for one in series]
-    return {"seconds": seconds, "commits": int(processed[1]), "points": points[-POINTS_READ:], "series": shown}
+    return {"seconds": seconds, "commits": commits, "points": points[-POINTS_READ:], "series": shown}
 
 
 def archived(args: argparse.Namespace, cluster: Cluster) -> Record:
     """The leader's status, once the archive has all that was committed."""
-    deadline = time.monotonic() + COMMAND_SECONDS_MAX
-    while time.monotonic() < deadline:
+    found: Record = {}
+
+    def is_archived() -> bool:
         said = output(args.quire, "admin", "status", "--format", "json", "--storage", cluster.storage_addresses)
-        for status in (node["status"] for node in json.loads(said)["nodes"] if node["role"] == "leader"):
-            if status["archived_lsn"] == status["applied_lsn"]:
-                return dict(status)
-        time.sleep(0.2)
-    raise Unfit("the archive stays behind")
+        found.update(next((node["status"] for node in json.loads(said)["nodes"] if node["role"] == "leader"), {}))
+        return bool(found) and found["archived_lsn"] == found["applied_lsn"]
+
+    wait_until("the archive has all commits", is_archived, COMMAND_SECONDS_MAX, 0.2)
+    return found
 
 
 def load(args: argparse.Namespace) -> None:
     if (args.data / "s3").exists():
-        raise Unfit(f"{args.data} has a bucket already")
-    port = free_ports(1)
-    server = s3.server(port, args.data / "s3", args.logs / "s3.log")
-    cluster = Cluster(args.quire, args.data, args.logs, STORE, s3.environment(f"http://127.0.0.1:{port}"))
-    cluster.compute.command += ["--cache-disk", str(CACHE_BYTES)]
-    with running(server, cluster):
-        start_store(server, port)
-        cluster.start("--cache-disk", str(CACHE_BYTES))
-        psql(cluster, TABLE)
+        raise Failed(f"{args.data} has a bucket already")
+    server, cache = s3.Server(args.data / "s3", args.logs / "s3.log"), ("--cache-disk", str(CACHE_BYTES))
+    cluster = Cluster(args.quire, args.data, args.logs, STORE, s3.environment(server.address), storage_flags=cache, compute_flags=cache)
+    with server, cluster:
+        psql(cluster.url, TABLE)
         found = update(args, cluster)
         status = archived(args, cluster)
     found |= {"log": status["log_id"], "lsn": status["archived_lsn"], "port": cluster.port}
@@ -171,9 +134,9 @@ def load(args: argparse.Namespace) -> None:
 def as_of(cluster: Cluster, wanted: Record) -> float:
     """Seconds of the first read of an earlier point."""
     began = time.monotonic()
-    found = int(psql(cluster, f"SET quire.as_of = '{wanted['at']}'", SUM))
+    found = int(psql(cluster.url, f"SET quire.as_of = '{wanted['at']}'", SUM)[0])
     if not wanted["least"] <= found <= wanted["most"]:
-        raise Unfit(f"{found} updates as of {wanted}")
+        raise Failed(f"{found} updates as of {wanted}")
     return time.monotonic() - began
 
 
@@ -186,50 +149,38 @@ def restore(args: argparse.Namespace, loaded: Record, env: dict[str, str]) -> fl
     seconds = time.monotonic() - began
     reached = re.search(r"LSN (\d+)", said)
     if not reached or int(reached[1]) < loaded["lsn"]:
-        raise Unfit(f"LSN {loaded['lsn']} was archived, and the restore says: {said}")
+        raise Failed(f"LSN {loaded['lsn']} was archived, and the restore says: {said}")
     return seconds
 
 
 def read_archive(args: argparse.Namespace, loaded: Record) -> Record:
-    port = free_ports(3)
-    server = s3.server(port, args.data / "s3", args.logs / "s3-again.log")
-    command = [sys.executable, PROXY, "--port", port + 1, "--to", port, "--control", port + 2]
-    proxy = Process("proxy", args.logs / "proxy.log", [*command, "--latency-ms", args.latency_ms])
-    env, logs = s3.environment(f"http://127.0.0.1:{port + 1}"), args.logs / "again"
+    store, logs = Store(args, args.data / "s3"), args.logs / "again"
     logs.mkdir(exist_ok=True)
-    cluster = Cluster(args.quire, args.data, logs, STORE, env)
-    # The log knows its members by their addresses.
-    cluster.port = loaded["port"]
-    cluster.compute.command = cluster.compute_command(0)
+    # However long ago the load was, its points are not given up.
+    cluster = Cluster(args.quire, args.data, logs, STORE, store.env, storage_flags=("--history", "365d"), port=loaded["port"])
     cluster.empty_caches()
-    with running(server, proxy, cluster):
-        start_store(server, port)
-        proxy.start()
-        proxy.wait_for(f"http://127.0.0.1:{port + 2}/reset")
-        restored = restore(args, loaded, env)
-        requests = json.loads(page(f"http://127.0.0.1:{port + 2}/stats"))["requests"]
-        # However long ago the load was, its points are not given up.
-        cluster.start("--history", "365d")
-        points = [as_of(cluster, wanted) for wanted in loaded["points"]]
+    with store.server, store.proxy:
+        restored = restore(args, loaded, store.env)
+        requests = json.loads(page(f"{store.control}/stats"))["requests"]
+        with cluster:
+            points = [as_of(cluster, wanted) for wanted in loaded["points"]]
     return {"restore_seconds": restored, "restore_requests": requests, "as_of_seconds": points}
 
 
 def measured(args: argparse.Namespace) -> Record:
     args.data = (args.data or args.work).resolve()
     args.data.mkdir(parents=True, exist_ok=True)
-    harness.bind(args.threads)
     if args.only != "archive":
         load(args)
     if not (args.data / LOADED).exists():
-        raise Unfit(f"{args.data} has no finished load")
+        raise Failed(f"{args.data} has no finished load")
     loaded: Record = json.loads((args.data / LOADED).read_text())
-    return {"machine": machine()} | loaded | ({} if args.only == "load" else read_archive(args, loaded))
+    return harness.conditions("steady", args) | loaded | ({} if args.only == "load" else read_archive(args, loaded))
 
 
-def main() -> int:
+if __name__ == "__main__":
     args = arguments()
-    record = harness.conduct("steady", args, measured, subprocess.TimeoutExpired)
-    (args.out / "steady.json").write_text(json.dumps(record) + "\n")
+    record = harness.conduct("steady", args, measured)
     series = [Series(**one) for one in record["series"]]
     print(f"{record['commits']} commits in {record['seconds']} s; peaks of each third of that time, in MiB:")
     print("\n".join(one.line() for one in series))
@@ -239,9 +190,5 @@ def main() -> int:
         print(f"restore: {restored:.1f} s (at most {RESTORE_SECONDS_MAX:.0f}), requests: {record['restore_requests']}")
         print(f"as_of: {', '.join(f'{seconds:.1f}' for seconds in points)} s (at most {AS_OF_SECONDS_MAX:.0f})")
         missed |= restored > RESTORE_SECONDS_MAX or max(points) > AS_OF_SECONDS_MAX
-    print(f"samples: {args.out / 'steady.json'}")
-    return 1 if missed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    print(f"samples: {harness.save(record, args.out, 'steady')}")
+    sys.exit(1 if missed else 0)

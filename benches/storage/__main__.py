@@ -1,15 +1,12 @@
-"""What page servers, workers, the log and CLUSTER cost and save: `make bench-storage`.
+"""What page servers, workers, the log and CLUSTER cost and save: `make bench WHAT=storage`.
 
-Each flag can be a variable of the environment, too, as ONLY='scans index' is --only scans index. The parts scans, index and log need root
+The parts scans, index and log need root
 for control groups. Exits non-zero when a part cannot run or an answer is wrong, not when a bound is missed.
 """
 
 import argparse
-import pathlib
 
 import harness
-import pgbench
-import psycopg
 from scaling.quota import Share
 
 from .busy import busy
@@ -24,8 +21,8 @@ PARTS = {part.__name__: part for part in (scans, index, busy, log, cluster)}
 
 def arguments() -> argparse.Namespace:
     made = harness.parser("storage", __doc__)
-    made.add_argument("--before", type=lambda text: pathlib.Path(text).resolve(), help="an older program for the part log; FROM= of make")
-    harness.option(made, "only", list(PARTS), nargs="+", help="the parts to run")
+    made.add_argument("--before", type=harness.path, help="an older program for the part log; FROM= of make")
+    harness.option(made, "only", list(PARTS), nargs="+", choices=list(PARTS), help="the parts to run")
     harness.option(made, "rows", None, type=int, help="by default 16 full segments, 4 in the part busy, and 20 million rows in cluster")
     harness.option(made, "branches", 10, type=int, help="pgbench's scale: 100,000 accounts each")
     harness.option(made, "repeats", 3, type=int, help="scans, runs of pgbench, and tenants")
@@ -36,8 +33,6 @@ def arguments() -> argparse.Namespace:
     harness.option(made, "period-ms", 10.0, type=float, help="in which a node gets its share")
     harness.option(made, "job-mib", 1024, type=int, help="--job-memory of the page servers, and the bound of their peak")
     args = made.parse_args()
-    if not set(args.only) <= set(PARTS):
-        made.error(f"--only takes {' '.join(PARTS)}")
     if min(args.repeats, args.duration) < 1:
         made.error("--repeats and --duration are at least 1")
     args.server_share, args.voter_share = Share(args.server_share, args.period_ms), Share(args.voter_share, args.period_ms)
@@ -47,10 +42,9 @@ def arguments() -> argparse.Namespace:
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
     for part in args.only:
         report(args, "storage", part, PARTS[part](args))
 
 
 if __name__ == "__main__":
-    harness.conduct("storage", arguments(), measured, psycopg.Error, pgbench.Failure)
+    harness.conduct("storage", arguments(), measured)

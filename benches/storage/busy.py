@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+import pgbench
 from scaling.parts import SETTLE_SECONDS
 from scaling.team import moved_bytes
 
@@ -42,7 +43,7 @@ def busy(args: argparse.Namespace) -> Iterator[Figure]:
     with voters(args, "busy", *events.SEAL_SOON) as storage:
         events.load(storage, args.rows or ROWS)
         with storage.page_servers(1), storage.computing("writer") as writer:
-            system = commits.bank(writer.url, args.branches)
+            system = pgbench.bank("Quire", writer.url, args.branches)
             storage.settle()
             quiet = cold_query(storage)
             with commits.steady(storage, system):

@@ -6,7 +6,7 @@ import time
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
 
-from harness.servers import Process, Unfit
+from harness import Failed, Process
 from scaling.parts import SETTLE_SECONDS
 from tpch.compare import Row
 
@@ -68,6 +68,6 @@ def cluster(args: argparse.Namespace) -> Iterator[Figure]:
     plain = yield from table(args, "plain")
     clustered = yield from table(args, "clustered", "ALTER TABLE events CLUSTER ON by_tenant")
     if plain.answers != clustered.answers:
-        raise Unfit(f"the answers differ: {plain.answers} and {clustered.answers}")
+        raise Failed(f"the answers differ: {plain.answers} and {clustered.answers}")
     yield Figure("bytes from the object store, plain over clustered", ratio(plain.store_bytes, clustered.store_bytes), at_least=SAVING_MIN)
     yield Figure("bytes to the compute node, plain over clustered", ratio(plain.wire_bytes, clustered.wire_bytes))

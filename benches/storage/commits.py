@@ -5,7 +5,7 @@ import time
 from collections.abc import Iterator
 
 import pgbench
-from harness.servers import Metrics, Process, Unfit, running, since
+from harness import Metrics, Process, since
 
 from .nodes import Storage
 
@@ -19,18 +19,10 @@ def committed(before: Metrics, now: Metrics) -> int:
     return since(before, now, "quire_storage_commits_total", outcome="committed")
 
 
-def bank(url: str, branches: int) -> pgbench.System:
-    system = pgbench.System("Quire", url, pgbench.programs())
-    system.init(branches)
-    return system
-
-
 @contextlib.contextmanager
 def steady(storage: Storage, system: pgbench.System) -> Iterator[None]:
     command = [system.programs / "pgbench", *SCRIPT, "--rate", RATE, "--time", round(storage.args.timeout), system.url]
-    with running(process := Process("pgbench", storage.args.logs / "pgbench.log", command)):
-        process.start()
+    with Process("pgbench", storage.args.logs / "pgbench.log", command) as process:
         time.sleep(LEAD_SECONDS)
         yield
-        if not process.runs():
-            raise Unfit(f"pgbench has ended:\n{process.last_words()}")
+        process.require_running()

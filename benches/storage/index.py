@@ -4,7 +4,7 @@ import argparse
 import time
 from collections.abc import Generator, Iterator
 
-from harness.servers import Process, Unfit, since
+from harness import Failed, Process, since, wait_until
 from scaling.team import Team
 
 from . import events
@@ -39,14 +39,12 @@ def stored(args: argparse.Namespace, storage: Storage, compute: Team) -> Generat
     groups: list[list[Process]] = [[storage.leader()], [*storage.servers], [*storage.storage, *storage.servers, *compute.nodes]]
     began, used = time.monotonic(), [seconds_of(group) for group in groups]
     compute.connection.execute(events.INDEX)
-    while not is_stored(compute):
-        if time.monotonic() - began > args.timeout:
-            raise Unfit(f"the index is not stored within {args.timeout:.0f} s")
+    wait_until("the index is stored", lambda: is_stored(compute), args.timeout, pause_seconds=0)
     seconds = time.monotonic() - began
     leader, workers, everyone = (seconds_of(group) - then for group, then in zip(groups, used, strict=True))
     now, title = storage.storage_metrics(), f"{len(storage.servers)} working"
     if since(before, now, "quire_storage_term"):
-        raise Unfit("the voters have held an election while the index was stored")
+        raise Failed("the voters have held an election while the index was stored")
     yield Figure(f"{title}: seconds", seconds)
     yield Figure(f"{title}: jobs done by page servers", storage.server_metrics().total(JOBS, outcome="done"), at_least=1)
     yield Figure(f"{title}: processor seconds of page servers", workers)

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pgbench
 import psycopg
-from harness.servers import Unfit, since
+from harness import Failed, since
+from pairs import alternately
 from scaling.team import Team
 
 from . import commits
@@ -49,7 +50,7 @@ def limited_run(args: argparse.Namespace, storage: Storage, team: Team, system: 
     """The commits a second of all nodes, and the part of its quota that the leader has used."""
 
     def run(node: int) -> None:
-        url, seconds_max = f"postgres://quire@{team.address(node)}/quire", args.duration + pgbench.OVERTIME_SECONDS_MAX
+        url, seconds_max = team.nodes[node].url, args.duration + pgbench.OVERTIME_SECONDS_MAX
         system.call("pgbench", *commits.SCRIPT, "--time", str(args.duration), url, timeout=seconds_max)
 
     leader, before = [storage.leader()], storage.storage_metrics()
@@ -59,27 +60,24 @@ def limited_run(args: argparse.Namespace, storage: Storage, team: Team, system: 
         seconds, used = time.monotonic() - began, seconds_of(leader) - used
     now = storage.storage_metrics()
     if since(before, now, "quire_storage_term"):
-        raise Unfit("the voters have held an election, so the quota was not on the leader")
+        raise Failed("the voters have held an election, so the quota was not on the leader")
     return commits.committed(before, now) / seconds, used / seconds / args.voter_share.processors
 
 
 def log(args: argparse.Namespace) -> Iterator[Figure]:
     programs = {"now": args.quire} | ({"before": args.before} if args.before else {})
-    runs: dict[str, list[tuple[float, float]]] = {name: [] for name in programs}
     with contextlib.ExitStack() as stack:
         sides = {}
         for name, program in programs.items():
             storage = stack.enter_context(voters(args, f"log-{name}", share=args.voter_share, quire=program))
             team = stack.enter_context(storage.computing("writer", NODES))
-            system = commits.bank(team.url, args.branches)
+            system = pgbench.bank("Quire", team.url, args.branches)
             sides[name] = (storage, team, system)
             bound = COMMIT_BYTES_MAX if name == "now" else None
             yield Figure(f"{name}: bytes a commit to a reader of another database", bystander_bytes(args, storage, system), at_most=bound)
             # It fills the caches.
             limited_run(args, *sides[name])
-        for number in range(args.repeats):
-            for name in reversed(sides) if number % 2 else sides:
-                runs[name].append(limited_run(args, *sides[name]))
+        runs = alternately(args.repeats, sides, lambda name: limited_run(args, *sides[name]))
     for name, some in runs.items():
         yield Figure(f"{name}: commits a second of {NODES} compute nodes", statistics.median(rate for rate, _ in some))
         yield Figure(f"{name}: part of its quota that the leader uses", statistics.median(used for _, used in some))

@@ -9,9 +9,9 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
 
-from harness.servers import STORAGE_NODES, Cluster, Metrics, Process, Unfit, free_ports, page, since
+from harness import QUIET, STORAGE_NODES, Cluster, Metrics, PageServer, Process, since, wait_until
 from scaling.quota import Quota, Share, quota
-from scaling.team import LOG, Team, team, wait_until
+from scaling.team import Team, team
 from tpch.memory import REST_SECONDS, REST_SHARE, peaks, processor_seconds
 
 # Of seals, merges and reclustering after a load of some ten million rows.
@@ -21,10 +21,6 @@ LEARN_SECONDS = 1.0
 RUNNING_JOBS = "quire_storage_running_jobs"
 JOBS = "quire_storage_jobs_total"
 MIB = 1 << 20
-
-
-def environment() -> dict[str, str]:
-    return {"QUIRE_LOG": os.environ.get("QUIRE_LOG", LOG)}
 
 
 def seconds_of(processes: Iterable[Process]) -> float:
@@ -37,37 +33,24 @@ def sent_bytes(before: Metrics, now: Metrics) -> int:
     return since(before, now, "quire_storage_page_bytes_total") + since(before, now, "quire_storage_scan_bytes_total")
 
 
-class PageServer(Process):
-    def __init__(self, storage: Cluster, name: str, cache: pathlib.Path, flags: Sequence[str]) -> None:
-        port = free_ports(2)
-        self.address, self.http = f"127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
-        command = [storage.quire, "pages", "--storage", storage.storage_addresses, "--object-store", storage.object_store]
-        command += ["--listen", self.address, "--http", f"127.0.0.1:{port + 1}", "--node-name", name, "--cache-dir", cache]
-        super().__init__(name, storage.logs / f"{name}.log", [*command, *flags], environment())
-
-    def serve(self) -> None:
-        self.start()
-        self.wait_for(f"{self.http}/readyz")
-
-    def metrics(self) -> Metrics:
-        return Metrics.of([page(f"{self.http}/metrics")])
+def page_server(storage: Cluster, name: str, cache: pathlib.Path, flags: Sequence[str]) -> PageServer:
+    own = ["--node-name", name, "--cache-dir", cache, *flags]
+    server = PageServer(storage.quire, storage.storage_addresses, storage.object_store, storage.logs / f"{name}.log", *own)
+    server.env |= QUIET
+    return server
 
 
 class Storage(Cluster):
-    def __init__(self, args: argparse.Namespace, quire: pathlib.Path, work: pathlib.Path) -> None:
-        super().__init__(quire, work, args.logs, (work / "objects").as_uri(), environment(), compute_nodes=0)
+    def __init__(self, args: argparse.Namespace, quire: pathlib.Path, work: pathlib.Path, flags: Sequence[str]) -> None:
+        super().__init__(quire, work, args.logs, env=QUIET, compute_nodes=0, storage_flags=flags)
         self.args = args
         self.servers: list[PageServer] = []
         # By the voter's name; empty if voters have no shares.
         self.quotas: dict[str, Quota] = {}
 
-    def storage_command(self, node: int, flags: Iterable[str]) -> list[str]:
-        command = super().storage_command(node, flags)
-        return self.quotas[self.storage[node - 1].name].around(command) if self.quotas else command
-
     @property
     def addresses(self) -> list[str]:
-        return [*map(self.storage_address, STORAGE_NODES), *(server.address for server in self.servers)]
+        return [node.address for node in (*self.storage, *self.servers)]
 
     @property
     def pids(self) -> dict[str, int]:
@@ -90,10 +73,7 @@ class Storage(Cluster):
     def settle(self) -> None:
         """Waits until all rows are in segments and compaction rests."""
         self.wait_sealed(REST_SECONDS_MAX)
-        end = time.monotonic() + REST_SECONDS_MAX
-        while not self.rests():
-            if time.monotonic() > end:
-                raise Unfit(f"compaction does not rest within {REST_SECONDS_MAX:.0f} s")
+        wait_until("compaction rests", self.rests, REST_SECONDS_MAX)
 
     @contextlib.contextmanager
     def limited(self, voters: Iterable[Process], share: Share) -> Iterator[None]:
@@ -112,13 +92,11 @@ class Storage(Cluster):
             stack.callback(self.servers.clear)
             quotas = []
             for name in (f"pages-{number + 1}" for number in range(count)):
-                server = PageServer(self, name, caches / name, flags)
+                server = page_server(self, name, caches / name, flags)
                 if share:
                     quotas.append(stack.enter_context(quota(name, share.widened())))
                     server.command = quotas[-1].around(server.command)
-                stack.callback(server.stop)
-                server.serve()
-                self.servers.append(server)
+                self.servers.append(stack.enter_context(server))
             if share:
                 for one in quotas:
                     one.limit(share)
@@ -142,7 +120,7 @@ def voters(
     """An empty database. With a share, each voter has a control group, which is wide outside `Storage.limited`."""
     own = argparse.Namespace(**vars(args) | {"logs": args.logs / name})
     own.logs.mkdir(exist_ok=True)
-    made = Storage(own, quire or args.quire, args.work / name)
+    made = Storage(own, quire or args.quire, args.work / name, flags)
     made.work.mkdir()
     with contextlib.ExitStack() as stack:
         if os.environ.get("KEEP") != "1":
@@ -150,6 +128,5 @@ def voters(
         if share:
             for node, voter in zip(STORAGE_NODES, made.storage, strict=True):
                 made.quotas[voter.name] = stack.enter_context(quota(f"{name}-{node}", share.widened()))
-        stack.callback(made.stop)
-        made.start(*flags)
-        yield made
+                voter.command = made.quotas[voter.name].around(voter.command)
+        yield stack.enter_context(made)

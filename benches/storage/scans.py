@@ -5,7 +5,8 @@ import statistics
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from harness.servers import Unfit, since
+from harness import Failed, since
+from pairs import alternately
 from tpch.compare import Row
 
 from . import events
@@ -38,20 +39,17 @@ def first_scan(args: argparse.Namespace, storage: Storage, servers: int) -> Scan
         filtered = round(storage.server_metrics().total("quire_storage_scans_total", outcome="found"))
         now = storage.storage_metrics()
         if since(before, now, "quire_storage_term"):
-            raise Unfit("the voters have held an election during a scan")
+            raise Failed("the voters have held an election during a scan")
         return Scan(ms, server_seconds * 1e3, all_seconds * 1e3, filtered, sent_bytes(before, now), answer)
 
 
 def scans(args: argparse.Namespace) -> Iterator[Figure]:
-    runs: dict[int, list[Scan]] = {servers: [] for servers in SERVERS}
     with voters(args, "scans", *events.SEAL_SOON, share=args.voter_share) as storage:
         events.load(storage, args.rows or ROWS)
-        for number in range(args.repeats):
-            for servers in reversed(SERVERS) if number % 2 else SERVERS:
-                runs[servers].append(first_scan(args, storage, servers))
+        runs = alternately(args.repeats, SERVERS, lambda servers: first_scan(args, storage, servers))
     all_runs = [run for some in runs.values() for run in some]
     if any(run.answer != all_runs[0].answer for run in all_runs):
-        raise Unfit(f"the answers differ: {[run.answer for run in all_runs]}")
+        raise Failed(f"the answers differ: {[run.answer for run in all_runs]}")
     ms = {servers: statistics.median(run.ms for run in some) for servers, some in runs.items()}
     for servers, some in runs.items():
         yield Figure(f"{servers} serving: ms", ms[servers])

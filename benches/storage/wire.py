@@ -1,9 +1,8 @@
 """The bytes that a compute node receives from storage, by the kernel's counters. No metric has all kinds of replies."""
 
 import re
-import subprocess
 
-from harness.servers import Process, Unfit
+from harness import Failed, Process, output
 
 from .nodes import Storage
 
@@ -19,17 +18,14 @@ class Wire:
     def counters(self) -> dict[str, int]:
         """The bytes of each connection, by its local address."""
         command = ["ss", "--tcp", "--info", "--numeric", "--processes", "--no-header", "--oneline", "state", "established", self.sockets]
-        try:
-            lines = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
-        except FileNotFoundError:
-            raise Unfit("there is no ss: apt-get install iproute2") from None
+        lines = output(*command).splitlines()
         own = [(line.split()[2], re.search(r"bytes_received:(\d+)", line)) for line in lines if f"pid={self.compute.pid}," in line]
         if not own:
-            raise Unfit(f"ss shows no connection of {self.compute.name} to storage")
+            raise Failed(f"ss shows no connection of {self.compute.name} to storage")
         return {address: int(found[1]) if found else 0 for address, found in own}
 
     def received_bytes(self) -> int:
         now = self.counters()
         if not self.before.keys() <= now.keys():
-            raise Unfit(f"{self.compute.name} has closed a connection to storage, whose bytes are lost")
+            raise Failed(f"{self.compute.name} has closed a connection to storage, whose bytes are lost")
         return sum(now.values()) - sum(self.before.values())

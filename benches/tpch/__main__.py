@@ -1,4 +1,4 @@
-"""TPC-H on Quire, DuckDB, DataFusion and PostgreSQL, query by query in turn: `make bench-tpch`.
+"""TPC-H on Quire, DuckDB, DataFusion and PostgreSQL, query by query in turn: `make bench WHAT=tpch`.
 
 All systems keep their data while others run: when memory is short, name fewer, and duckdb-file (tables in DuckDB's own file) instead of duckdb
 (in memory). The exit status is 0 only if all answers are right; a bar that is missed is reported, not an error.
@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import pathlib
 import sys
+from dataclasses import asdict
 from typing import Any
 
 import harness
@@ -15,8 +16,9 @@ import harness
 from . import load, markdown, memory, metrics, page, params, servers, texts
 from .compare import reference
 from .measure import Lane, measure, unseen_lanes
+from .options import queries_option, tpch_options, unseen_option
 from .summary import KINDS, complete
-from .systems import DEFAULT, TITLES, Failed, Load, Server, System
+from .systems import DEFAULT, TITLES, Load, Server, System
 
 
 def names(text: str) -> list[str]:
@@ -32,9 +34,9 @@ def measured_names(text: str) -> list[str]:
 
 def arguments() -> argparse.Namespace:
     parser, option = harness.parser("tpch", __doc__), harness.option
-    harness.tpch_options(parser)
-    harness.queries_option(parser, texts.NUMBERS)
-    harness.unseen_option(parser)
+    tpch_options(parser)
+    queries_option(parser, texts.NUMBERS)
+    unseen_option(parser)
     option(parser, "systems", ",".join(DEFAULT), type=names, help="some of these, and duckdb-file")
     option(parser, "pg-repeats", 1, type=int, help="timed runs for PostgreSQL")
     option(parser, "params", None, type=int, metavar="SEED", help="other substitution parameters than the validation ones")
@@ -80,7 +82,7 @@ def lanes(systems: list[System], args: argparse.Namespace) -> list[Lane]:
 
 def system_record(system: System, loaded: Load, all_lanes: list[Lane], peak: dict[str, object]) -> dict[str, Any]:
     runs = {lane.kind: lane.record() for lane in all_lanes if lane.system is system}
-    return system.record() | {"load": load.record(loaded), "peak": peak} | runs
+    return system.record() | {"load": asdict(loaded), "peak": peak} | runs
 
 
 def measure_metrics(args: argparse.Namespace, opts: load.Options, systems: list[System]) -> dict[str, Any]:
@@ -97,7 +99,6 @@ def measure_metrics(args: argparse.Namespace, opts: load.Options, systems: list[
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
-    harness.bind(args.threads)
     if args.csv is None:
         args.csv = args.work / "csv"
         harness.tool(args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", args.csv)
@@ -124,7 +125,7 @@ def compared(args: argparse.Namespace, opts: load.Options) -> dict[str, Any]:
         "systems": [system_record(s, loads[s.name], all_lanes + unseen, peaks[s.name]) for s in systems],
     }
     if file_load:
-        record["file_load"] = load.record(file_load)
+        record["file_load"] = asdict(file_load)
     if args.metrics:
         record["metrics"] = measure_metrics(args, opts, systems)
     for system in systems:
@@ -136,16 +137,15 @@ def save(record: dict[str, Any], out: pathlib.Path) -> str:
     """The three files, named by scale and parameters."""
     seed = "" if record["params"] is None else f"-params{record['params']}"
     stem = f"tpch-sf{record['scale']:g}{seed}"
-    out.mkdir(parents=True, exist_ok=True)
     harness.save(record, out, stem)
     (out / f"{stem}.md").write_text(markdown.report(record))
     (out / f"{stem}.html").write_text(page.report(record))
     return stem
 
 
-def main() -> int:
+if __name__ == "__main__":
     args = arguments()
-    record = harness.conduct("tpch", args, measured, Failed)
+    record = harness.conduct("tpch", args, measured)
     stem = save(record, args.out)
     print(markdown.medians(record))
     print(markdown.bars(record))
@@ -155,8 +155,4 @@ def main() -> int:
     problems = [one for one in record.get("metrics", {}).values() if "problem" in one]
     if bad:
         print(f"{bad} answers are wrong or missing", file=sys.stderr)
-    return 1 if bad or problems else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(1 if bad or problems else 0)

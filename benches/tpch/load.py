@@ -2,7 +2,7 @@
 
 import pathlib
 import sys
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from . import memory
 from .engines import Settings
@@ -70,7 +70,3 @@ def load_all(options: Options, loaded: list[str]) -> tuple[list[System], dict[st
         if waited := one.rest(REST_SECONDS_MAX):
             print(f"load: {one.title}: at rest after {waited:.0f} s", file=sys.stderr, flush=True)
     return systems, loads, file_load
-
-
-def record(load: Load) -> dict[str, object]:
-    return asdict(load)

@@ -8,9 +8,11 @@ import uuid
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 
+from harness import Failed
+
 from .compare import Row, difference, difference_from_reference
 from .summary import OWN_TABLES
-from .systems import Failed, Lost, System
+from .systems import Lost, System
 
 # By lane, the rows of each run of one query.
 Answers = dict[str, list[list[Row]]]

@@ -4,22 +4,21 @@ Both change the data, so they come last. The refresh functions are `quire tpch r
 of stream 0, RF2 of set 1; then the query streams at once, beside a stream of one refresh pair for each of them.
 """
 
-import functools
 import json
 import math
 import pathlib
 import statistics
-import subprocess
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
+from harness import Failed, output
+
 from .params import chosen_text
-from .systems import Failed, Server
+from .systems import Server
 
 # Appendix A: the order of the queries in the power test, then in the streams of the throughput test.
 ORDERS = [
@@ -87,9 +86,7 @@ class Refresh:
         with tempfile.NamedTemporaryFile(suffix=".json") as file:
             command = [str(self.program), "tpch", "refresh", "--url", self.url, "--scale", f"{self.scale:g}"]
             command += ["--sets", str(number), "--json", file.name, *(["--only", only] if only else [])]
-            done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-            if done.returncode != 0:
-                raise Failed(f"refresh set {number}: {done.stderr.strip()}")
+            output(*command)
             (one,) = json.loads(pathlib.Path(file.name).read_text())["sets"]
         return {name: one[f"{name}_ms"] for name in ("rf1", "rf2") if f"{name}_ms" in one}
 
@@ -103,36 +100,14 @@ def power_test(server: Server, refresh: Refresh, scale: float, seed: int) -> dic
     return {"power_at_size": at_size, "rf1_ms": rf1_ms, "rf2_ms": rf2_ms, "queries_ms": stream.queries_ms}
 
 
-class Worker(threading.Thread):
-    """A thread that keeps what it got, or why it got nothing."""
-
-    def __init__(self, work: Callable[[], Any]) -> None:
-        super().__init__(daemon=True)
-        self.work, self.result = work, None
-        self.error: Exception | None = None
-
-    def run(self) -> None:
-        try:
-            self.result = self.work()
-        except Exception as error:
-            self.error = error
-
-    def finish(self) -> Any:
-        self.join()
-        if self.error:
-            raise self.error
-        return self.result
-
-
 def throughput_test(servers: list[Server], refresh: Refresh, scale: float, seed: int) -> dict[str, Any]:
     """One connection for each query stream, which are numbered from 1; refresh set 1 was the power test's."""
     numbers = range(1, len(servers) + 1)
     started = time.perf_counter()
-    queries = [Worker(functools.partial(run_stream, s, scale, n, seed)) for s, n in zip(servers, numbers)]
-    pairs = Worker(lambda: [refresh(1 + number) for number in numbers])
-    for worker in (*queries, pairs):
-        worker.start()
-    streams, refreshes = [worker.finish() for worker in queries], pairs.finish()
+    with ThreadPoolExecutor(len(servers) + 1) as threads:
+        queries = [threads.submit(run_stream, server, scale, number, seed) for server, number in zip(servers, numbers)]
+        pairs = threads.submit(lambda: [refresh(1 + number) for number in numbers])
+    streams, refreshes = [stream.result() for stream in queries], pairs.result()
     seconds = time.perf_counter() - started
     figures = {"throughput_at_size": throughput(scale, len(servers), seconds), "seconds": seconds}
     return figures | {"streams": [vars(stream) for stream in streams], "refresh_ms": refreshes}

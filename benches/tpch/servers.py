@@ -4,9 +4,7 @@ import argparse
 import contextlib
 
 import harness
-from harness import postgres
-from harness.machine import machine
-from harness.servers import Cluster, Unfit
+from harness import Cluster, Failed, Postgres, machine
 
 from .memory import Pids
 
@@ -18,16 +16,14 @@ def quire_options(parser: argparse.ArgumentParser) -> None:
 
 def given_or_started_quire(args: argparse.Namespace, stack: contextlib.ExitStack) -> tuple[str, Pids]:
     if args.url and args.object_store:
-        raise Unfit("--object-store cannot change the server at --url")
+        raise Failed("--object-store cannot change the server at --url")
     return (args.url, {}) if args.url else start_quire(args, stack, args.object_store)
 
 
 def start_quire(args: argparse.Namespace, stack: contextlib.ExitStack, object_store: str = "") -> tuple[str, Pids]:
     work = args.work / "quire"
     work.mkdir()
-    cluster = Cluster(args.quire, work, args.logs, object_store or f"file://{work / 'objects'}")
-    stack.callback(cluster.stop)
-    cluster.start()
+    cluster = stack.enter_context(Cluster(args.quire, work, args.logs, object_store))
     return cluster.url, cluster.pids
 
 
@@ -45,7 +41,5 @@ def start_postgres(args: argparse.Namespace, stack: contextlib.ExitStack) -> tup
         "max_parallel_workers": workers,
         "max_parallel_maintenance_workers": workers,
     }
-    server = postgres.Postgres(args.work, args.logs, settings=settings)
-    stack.callback(server.stop)
-    server.start()
-    return server.url, {"postgres": server.process.pid}
+    server = stack.enter_context(Postgres(args.work, args.logs, settings=settings))
+    return server.url, {"postgres": server.pid}

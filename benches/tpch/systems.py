@@ -8,6 +8,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+import psycopg
+from harness import Failed
+
 from . import memory, schema
 from .compare import Row, canonical
 from .engines import ENGINES, Engine, Settings, serve
@@ -17,10 +20,6 @@ DEFAULT = ("quire", "duckdb", "duckdb-parquet", "datafusion", "postgres")
 GRACE_SECONDS = 30
 # A node of Quire caches so many compiled regular expressions, and has no command that forgets them.
 CACHED_PATTERNS = 32
-
-
-class Failed(Exception):
-    """A statement that did not give an answer. The next one may."""
 
 
 class Lost(Failed):
@@ -39,6 +38,7 @@ class System(ABC):
 
     def __init__(self, name: str, title: str) -> None:
         self.name, self.title = name, title
+        self.pids: memory.Pids = {}
 
     @abstractmethod
     def version(self) -> str: ...
@@ -49,11 +49,12 @@ class System(ABC):
     @abstractmethod
     def run(self, sql: str) -> tuple[float, list[Row]]: ...
 
-    @abstractmethod
-    def reset_peak(self) -> None: ...
+    def reset_peak(self) -> None:
+        for pid in self.pids.values():
+            memory.reset_peak(pid)
 
-    @abstractmethod
-    def peak(self) -> dict[str, object]: ...
+    def peak(self) -> dict[str, object]:
+        return memory.shown(memory.peaks(self.pids))
 
     def forget_queries(self) -> None:
         """Drops what earlier queries have left behind, except data in caches. The libraries keep nothing of a query."""
@@ -93,6 +94,7 @@ class Library(System):
         kind = kind or ENGINES[settings.engine]
         self.process = context.Process(target=serve, args=(theirs, kind, settings), name=settings.engine, daemon=True)
         self.process.start()
+        self.pids = {self.name: self.process.pid or 0}
         theirs.close()
         self.said = self.ask("version")
 
@@ -125,17 +127,6 @@ class Library(System):
         assert isinstance(result, tuple)
         return result
 
-    @property
-    def pids(self) -> memory.Pids:
-        return {self.name: self.process.pid or 0}
-
-    def reset_peak(self) -> None:
-        for pid in self.pids.values():
-            memory.reset_peak(pid)
-
-    def peak(self) -> dict[str, object]:
-        return memory.shown(memory.peaks(self.pids))
-
     def close(self) -> None:
         self.pipe.close()
         self.process.join(timeout=5)
@@ -151,9 +142,6 @@ class Server(System):
         self.connect()
 
     def connect(self) -> None:
-        import psycopg
-
-        self.errors = psycopg.Error
         self.connection = psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
         self.limit()
 
@@ -200,7 +188,7 @@ class Server(System):
             cursor = self.connection.execute(sql)
             elapsed_ms = (time.perf_counter() - started) * 1e3
             return elapsed_ms, [tuple(map(canonical, row)) for row in cursor.fetchall()] if cursor.description else []
-        except self.errors as error:
+        except psycopg.Error as error:
             raise Failed(f"{getattr(error, 'sqlstate', None) or 'no answer'}: {error}") from None
 
     def rest(self, seconds_max: float) -> float:
@@ -224,13 +212,6 @@ class Quire(Server):
         """Other patterns displace the compiled ones. DISCARD PLANS drops the session's texts, and the node's shapes, plans and operators."""
         self.run(f"SELECT count(*) FROM generate_series(1, {CACHED_PATTERNS}) AS n WHERE 'text' ~ ('^[a-z]' || n)")
         self.run("DISCARD PLANS")
-
-    def reset_peak(self) -> None:
-        for pid in self.pids.values():
-            memory.reset_peak(pid)
-
-    def peak(self) -> dict[str, object]:
-        return memory.shown(memory.peaks(self.pids))
 
 
 class Postgres(Server):

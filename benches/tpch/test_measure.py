@@ -1,11 +1,13 @@
 import unittest
 from typing import Any
 
+from harness import Failed
+
 from . import markdown, metrics, page
 from .compare import Row
 from .measure import Lane, Result, judge_repeats, measure, unseen_lanes
 from .summary import complete
-from .systems import CACHED_PATTERNS, Failed, System
+from .systems import CACHED_PATTERNS, System
 from .texts import BENCH
 
 

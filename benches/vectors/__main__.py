@@ -1,6 +1,6 @@
 """Recall and speed of searches for the nearest vectors, beside pgvector: `make bench WHAT=vectors`.
 
-Each flag can be a variable of the environment, too, as SKIP="peer tenfold" is --skip peer tenfold. Exits non-zero when a
+Exits non-zero when a
 statement fails or a search does not use its index, not when a bar is missed.
 """
 
@@ -9,9 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import harness
-import psycopg
-from clients.servers import Failed
-from harness.servers import Unfit
+from harness import Failed
 
 from . import data, measure
 from .workload import COSINE, L2, LIMIT, Workload
@@ -59,9 +57,6 @@ def arguments() -> argparse.Namespace:
     harness.option(made, "skip", [], nargs="+", choices=PARTS, help="parts to leave out")
     harness.option(made, "timeout", 600.0, type=float, help="seconds to wait for the index and for seals")
     args = made.parse_args()
-    # argparse does not check values that come from the environment.
-    if unknown := (set(args.sets) - set(METRICS)) | (set(args.skip) - set(PARTS)):
-        made.error(f"unknown set or part: {', '.join(sorted(unknown))}")
     if args.searches < 1 or (args.rows is not None and args.rows < ROWS_MIN):
         made.error(f"at least one search and {ROWS_MIN} rows are needed")
     return args
@@ -96,7 +91,7 @@ def one_set(args: argparse.Namespace, name: str) -> list[str]:
     work = Workload(METRICS[name], vectors[args.searches :][: args.rows], vectors[: args.searches])
     rows, dimensions = work.rows.shape
     if rows < ROWS_MIN:
-        raise Unfit(f"{args.searches} searches leave only {rows} rows of {name}")
+        raise Failed(f"{args.searches} searches leave only {rows} rows of {name}")
     quire = {} if "quire" in args.skip else collected(f"{name}, Quire", measure.quire(args, name, work))
     peer = {} if "peer" in args.skip else collected(f"{name}, pgvector", measure.peer(args, name, work))
     tables = [table(f"{name}: {rows:,} rows of {dimensions} dimensions", quire, peer)]
@@ -112,10 +107,9 @@ def one_set(args: argparse.Namespace, name: str) -> list[str]:
 
 
 def measured(args: argparse.Namespace) -> None:
-    harness.bind(args.threads)
     for name in args.sets:
         print("", *one_set(args, name), sep="\n\n", end="\n\n", flush=True)
 
 
 if __name__ == "__main__":
-    harness.conduct("vectors", arguments(), measured, psycopg.Error, Failed)
+    harness.conduct("vectors", arguments(), measured)

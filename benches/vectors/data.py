@@ -1,18 +1,17 @@
 """The two data sets of real vectors. Each is made once, and kept in the user's cache as a .npy file."""
 
 import gzip
-import os
-import pathlib
 from collections.abc import Callable
 from typing import TypeAlias
 
+import harness
 import numpy as np
-from harness.packages import Shelf
+from harness import Shelf
 from numpy.typing import NDArray
 
 Vectors: TypeAlias = NDArray[np.float32]
 
-CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "quire" / "vectors"
+CACHE = harness.CACHE / "vectors"
 MODEL = "Xenova/all-MiniLM-L6-v2"
 MODEL_TOKENS_MAX = 256
 BATCH_TEXTS = 32
@@ -22,7 +21,7 @@ IMAGE_PIXELS = 28 * 28
 
 def definitions() -> list[str]:
     """Returns each distinct definition of WordNet, without the examples that follow it."""
-    folder = Shelf(CACHE, {}).debian_files(["wordnet-base"]) / "usr/share/wordnet"
+    folder = Shelf(CACHE).debian_files(["wordnet-base"]) / "usr/share/wordnet"
     lines = (line for part in ("noun", "verb", "adj", "adv") for line in (folder / f"data.{part}").read_text().splitlines())
     # The lines of the license begin with a space.
     glosses = (line.partition(" | ")[2] for line in lines if not line.startswith(" "))
@@ -59,7 +58,7 @@ def wordnet(threads: int) -> Vectors:
 
 def fashion(_threads: int) -> Vectors:
     """Returns the pixels of all 70,000 images of Fashion-MNIST."""
-    folder = Shelf(CACHE, {}).debian_files(["dataset-fashion-mnist"]) / "usr/share/datasets/fashion-mnist"
+    folder = Shelf(CACHE).debian_files(["dataset-fashion-mnist"]) / "usr/share/datasets/fashion-mnist"
     files = (gzip.decompress((folder / f"{part}-images-idx3-ubyte.gz").read_bytes()) for part in ("train", "t10k"))
     pixels = np.concatenate([np.frombuffer(file, np.uint8, offset=IMAGE_HEADER_BYTES) for file in files])
     return pixels.reshape(-1, IMAGE_PIXELS).astype(np.float32)

@@ -2,7 +2,6 @@
 
 import argparse
 import contextlib
-import shutil
 import statistics
 import time
 from collections.abc import Iterator
@@ -11,8 +10,7 @@ from typing import Any
 
 import numpy as np
 import psycopg
-from harness import pgvector_server
-from harness.servers import GAUGE_SECONDS, Cluster, Unfit, running
+from harness import GAUGE_SECONDS, Cluster, Failed, wait_until, with_pgvector
 from psycopg.adapt import Dumper
 from tpch.memory import rest
 
@@ -22,7 +20,6 @@ Figures = Iterator[tuple[str, float]]
 
 INDEX = "items_embedding"
 COPY_CHUNK_BYTES = 1 << 20
-POLL_SECONDS = 0.05
 # Updated rows stay fresh for long enough to be searched, and are then sealed without a minute's wait.
 STORAGE_FLAGS = ("--seal-age", "15s")
 PEER_SETTINGS = {
@@ -81,10 +78,8 @@ class Session:
         self.copy("items", work, data)
         copied = time.monotonic()
         self.run(f"CREATE INDEX {INDEX} ON items USING hnsw (embedding {work.metric.operator_class})")
-        while not self.is_peer and self.run("SELECT quire_unindexed_rows('items')") != [0]:
-            if time.monotonic() - copied > seconds_max:
-                raise Unfit(f"the index is not stored within {seconds_max:.0f} s")
-            time.sleep(POLL_SECONDS)
+        if not self.is_peer:
+            wait_until("the index is stored", lambda: self.run("SELECT quire_unindexed_rows('items')") == [0], seconds_max)
         ended = time.monotonic()
         yield "Load, s", copied - began
         yield "Load and index, s", ended - began
@@ -99,7 +94,7 @@ class Session:
             self.run(f"SET hnsw.iterative_scan = {'relaxed_order' if percent < 100 else 'off'}; SET enable_sort = off")
         plan = "\n".join(self.run(f"EXPLAIN {search(work, percent, literal(work.queries[0]))}"))
         if INDEX not in plan:
-            raise Unfit(f"the search does not use the index:\n{plan}")
+            raise Failed(f"the search does not use the index:\n{plan}")
 
     def timed(self, work: Workload, percent: int, as_literal: bool = False) -> tuple[float, list[list[int]]]:
         """Runs each query once. Returns the median milliseconds and the answers."""
@@ -154,13 +149,10 @@ def connected(url: str, is_peer: bool = False) -> Iterator[Session]:
 def first_queries(cluster: Cluster, work: Workload) -> Figures:
     """Starts a compute node without a cache for each filter. All that the node fetches from its start on is counted."""
     for title, percent in FILTERS.items():
-        cluster.compute.stop()
-        shutil.rmtree(cluster.cache_dir(0))
-        cluster.compute.start()
-        cluster.compute.wait_for(f"http://{cluster.compute_http}/readyz")
+        cluster.replace_compute()
         with connected(cluster.url) as session:
             session.run(search(work, percent, "%b"), Parameter(binary(work.queries[0])))
-        metrics = cluster.compute_metrics()
+        metrics = cluster.compute.metrics()
         fetched = metrics.total("quire_cache_remote_bytes_total", cache="compute") + metrics.total("quire_client_scan_bytes_total")
         yield f"First query of a new node, {title}, MB", fetched / 1e6
 
@@ -174,9 +166,7 @@ def quire(args: argparse.Namespace, name: str, work: Workload, only_searches: bo
     folder, logs = args.work / name, args.logs / name
     folder.mkdir()
     logs.mkdir(exist_ok=True)
-    cluster = Cluster(args.quire, folder, logs, (folder / "objects").as_uri())
-    with running(cluster):
-        cluster.start(*STORAGE_FLAGS)
+    with Cluster(args.quire, folder, logs, storage_flags=STORAGE_FLAGS) as cluster:
         with connected(cluster.url) as session:
             yield from session.load(work, args.timeout)
             time.sleep(GAUGE_SECONDS)
@@ -203,7 +193,7 @@ def peer(args: argparse.Namespace, name: str, work: Workload) -> Figures:
     # Root runs the server as the user postgres.
     args.work.chmod(0o711)
     settings = PEER_SETTINGS | {"max_parallel_maintenance_workers": args.threads}
-    with pgvector_server.started(folder, logs, settings) as server, connected(server.url, is_peer=True) as session:
+    with with_pgvector(folder, logs, settings) as server, connected(server.url, is_peer=True) as session:
         yield from session.load(work, args.timeout)
         session.run("VACUUM ANALYZE items")
         session.run("CHECKPOINT")

@@ -1,4 +1,4 @@
-"""The program: `python -m applications --quire PROGRAM`, with tests/ and benches/ in PYTHONPATH."""
+"""Runs whole applications, each on new servers: `make applications`."""
 
 import argparse
 import contextlib
@@ -12,14 +12,10 @@ from collections.abc import Iterator
 
 import harness
 from clients import isolation, versions
-from clients.servers import Failed
-from harness.packages import Shelf
-from harness.postgres import Postgres
-from harness.relay import Relay
-from harness.servers import Cluster, Unfit, running
+from harness import Cluster, Failed, Postgres, Relay, Shelf, expect, in_thread, logged_errors, parts, psql
 
 from . import gitea, mediawiki, pg_boss, pgadmin, postgraphile, postgrest, prefect, procrastinate, redmine, synapse
-from .deployment import DATABASE, Application, Deployment, Scenario, expect, logged_errors, psql
+from .deployment import DATABASE, Application, Deployment, Scenario
 
 APPLICATIONS = {
     "procrastinate": procrastinate.APPLICATION,
@@ -37,37 +33,22 @@ PROBLEMS_SHOWN_MAX = 10
 
 
 def arguments() -> argparse.Namespace:
-    def path(text: str) -> pathlib.Path:
-        return pathlib.Path(text).resolve()
-
-    parser = argparse.ArgumentParser(prog="applications", description=__doc__)
-    parser.add_argument("--quire", type=path, required=True, help="the program")
-    parser.add_argument("--packages", type=path, required=True, help="where applications are installed")
-    parser.add_argument("--out", type=path, required=True, help="where the logs go")
+    parser = parts.parser("applications", __doc__)
     parser.add_argument("--on", choices=["quire", "postgres"], default="quire", help="the database")
     versions.add_option(parser)
     parser.add_argument("--host-network", action="store_true", help="run without a network namespace that has only loopback")
-    parser.add_argument("names", nargs="*", metavar="APPLICATION", help=f"{', '.join(APPLICATIONS)}; all if none is named")
-    args = parser.parse_args()
-    if unknown := set(args.names) - set(APPLICATIONS):
-        parser.error(f"no application is called {', '.join(sorted(unknown))}; there are {', '.join(APPLICATIONS)}")
-    return args
+    parts.add_names(parser, "application", APPLICATIONS)
+    return parser.parse_args()
 
 
 @contextlib.contextmanager
 def database(args: argparse.Namespace, work: pathlib.Path, logs: pathlib.Path) -> Iterator[list[str]]:
     """Starts new servers, and gives the URL of each node that takes SQL."""
     if args.on == "postgres":
-        server = Postgres(work, logs)
-        with running(server):
-            server.start()
+        with Postgres(work, logs) as server:
             yield [server.url]
     else:
-        cluster = Cluster(args.quire, work, logs, f"file://{work / 'objects'}", compute_nodes=2)
-        for node in cluster.computes:
-            node.command += ["--postgres-version", str(args.postgres_version)]
-        with running(cluster):
-            cluster.start()
+        with Cluster(args.quire, work, logs, compute_nodes=2, compute_flags=("--postgres-version", str(args.postgres_version))) as cluster:
             for url in cluster.urls:
                 reported = psql(url, "SELECT current_setting('server_version_num')::int / 10000")
                 expect("the version that a node reports", reported, [str(args.postgres_version)])
@@ -95,9 +76,9 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
         nodes = [urllib.parse.urlsplit(url) for url in urls]
         relay = Relay([node.port for node in nodes if node.port])
         try:
-            with running(relay), contextlib.ExitStack() as cleanup:
-                scenario(Deployment(args.on == "quire", str(nodes[0].username), relay.port, work, logs, cleanup))
-        except (Failed, Unfit) as error:
+            with in_thread(relay) as port, contextlib.ExitStack() as cleanup:
+                scenario(Deployment(args.on == "quire", str(nodes[0].username), port, work, logs, cleanup))
+        except Failed as error:
             found.append(str(error))
         found += database_errors(application, relay, out / "errors.sql") + logged_errors(logs, application.harmless_log)
         # PostgreSQL logs each error of a client as ERROR; Quire only its own. A logged statement may contain that word.
@@ -105,9 +86,9 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
 
 
 def run(args: argparse.Namespace) -> None:
-    shelf = Shelf(args.packages, {})
+    shelf = Shelf(args.packages)
     scenarios = {}
-    for name in args.names or APPLICATIONS:
+    for name in args.names:
         print(f"{name}: installing", flush=True)
         scenarios[name] = APPLICATIONS[name].install(shelf)
     if not args.host_network:
@@ -124,15 +105,7 @@ def run(args: argparse.Namespace) -> None:
         sys.exit(f"applications: {', '.join(failed)} failed")
 
 
-def main() -> None:
-    args = arguments()
-    harness.stop_at_signals()
-    with versions.programs(args.postgres_version) if args.on == "postgres" else contextlib.nullcontext():
-        run(args)
-
-
 if __name__ == "__main__":
-    try:
-        main()
-    except (Failed, Unfit) as failure:
-        sys.exit(f"applications: {failure}")
+    given = arguments()
+    with versions.programs(given.postgres_version) if given.on == "postgres" else contextlib.nullcontext():
+        harness.conduct("applications", given, run, is_bound=False)

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from clients.servers import Failed
+from harness import Failed
 
 from .deployment import STEP_SECONDS_MAX
 

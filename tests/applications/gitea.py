@@ -3,12 +3,10 @@
 import base64
 import os
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports, wait_until
 
 from .api import Api
-from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect, wait_until
+from .deployment import CLIENTS, DATABASE, STEP_SECONDS_MAX, Application, Deployment, Scenario, each_client
 
 VERSION = "1.25.5"
 ISSUES_PER_CLIENT = 4
@@ -65,7 +63,7 @@ def exercise(users: list[Api]) -> None:
     expect("the stars", owner.get(REPOSITORY)["stars_count"], len(CLIENTS))
 
     number = users[1].post(f"{REPOSITORY}/pulls", {"title": "a file", "head": "branch1", "base": "main"})["number"]
-    wait_until("Gitea has checked the pull request", lambda: owner.get(f"{REPOSITORY}/pulls/{number}")["mergeable"])
+    wait_until("Gitea has checked the pull request", lambda: owner.get(f"{REPOSITORY}/pulls/{number}")["mergeable"], STEP_SECONDS_MAX, 0.5)
     owner.post(f"{REPOSITORY}/pulls/{number}/merge", {"Do": "merge"})
     expect("the merged file", base64.b64decode(owner.get(f"{REPOSITORY}/contents/file1")["content"]), b"by user1")
 

@@ -5,13 +5,11 @@ import threading
 import urllib.parse
 from typing import Any
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports
 
 from . import debian
 from .api import Api, cookie_opener
-from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client
 
 PACKAGES = ["mediawiki", "php-cli", "php-pgsql"]
 EXTENSIONS = ["ctype", "dom", "fileinfo", "iconv", "intl", "mbstring", "pgsql", "posix", "tokenizer", "xml", "xmlreader"]

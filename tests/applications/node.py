@@ -2,7 +2,7 @@
 
 import pathlib
 
-from harness.packages import Shelf
+from harness import Shelf
 
 
 def install(shelf: Shelf) -> pathlib.Path:

@@ -2,10 +2,10 @@
 
 import shutil
 
-from harness.packages import Shelf
+from harness import Shelf, expect
 
 from . import node
-from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client
 
 # scripts/lint-javascript.sh reads the version from this line.
 PACKAGE = "pg-boss@12.40.0"

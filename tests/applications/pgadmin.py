@@ -6,13 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from clients.servers import Failed
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Failed, Shelf, expect, free_ports, wait_until
 
 from .api import Api, cookie_opener
-from .deployment import CLIENTS, DATABASE, PROGRAMS, Application, Deployment, Scenario, each_client, expect, wait_until
+from .deployment import CLIENTS, DATABASE, PROGRAMS, STEP_SECONDS_MAX, Application, Deployment, Scenario, each_client
 
 PACKAGE = "pgadmin4==9.18"
 CONFIGURATION = """
@@ -191,7 +188,7 @@ def result(api: Api, tool: int) -> dict[str, Any]:
         response.update(api.get(f"/sqleditor/poll/{tool}")["data"])
         return response["status"] != "Busy"
 
-    wait_until("the end of a query", has_ended)
+    wait_until("the end of a query", has_ended, STEP_SECONDS_MAX, 0.5)
     expect(f"the status of the result {response['result']}", response["status"], "Success")
     return response
 

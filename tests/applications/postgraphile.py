@@ -2,13 +2,11 @@
 
 from typing import Any
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports
 
 from . import node
 from .api import Api
-from .deployment import CLIENTS, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, Application, Deployment, Scenario, each_client
 
 PACKAGE = "postgraphile@5.1.5"
 POSTS_PER_CLIENT = 8

@@ -3,9 +3,9 @@
 No registry has the program. The statements are ours, and use the catalogs, functions and types that its own do.
 """
 
-from harness.packages import Shelf
+from harness import Shelf, expect
 
-from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client
 
 PACKAGE = "psycopg[binary]==3.3.11"
 FILMS_PER_CLIENT = 5

@@ -2,12 +2,10 @@
 
 import pathlib
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports, wait_until
 
 from .api import Api
-from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect, wait_until
+from .deployment import CLIENTS, PROGRAMS, STEP_SECONDS_MAX, Application, Deployment, Scenario, each_client
 
 PACKAGE = "prefect==3.9.9"
 FLOWS_PER_CLIENT = 2
@@ -34,7 +32,7 @@ def check(api: Api) -> None:
     expect("the flow runs", [run["state_type"] for run in api.post("/flow_runs/filter", {})], ["COMPLETED"] * flows)
     # The server records task runs from events, a little later.
     completed = {"task_runs": {"state": {"type": {"any_": ["COMPLETED"]}}}}
-    wait_until("all task runs are recorded", lambda: api.post("/task_runs/count", completed) >= flows * TASKS_PER_FLOW)
+    wait_until("all task runs are recorded", lambda: api.post("/task_runs/count", completed) >= flows * TASKS_PER_FLOW, STEP_SECONDS_MAX, 0.5)
     expect("the task runs", api.post("/task_runs/count", {}), flows * TASKS_PER_FLOW)
     expect("the slots in use", api.get("/v2/concurrency_limits/shared")["active_slots"], 0)
 

@@ -2,9 +2,9 @@
 
 import pathlib
 
-from harness.packages import Shelf
+from harness import Shelf, expect
 
-from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client
 
 PACKAGES = ["procrastinate==3.10.0", "psycopg[binary]==3.3.11"]
 JOBS_PER_CLIENT = 10

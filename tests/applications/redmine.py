@@ -6,13 +6,11 @@ import os
 import pathlib
 import shutil
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports
 
 from . import debian
 from .api import Api
-from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect
+from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client
 
 PACKAGES = ["redmine", "redmine-pgsql", "puma", "dbconfig-no-thanks"]
 SUBTASKS_PER_CLIENT = 4

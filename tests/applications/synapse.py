@@ -3,12 +3,10 @@
 import json
 import urllib.parse
 
-from harness.packages import Shelf
-from harness.relay import HOST
-from harness.servers import free_ports
+from harness import HOST, Shelf, expect, free_ports, wait_until
 
 from .api import Api
-from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect, wait_until
+from .deployment import CLIENTS, DATABASE, STEP_SECONDS_MAX, Application, Deployment, Scenario, each_client
 
 PACKAGES = ["matrix-synapse==1.163.2", "psycopg2-binary==2.9.13"]
 MESSAGES_PER_CLIENT = 5
@@ -72,7 +70,7 @@ def exercise(deployment: Deployment, url: str) -> None:
         sent = [f"message {number} of user{client}" for number in range(MESSAGES_PER_CLIENT)]
         expect("a user's messages", [body for body in bodies if body.endswith(f"user{client}")], sent)
 
-    wait_until("the end of the background migrations", lambda: not deployment.sql("SELECT 1 FROM background_updates"))
+    wait_until("the end of the background migrations", lambda: not deployment.sql("SELECT 1 FROM background_updates"), STEP_SECONDS_MAX, 0.5)
     found = users[0].post("/search", {"search_categories": {"room_events": {"search_term": "user1"}}})
     expect("the hits of a search", found["search_categories"]["room_events"]["count"], MESSAGES_PER_CLIENT)
 

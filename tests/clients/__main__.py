@@ -1,4 +1,4 @@
-"""The program: `python -m clients --quire PROGRAM`, with tests/ and benches/ in PYTHONPATH."""
+"""Runs the test suites of PostgreSQL's clients on PostgreSQL and on Quire, and compares: `make clients`."""
 
 import argparse
 import contextlib
@@ -7,17 +7,13 @@ import json
 import pathlib
 import sys
 
-from harness import pgvector_server
-from harness.packages import Shelf
-from harness.servers import Unfit
+from harness import Failed, Shelf, conda_postgres, parts
+from harness.packages import PGVECTOR
 
 from . import isolation, report, versions
 from .results import Comparison, Outcome, Outcomes
-from .servers import Failed, Kind, Postgres, Quire, running
+from .servers import Kind, OnPostgres, OnQuire, running
 from .suites import SUITES, Run, Suite
-
-# Some faults do not show in the first database of a cluster, which is called quire.
-DATABASE = "suite"
 
 
 def source(text: str) -> tuple[str, pathlib.Path]:
@@ -29,27 +25,20 @@ def source(text: str) -> tuple[str, pathlib.Path]:
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="clients", description=__doc__)
-    path = pathlib.Path
-    parser.add_argument("--quire", type=path, required=True, help="the program")
-    parser.add_argument("--packages", type=path, required=True, help="where suites are installed")
-    parser.add_argument("--out", type=path, required=True, help="where the table, the failures and the logs go")
+    parser = parts.parser("clients", __doc__)
     parser.add_argument(
         "--source", type=source, action="append", default=[], metavar="PACKAGE=FOLDER", help="a checkout instead of Debian's source package"
     )
     versions.add_option(parser)
     parser.add_argument("--again", action="store_true", help="take PostgreSQL's outcomes of an earlier run where there are some")
-    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"{', '.join(SUITES)}; all of them if none is named")
-    args = parser.parse_args()
-    if unknown := set(args.suites) - set(SUITES):
-        parser.error(f"no suite is called {', '.join(sorted(unknown))}; there are {', '.join(SUITES)}")
-    return args
+    parts.add_names(parser, "suite", SUITES)
+    return parser.parse_args()
 
 
 def outcomes(suite: Suite, run: Run, kind: Kind, out: pathlib.Path) -> Outcomes:
     """On new servers of that kind."""
     out.mkdir(parents=True, exist_ok=True)
-    with running(kind, suite.servers, out, suite.is_guarded, suite.has_second_node, DATABASE) as servers:
+    with running(kind, suite.servers, out, suite.is_guarded, suite.has_second_node) as servers:
         found = run(servers, out)
     (out / "outcomes.json").write_text(
         json.dumps({name: dataclasses.asdict(outcome) for name, outcome in found.items()}, indent=1)
@@ -87,17 +76,17 @@ def compare(name: str, run: Run, args: argparse.Namespace, kinds: tuple[Kind, Ki
     return Comparison.of(before, outcomes(suite, run, quire, out / quire.name))
 
 
-def compare_all(args: argparse.Namespace, postgres: Postgres, stack: contextlib.ExitStack) -> None:
-    shelf = Shelf(args.packages.resolve(), dict(args.source))
-    quire = Quire(args.quire.resolve(), "--postgres-version", str(args.postgres_version))
+def compare_all(args: argparse.Namespace, postgres: OnPostgres, stack: contextlib.ExitStack) -> None:
+    shelf = Shelf(args.packages, dict(args.source))
+    quire = OnQuire(args.quire, args.postgres_version)
     results: dict[str, Comparison | str] = {}
-    runs = installed(args.suites or list(SUITES), shelf, results)
+    runs = installed(args.names, shelf, results)
     peers = dict.fromkeys(runs, postgres)
     if with_vectors := [name for name in runs if SUITES[name].needs_pgvector]:
         try:
-            programs = stack.enter_context(pgvector_server.programs())
-            peers |= dict.fromkeys(with_vectors, Postgres(programs))
-        except (Failed, Unfit) as error:
+            programs = stack.enter_context(conda_postgres(PGVECTOR))
+            peers |= dict.fromkeys(with_vectors, OnPostgres(programs))
+        except Failed as error:
             results |= dict.fromkeys(with_vectors, str(error))
             runs = {name: run for name, run in runs.items() if name not in with_vectors}
     # From here on nothing but loopback can be reached.
@@ -113,13 +102,9 @@ def compare_all(args: argparse.Namespace, postgres: Postgres, stack: contextlib.
     sys.exit(any(isinstance(result, str) for result in results.values()))
 
 
-def main() -> None:
+if __name__ == "__main__":
     args = arguments()
     # Outcomes of one version must not be taken for those of the other.
-    args.out = args.out.resolve() / str(args.postgres_version)
+    args.out = args.out / str(args.postgres_version)
     with versions.programs(args.postgres_version) as programs, contextlib.ExitStack() as stack:
-        compare_all(args, Postgres(programs), stack)
-
-
-if __name__ == "__main__":
-    main()
+        compare_all(args, OnPostgres(programs), stack)

@@ -11,7 +11,7 @@ import pathlib
 import socket
 import struct
 
-from .servers import Failed
+from harness import Failed
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
 MS_REC, MS_PRIVATE = 0x4000, 0x40000

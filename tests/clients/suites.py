@@ -9,10 +9,10 @@ import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from harness.packages import Shelf
+from harness import Failed, Shelf, debian_version
 
 from .results import Outcome, Outcomes, from_junit, from_lines
-from .servers import Failed, Postgres, Server
+from .servers import Server
 
 HERE = pathlib.Path(__file__).resolve().parent
 # Of one test. None needs more than a few seconds on PostgreSQL.
@@ -297,7 +297,7 @@ REGRESS_FILES = """
 def regress(shelf: Shelf) -> Run:
     """PostgreSQL's own files, of the version that runs, statement by statement: the same answer or the same SQLSTATE passes."""
     python = shelf.python("regress", ["psycopg[binary]"])
-    folder = shelf.debian_source("postgresql-15", Postgres().package_version()) / "src" / "test" / "regress"
+    folder = shelf.debian_source("postgresql-15", debian_version()) / "src" / "test" / "regress"
 
     def run(servers: Sequence[Server], out: pathlib.Path) -> Outcomes:
         log = out / "output.log"

@@ -2,11 +2,9 @@
 
 import argparse
 import difflib
+from functools import partial
 
-from contention.load import Failed
-from harness.parts import require
-from harness.postgres import Postgres
-from harness.servers import Dev
+from harness import Dev, Postgres, parts, require
 from migrate.stage import TABLES, Database
 
 from .servers import load, output, postgres_server, quire_database, quire_server, require_version, with_settings
@@ -46,12 +44,7 @@ def round_trip(args: argparse.Namespace, quire: Dev, version: int) -> str:
 
 def pagila(args: argparse.Namespace) -> str:
     require(args.pagila, "no package has Pagila: name its scripts, as in PAGILA='pagila-schema.sql pagila-data.sql'")
-    failed = []
     with quire_server(args) as quire:
-        for version in (15, 18):
-            try:
-                print(f"    pg_dump {version}: {round_trip(args, quire, version)}", flush=True)
-            except Failed as error:
-                failed.append(f"pg_dump {version}: {error}")
-    require(not failed, "\n".join(failed))
+        passed = [parts.passes(f"pg_dump {version}", partial(round_trip, args, quire, version)) for version in (15, 18)]
+    require(all(passed), "a dump does not restore")
     return "both dumps restore"

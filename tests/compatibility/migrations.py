@@ -2,12 +2,10 @@
 
 import argparse
 import pathlib
-import textwrap
+from functools import partial
 
-import psycopg
 from clients.regress.script import Script
-from contention.load import Failed
-from harness.parts import require
+from harness import parts, require
 from migrate.stage import TABLES, Stage
 
 from .answers import connected
@@ -39,19 +37,14 @@ def move(stage: Stage, file: pathlib.Path) -> None:
 
 
 def features(args: argparse.Namespace) -> str:
-    unknown = set(args.features) - set(FEATURES)
-    require(not unknown, f"--features takes {' '.join(sorted(FEATURES))}")
-    failed = []
+
+    def feature(name: str) -> None:
+        stage = Stage(args, postgres, quire, name)
+        with stage.cleanup:
+            move(stage, FEATURES[name])
+
     with postgres_server(args) as postgres, quire_server(args) as quire:
-        for name in args.features:
-            stage = Stage(args, postgres, quire, name)
-            try:
-                with stage.cleanup:
-                    move(stage, FEATURES[name])
-                print(f"    {name}: ok", flush=True)
-            except (Failed, psycopg.Error) as error:
-                failed.append(name)
-                print(f"    {name}: FAILED\n{textwrap.indent(str(error), ' ' * 8)}", flush=True)
+        failed = [name for name in args.features if not parts.passes(name, partial(feature, name))]
     require(not failed, f"not moved: {', '.join(failed)}")
     return f"{len(args.features)} schemas have moved"
 

@@ -9,10 +9,7 @@ import re
 from collections.abc import Sequence
 
 from clients.regress.script import Script
-from harness.packages import Shelf
-from harness.parts import require
-from harness.postgres import Postgres
-from harness.servers import Dev
+from harness import Dev, Postgres, Shelf, require
 from migrate.stage import Database
 
 from .answers import EXPLAIN, Answers, connected
@@ -67,7 +64,7 @@ def summary(name: str, found: Sequence[Answers]) -> str:
 
 
 def regress(args: argparse.Namespace) -> str:
-    folder = args.regress or Shelf(args.packages, {}).debian_source(SOURCE_PACKAGE, release=DEBIAN_RELEASE) / "src/test/regress"
+    folder = args.regress or Shelf(args.packages).debian_source(SOURCE_PACKAGE, release=DEBIAN_RELEASE) / "src/test/regress"
     found: dict[str, list[Answers]] = {}
     with postgres_server(args) as postgres, quire_server(args) as quire:
         for name in args.files:

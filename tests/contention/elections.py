@@ -3,8 +3,10 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from .load import Failed, Load
-from .tools import output, pgbench
+from harness import Failed, output
+
+from .load import Load
+from .tools import pgbench
 
 
 def elections(load: Load) -> str:
@@ -13,11 +15,11 @@ def elections(load: Load) -> str:
     def query_on() -> int:
         runs = 0
         while not stopped.is_set():
-            output([*tpch, "run", url, "--warmup=0", "--repeats=1"])
+            output(*tpch, "run", url, "--warmup=0", "--repeats=1")
             runs += 1
         return runs
 
-    output([*tpch, "load", url, "--replace", f"--scale={load.scale}"])
+    output(*tpch, "load", url, "--replace", f"--scale={load.scale}")
     # The metric follows the first election with a delay.
     term = max(1, load.cluster.storage_metrics().largest("quire_storage_term"))
     with ThreadPoolExecutor(1) as thread:

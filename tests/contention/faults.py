@@ -4,11 +4,10 @@ import os
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import urlsplit
 
-from harness.servers import POLL_SECONDS
+from harness import Failed, row, wait_until
 
-from .load import Failed, Load, row
+from .load import Load
 
 ROUNDS = 3
 KILLED_SECONDS_MAX = 1.0
@@ -27,10 +26,10 @@ def seconds_until_free(load: Load, fault: signal.Signals, waiting: str) -> float
             holder.execute(f"BEGIN; {UPDATE}")
             [pid] = row(waiter, "SELECT pg_backend_pid()")
             waited = thread.submit(waiter.execute, waiting)
-            while row(observer, "SELECT cardinality(pg_blocking_pids(%s))", pid) == (0,):
-                if waited.done():
-                    raise Failed(f"{waiting}: no wait, but {waited.result()}")
-                time.sleep(POLL_SECONDS)
+            blockers = "SELECT cardinality(pg_blocking_pids(%s))"
+            wait_until(f"{waiting} waits", lambda: waited.done() or row(observer, blockers, pid) != (0,))
+            if waited.done():
+                raise Failed(f"{waiting}: no wait, but {waited.result()}")
             began = time.monotonic()
             os.kill(node.pid, fault)
             waited.result(timeout=10 * HUNG_SECONDS_MAX)
@@ -40,19 +39,12 @@ def seconds_until_free(load: Load, fault: signal.Signals, waiting: str) -> float
             holder.close()
 
 
-def restart_first_node(load: Load) -> None:
-    node, port = load.cluster.computes[0], urlsplit(load.urls[0]).port or 0
-    node.stop()
-    node.start()
-    node.wait_for(f"http://127.0.0.1:{port + 1}/readyz")
-
-
 def faults(load: Load) -> str:
     load.execute("CREATE TABLE held (id int PRIMARY KEY, n int)", "INSERT INTO held VALUES (1, 0)")
     killed, hung = [], []
     for waiting in WAITERS * ROUNDS:
         killed.append(seconds_until_free(load, signal.SIGKILL, waiting))
-        restart_first_node(load)
+        load.cluster.compute.restart()
         hung.append(seconds_until_free(load, signal.SIGSTOP, waiting))
     load.expect("SELECT n FROM held", 2 * ROUNDS)
     times = f"locks are free {min(killed):.2f} to {max(killed):.2f} s after SIGKILL, {min(hung):.2f} to {max(hung):.2f} s after SIGSTOP"

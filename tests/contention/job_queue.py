@@ -3,7 +3,9 @@
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from .load import CLIENTS, Failed, Load
+from harness import Failed
+
+from .load import CLIENTS, Load
 
 NEXT = "SELECT id FROM jobs WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED"
 

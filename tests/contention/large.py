@@ -2,7 +2,9 @@
 
 import time
 
-from .load import Failed, Load
+from harness import Failed
+
+from .load import Load
 
 ROWS_PER_INSERT = 5_000_000
 

@@ -1,6 +1,7 @@
 """What the parts share: their sizes, connections, and clients that run in threads."""
 
 import contextlib
+import math
 import random
 import threading
 import time
@@ -8,23 +9,17 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, TypeAlias
 
 import psycopg
-from harness.servers import POLL_SECONDS, Cluster
+from harness import Cluster, Connection, Failed, row, wait_until
 
 CLIENTS = 8
 DEADLOCK = "40P01"
 # A statement or a wait that takes longer hangs. The large statements take minutes.
 PATIENCE_SECONDS = 3600
 
-Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 # Runs one transaction, and names what it has done.
 Transaction = Callable[[Connection, random.Random], str]
-
-
-class Failed(Exception):
-    """The database has not done what a part requires."""
 
 
 @dataclass
@@ -37,7 +32,8 @@ class Load:
     # The share of their full size that all other tables have.
     scale: float
     # Whether `overload` fails for its figures of time and memory.
-    is_timed: bool = True
+    is_timed: bool
+    seed: int
 
     def scaled(self, rows: int, least: int = 1) -> int:
         return max(least, round(rows * self.scale))
@@ -60,13 +56,6 @@ class Load:
                     raise Failed(f"node {node + 1} answers {found} instead of {expected}: {query}")
 
 
-def row(connection: Connection, query: str, *parameters: object) -> tuple[Any, ...]:
-    found = connection.execute(query, parameters or None).fetchone()
-    if found is None:
-        raise Failed(f"no row: {query} {parameters}")
-    return found
-
-
 class Clients:
     """Clients that run transactions until they are stopped. Any error but one of `tolerated` fails the part."""
 
@@ -78,7 +67,7 @@ class Clients:
         self.futures: list[Future[None]] = []
 
     def work(self, client: int) -> None:
-        draws = random.Random(client)
+        draws = random.Random(f"{self.load.seed} {client}")
         with self.load.connect(client) as connection:
             while not self.stopped.is_set():
                 try:
@@ -89,24 +78,24 @@ class Clients:
                     self.counts[client][str(error.sqlstate)] += 1
                 self.ended[client] += 1
 
-    def wait_until(self, condition: Callable[[], bool]) -> None:
+    def until(self, what: str, condition: Callable[[], bool], seconds_max: float) -> None:
         """Raises the first error of a client, if there is one meanwhile."""
-        while True:
-            for future in self.futures:
-                if future.done():
-                    future.result()
-            if condition():
-                return
-            time.sleep(POLL_SECONDS)
+
+        def holds() -> bool:
+            for future in filter(Future.done, self.futures):
+                future.result()
+            return condition()
+
+        wait_until(what, holds, seconds_max)
 
     def wait_seconds(self, seconds: float) -> None:
         end = time.monotonic() + seconds
-        self.wait_until(lambda: time.monotonic() >= end)
+        self.until("the time has passed", lambda: time.monotonic() >= end, math.inf)
 
     def wait_for_each(self) -> None:
         """Until each client has ended its transaction under way, and one more."""
         before = list(self.ended)
-        self.wait_until(lambda: all(now >= then + 2 for now, then in zip(self.ended, before, strict=True)))
+        self.until("each client goes on", lambda: all(now >= then + 2 for now, then in zip(self.ended, before, strict=True)), PATIENCE_SECONDS)
 
     def total(self) -> Counter[str]:
         """Transactions by their names, and errors by SQLSTATE. For clients that have stopped."""
@@ -124,7 +113,3 @@ def running_clients(load: Load, transaction: Transaction, *tolerated: str, count
             clients.stopped.set()
     for future in clients.futures:
         future.result()
-
-
-def summary(counts: Counter[str]) -> str:
-    return ", ".join(f"{count:,} {name}" for name, count in counts.most_common())

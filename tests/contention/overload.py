@@ -5,11 +5,11 @@ import statistics
 import time
 
 import psycopg
-from harness.servers import GAUGE_SECONDS
+from harness import GAUGE_SECONDS, Connection, Failed, row, summary
 from steady.level import MIB, Series
 from tpch import memory
 
-from .load import Clients, Connection, Failed, Load, Transaction, row, running_clients, summary
+from .load import Clients, Load, Transaction, running_clients
 
 WRITERS = 32
 # A commit has 4 MB. Above 4 MiB its rows would be a bulk load, which bypasses the log.
@@ -133,8 +133,8 @@ def overload(load: Load) -> str:
         "memory that grows": load.is_timed and series.verdict() != "level",
     }
     if found := [name for name, is_found in faults.items() if is_found]:
-        raise Failed("\n    ".join([", ".join(found), *lines]))
+        raise Failed("\n".join([", ".join(found), *lines]))
     load.expect("SELECT (SELECT count(*) FROM bulky), sum(n) FROM small", written[COMMITTED] * ROWS, updated[COMMITTED])
     # Its compaction would slow the next parts down.
     load.execute("DROP TABLE bulky")
-    return "\n    ".join(lines)
+    return "\n".join(lines)

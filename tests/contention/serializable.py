@@ -5,7 +5,9 @@ import statistics
 import tempfile
 from dataclasses import dataclass, replace
 
-from .load import Failed, Load
+from harness import Failed
+
+from .load import Load
 from .tools import on_all_nodes, total
 
 NODES = 2

@@ -2,26 +2,17 @@
 
 import pathlib
 import re
-import subprocess
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from .load import CLIENTS, DEADLOCK, PATIENCE_SECONDS, Failed, Load, summary
+from harness import Failed, output, summary
+
+from .load import CLIENTS, DEADLOCK, Load
 
 SYSBENCH_SCRIPT = pathlib.Path(__file__).with_name("read_write.lua")
 UNIQUE_VIOLATION = "23505"
-
-
-def output(command: list[str]) -> str:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS)
-    except FileNotFoundError as error:
-        raise Failed(f"{command[0]} is not installed: make setup-tests") from error
-    if done.returncode != 0:
-        raise Failed(f"{' '.join(command)}\n{done.stdout}{done.stderr}")
-    return done.stdout
 
 
 def on_all_nodes(load: Load, command: Callable[[str, int], list[str]]) -> list[str]:
@@ -29,7 +20,7 @@ def on_all_nodes(load: Load, command: Callable[[str, int], list[str]]) -> list[s
     nodes = len(load.urls)
     commands = [command(url, len(range(node, CLIENTS, nodes))) for node, url in enumerate(load.urls)]
     with ThreadPoolExecutor(nodes) as threads:
-        return list(threads.map(output, commands))
+        return list(threads.map(lambda words: output(*words), commands))
 
 
 def total(pattern: str, outputs: list[str]) -> int:
@@ -41,7 +32,7 @@ def total(pattern: str, outputs: list[str]) -> int:
 
 
 def pgbench(load: Load) -> str:
-    output(["pgbench", "--initialize", "--quiet", f"--scale={load.scaled(10)}", load.urls[0]])
+    output("pgbench", "--initialize", "--quiet", f"--scale={load.scaled(10)}", load.urls[0])
     flags = ["--no-vacuum", "--protocol=prepared", "--max-tries=1", f"--time={load.seconds}"]
     outputs = on_all_nodes(load, lambda url, clients: ["pgbench", *flags, f"--client={clients}", url])
     committed = total(r"actually processed: (\d+)", outputs)
@@ -63,7 +54,7 @@ def sysbench(load: Load) -> str:
         size = [f"--table-size={rows}", f"--threads={threads}", f"--time={load.seconds}"]
         return ["sysbench", str(SYSBENCH_SCRIPT), "--db-driver=pgsql", *server, *size, step]
 
-    output(command(load.urls[0], 1, "prepare"))
+    output(*command(load.urls[0], 1, "prepare"))
     outputs = on_all_nodes(load, command)
     errors = Counter(re.findall(r"^SQLSTATE (\w+)$", "".join(outputs), re.MULTILINE))
     if errors.total() != total(r"ignored errors: +(\d+)", outputs):

@@ -4,9 +4,10 @@ import random
 from decimal import Decimal
 
 import psycopg
+from harness import Connection, Failed, row, summary
 from oltp.tpcc_tables import DISTRICTS, VIOLATIONS, Size, definitions
 
-from .load import DEADLOCK, Connection, Failed, Load, row, running_clients, summary
+from .load import DEADLOCK, Load, running_clients
 
 WAREHOUSES = 2
 CUSTOMER = "c_w_id = %s AND c_d_id = %s AND c_id = %s"

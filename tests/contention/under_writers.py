@@ -7,8 +7,9 @@ import time
 from collections.abc import Iterator
 
 import psycopg
+from harness import Connection, Failed
 
-from .load import Clients, Connection, Failed, Load, running_clients
+from .load import Clients, Load, running_clients
 
 UPDATE_ALL = "UPDATE written SET n = n + 1"
 STATEMENTS = [

@@ -4,8 +4,7 @@ import argparse
 from dataclasses import dataclass
 
 import psycopg
-from contention.load import Failed
-from harness.servers import since
+from harness import Failed, since
 from scaling.team import DISTRIBUTED, FALLBACKS, SCAN_BYTES, TASKS, Team, said
 from tpch.compare import Row, difference, difference_from_reference, reference
 from tpch.texts import NUMBERS, validation_text

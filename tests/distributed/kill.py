@@ -6,9 +6,8 @@ import threading
 import time
 
 import psycopg
-from contention.load import Failed
-from harness.servers import since
-from scaling.team import FALLBACKS, TASKS, Team, said, wait_until
+from harness import Failed, since, wait_until
+from scaling.team import FALLBACKS, TASKS, Team, said
 from tpch.texts import NUMBERS
 
 from .answers import WORKERS, Stage
@@ -80,7 +79,7 @@ def kill(stage: Stage) -> str:
         fallbacks, failures, unnoticed = fallbacks + fell_back, failures + failed, unnoticed + (not fell_back and not failed)
         if ended := [one for node, one in enumerate(team.nodes) if node != worker and not one.runs()]:
             raise Failed(f"seed {seed}, kill {number}: {ended[0].name} has ended too:\n{ended[0].last_words()}")
-        team.start(worker)
+        team.nodes[worker].start()
         wait_until(f"{team.names[worker]} gets tasks again", lambda: is_whole(team))
     if unnoticed == kills:
         raise Failed(f"seed {seed}: no query has noticed any of {kills} kills")

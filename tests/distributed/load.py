@@ -6,8 +6,8 @@ import shutil
 from collections.abc import Iterator
 
 import harness
-from contention.load import Failed
-from scaling.team import Team, wait_until
+from harness import Failed, wait_until
+from scaling.team import Team
 from tpch import schema
 
 # Two for each node. Storage would merge eight.

@@ -9,11 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import psycopg
-from contention.load import Connection, Failed, row
-from harness.servers import Metrics, page
+from harness import Connection, Failed, milliseconds, row
 
 from .stage import NODES, Stage
-from .traffic import milliseconds, repeated
+from .traffic import repeated
 
 AT_ONCE = 32
 MEMORY_LIMIT = "1GiB"
@@ -81,13 +80,13 @@ def admission(stage: Stage) -> str:
         alone = {title: connection.execute(text).fetchall() for title, text in texts.items()}
         in_turn_seconds = (time.monotonic() - began) * AT_ONCE / len(texts)
 
-        draws, times, queued = random.Random(1), [], [0.0]
+        draws, times, queued = random.Random(stage.args.seed), [], [0.0]
 
         def look_up() -> None:
             times.append(milliseconds(lambda: row(connection, BY_KEY, draws.choice(keys))))
 
         def look_at_queue() -> None:
-            queued.append(Metrics.of([page(f"{stage.http(node)}/metrics")]).total("quire_sql_queries_queued"))
+            queued.append(stage.computes[node].metrics().total("quire_sql_queries_queued"))
 
         with repeated("the SELECT by key", look_up, 0.02) as by_key, repeated("/metrics", look_at_queue, 0.5):
             by_key.wait_for_step()

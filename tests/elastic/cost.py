@@ -5,10 +5,10 @@ import shutil
 import statistics
 
 import pgbench
-from contention.load import Failed
-from harness.servers import Process, free_ports, running
+from harness import Failed, Process, free_ports
+from pairs import alternately
 
-from .stage import NODES, Stage, url, wait_until
+from .stage import NODES, Stage, url
 
 CLIENTS = 32
 SCRIPTS = ("tpcb-like", "select-only")
@@ -36,7 +36,7 @@ def pgbouncer(stage: Stage, port: int) -> Process:
     if not program:
         raise Failed("there is no PgBouncer: apt-get install pgbouncer; its service is not needed")
     settings = stage.work / "pgbouncer.ini"
-    settings.write_text(PGBOUNCER.format(node_port=stage.compute_port(NODES[0]), port=port, clients=CLIENTS))
+    settings.write_text(PGBOUNCER.format(node_port=stage.compute.port, port=port, clients=CLIENTS))
     # It refuses to run as root.
     user = ["--user", "nobody"] if os.geteuid() == 0 else []
     return Process("PgBouncer", stage.args.logs / "pgbouncer.log", [program, *user, settings])
@@ -45,19 +45,11 @@ def pgbouncer(stage: Stage, port: int) -> Process:
 def rate(system: pgbench.System, script: str, seconds: int) -> float:
     # The other two write to the same tables.
     system.sums = system.read_sums()
-    run = system.run(script, CLIENTS, seconds)
-    if run["wrong"]:
-        raise Failed(f"{system.name}, {script}: wrong balances: {'; '.join(run['wrong'])}")
-    return float(run["tps"])
+    return system.rate(script, CLIENTS, seconds)
 
 
 def compare(stage: Stage, systems: list[pgbench.System], script: str) -> str:
-    rates: list[list[float]] = [[] for _ in systems]
-    for turn in range(stage.args.rounds):
-        # Each goes first in turn, because a run inherits the background work of the last one.
-        for step in range(len(systems)):
-            index = (turn + step) % len(systems)
-            rates[index].append(rate(systems[index], script, stage.args.seconds))
+    rates = list(alternately(stage.args.rounds, systems, lambda system: rate(system, script, stage.args.seconds)).values())
     parts, medians = [f"directly {statistics.median(rates[0]):,.0f} tps"], []
     for system, through in zip(systems[1:], rates[1:], strict=True):
         costs = [1 - one / direct for one, direct in zip(through, rates[0], strict=True)]
@@ -70,10 +62,9 @@ def compare(stage: Stage, systems: list[pgbench.System], script: str) -> str:
 def cost(stage: Stage) -> str:
     with stage.serving(NODES[0]):
         port = free_ports(1)
-        with running(bouncer := pgbouncer(stage, port)):
-            bouncer.start()
-            wait_until("PgBouncer listens", lambda: "process up" in bouncer.log.read_text() or not bouncer.runs())
+        with pgbouncer(stage, port) as bouncer:
+            bouncer.says("process up")
             ways = {"the proxy": stage.proxy_url, "PgBouncer": url(port)}
-            systems = [stage.bank, *(pgbench.System(way, at, stage.bank.programs) for way, at in ways.items())]
+            systems = [stage.bank, *(pgbench.System(way, at) for way, at in ways.items())]
             lines = [compare(stage, systems, script) for script in SCRIPTS]
     return "\n".join([f"{CLIENTS} clients, medians of {stage.args.rounds} rounds of {stage.args.seconds} s", *lines])

@@ -2,22 +2,18 @@
 
 import contextlib
 import math
-import os
 import resource
 import selectors
 import shlex
-import signal
 import statistics
 import time
 from collections import Counter
 
-from contention.load import Connection, row, summary
-from harness.parts import require
-from harness.servers import Process
+from harness import PATIENCE_SECONDS, Connection, require, row, running, summary
 from psycopg import pq
-from scaling.team import Team
+from scaling.team import member
 
-from .stage import LOG, NODES, PATIENCE_SECONDS, Stage
+from .stage import NODES, Stage
 from .traffic import repeated
 
 # In the second, the sessions that were parked to make room need a node again.
@@ -32,13 +28,9 @@ class Orchestrator:
     def __init__(self, stage: Stage, nodes_max: int, cleanup: contextlib.ExitStack) -> None:
         self.requests = stage.work / "requests"
         self.requests.write_text("")
-        self.team = team = Team("default", nodes_max)
-        env = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", LOG)}
-        for node in range(nodes_max):
-            title = f"crowd-{node + 1}-of-{nodes_max}"
-            command = [*team.command(stage, node), "--max-connections", stage.args.max_connections]
-            team.nodes.append(Process(title, stage.args.logs / f"{title}.log", command, env, stop_signal=signal.SIGINT))
-            cleanup.callback(team.nodes[node].stop)
+        flags = ["--max-connections", stage.args.max_connections]
+        self.nodes = [member(stage, "default", f"crowd-{node + 1}-of-{nodes_max}", *flags) for node in range(nodes_max)]
+        cleanup.enter_context(running(*self.nodes))
 
     def proxy_flags(self) -> tuple[str, ...]:
         wake = f'echo "$QUIRE_NODES" >>{shlex.quote(str(self.requests))}'
@@ -48,10 +40,10 @@ class Orchestrator:
         return max(map(int, self.requests.read_text().split()), default=0)
 
     def start_wanted(self) -> None:
-        for node in self.team.nodes[: self.wanted()]:
+        for node in self.nodes[: self.wanted()]:
             if not node.child:
-                node.start()
-            require(node.runs(), f"{node.name} has ended:\n{node.last_words()}")
+                node.launch()
+            node.require_running()
 
 
 def outcome(result: pq.abc.PGresult, number: int) -> str:

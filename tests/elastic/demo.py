@@ -13,13 +13,11 @@ from collections.abc import Callable
 
 import harness
 import pgbench
-import psycopg
-from contention.load import Connection, Failed
-from harness.servers import Metrics, page, running
+from harness import Connection, Failed, milliseconds, parts, wait_until
 
 from . import plot
-from .stage import NODES, Stage, wait_until
-from .traffic import Repeated, analysis, milliseconds, repeated
+from .stage import NODES, Stage
+from .traffic import Repeated, analysis, repeated
 
 CLIENTS = 11
 # Clients think between their transactions, so that two processors are not the limit.
@@ -34,15 +32,6 @@ TPCB = (
     "UPDATE pgbench_branches SET bbalance = bbalance + %(delta)s WHERE bid = %(bid)s",
     "INSERT INTO pgbench_history VALUES (%(tid)s, %(bid)s, %(aid)s, %(delta)s, now())",
 )
-
-
-def arguments() -> argparse.Namespace:
-    parser = harness.parser("elastic-demo", __doc__, out="reports/elastic-demo")
-    parser.set_defaults(logs="reports/elastic-demo")
-    harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
-    harness.option(parser, "branches", 10, type=int, help="pgbench's scale: 100,000 accounts each")
-    harness.option(parser, "seconds", 10, type=int, help="of each phase")
-    return parser.parse_args()
 
 
 def transfer(connection: Connection, branches: int) -> Callable[[], None]:
@@ -61,7 +50,7 @@ def transfer(connection: Connection, branches: int) -> Callable[[], None]:
 def sessions_on(stage: Stage, node: int) -> int | None:
     """None if the node does not run. A view would do, but its query would keep compute awake."""
     try:
-        return round(Metrics.of([page(f"{stage.http(node)}/metrics")]).total("quire_pg_connections"))
+        return round(stage.computes[node].metrics().total("quire_pg_connections"))
     except (OSError, http.client.HTTPException):
         return None
 
@@ -132,12 +121,11 @@ class Demo:
 
 
 def show(args: argparse.Namespace) -> None:
-    with running(stage := Stage(args)):
+    with Stage(args) as stage:
         stage.prepare(with_tpch=True)
         with stage.serving(sleep_after=SLEEP_AFTER):
-            print(f"console: {stage.proxy_http}/console/ (user quire, no password)\npsql '{stage.proxy_url}'", flush=True)
-            bank = pgbench.System("the proxy", stage.proxy_url, pgbench.programs())
-            bank.init(args.branches)
+            print(f"console: http://{stage.proxy.http}/console/ (user quire, no password)\npsql '{stage.proxy_url}'", flush=True)
+            bank = pgbench.bank("the proxy", stage.proxy_url, args.branches)
             run = Demo(stage).with_clients()
             if wrong := pgbench.wrong("tpcb-like", len(run.transactions), bank.sums, bank.read_sums()):
                 raise Failed(f"the balances are wrong: {'; '.join(wrong)}")
@@ -147,4 +135,8 @@ def show(args: argparse.Namespace) -> None:
 
 
 if __name__ == "__main__":
-    harness.conduct("elastic-demo", arguments(), show, Failed, pgbench.Failure, psycopg.Error)
+    parser = parts.parser("elastic-demo", __doc__)
+    harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
+    harness.option(parser, "branches", 10, type=int, help="pgbench's scale: 100,000 accounts each")
+    harness.option(parser, "seconds", 10, type=int, help="of each phase")
+    harness.conduct("elastic-demo", parser.parse_args(), show, is_bound=False)

@@ -6,9 +6,9 @@ import time
 from collections import Counter
 
 import psycopg
-from contention.load import Connection, Failed, row, summary
+from harness import Connection, Failed, row, summary, wait_until
 
-from .stage import NODES, Stage, name, wait_until
+from .stage import NODES, Stage, name
 from .traffic import Repeated, node_of, repeated, seconds_until_even
 
 WRITERS = 6
@@ -85,7 +85,7 @@ def kill_one(stage: Stage, turn: int, writers: list[Session], quiet: list[Sessio
         for session in in_transaction:
             session.connection.execute("BEGIN")
             session.insert()
-        stage.kill(node)
+        stage.computes[node].kill()
         for session in in_transaction:
             session.finish("SELECT count(*) FROM written", "COMMIT")
         for session in quiet:

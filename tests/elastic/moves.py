@@ -4,9 +4,8 @@ import signal
 import time
 
 import pgbench
-from contention.load import Failed
 from contention.tools import total
-from harness.servers import Process, running
+from harness import Failed, Process
 
 from .stage import NODES, Stage
 from .traffic import analysis, repeated, seconds_until_even
@@ -59,8 +58,7 @@ def change_nodes(stage: Stage, bench: Process) -> tuple[float, int]:
 def moves(stage: Stage) -> str:
     with stage.serving(NODES[0]):
         before, bench = stage.bank.read_sums(), tpcb(stage)
-        with running(bench):
-            bench.start()
+        with bench:
             even_seconds, queries = change_nodes(stage, bench)
             bench.stop()
         after = stage.bank.read_sums()

@@ -5,7 +5,7 @@ import statistics
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from harness.machine import machine
+from harness import machine
 from tpch.page import ROW, WIDTH, LogAxis, esc, head, legend, svg
 
 from .stage import NODES, name

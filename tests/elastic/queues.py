@@ -9,12 +9,9 @@ from dataclasses import dataclass
 
 from applications import pg_boss, procrastinate
 from applications.deployment import PROGRAMS
-from contention.load import Connection, row
-from harness.packages import Shelf
-from harness.parts import require
-from harness.servers import STORAGE_NODES, Metrics, Process, page
+from harness import Connection, Process, Shelf, require, row, wait_until
 
-from .stage import NODES, Stage, name, wait_until
+from .stage import NODES, Stage, name
 
 WORKERS = 2
 JOB_LINE = re.compile(r"(sent|ran) (\d+)")
@@ -51,14 +48,12 @@ def jobs_of(process: Process) -> list[int]:
 
 
 def require_success(process: Process) -> None:
-    wait_until(f"{process.name} ends", lambda: not process.runs())
+    process.ends(0)
     jobs_of(process)
-    require(process.child and process.child.returncode == 0, f"{process.name} has failed:\n{process.last_words()}")
 
 
 def finish(process: Process) -> None:
-    assert process.child, "the process was started"
-    process.child.terminate()
+    process.terminate()
     require_success(process)
 
 
@@ -68,10 +63,7 @@ class Queue:
     def __init__(self, stage: Stage, library: str, command: Sequence[object], cleanup: contextlib.ExitStack) -> None:
         def start(role: str, suffix: str = "") -> Process:
             title = f"{library}-{role}{suffix}"
-            process = Process(title, stage.args.logs / f"{title}.log", [*command, stage.proxy_url, role])
-            cleanup.callback(process.stop)
-            process.start()
-            return process
+            return cleanup.enter_context(Process(title, stage.args.logs / f"{title}.log", [*command, stage.proxy_url, role]))
 
         self.library = library
         require_success(start("migrate"))
@@ -80,7 +72,7 @@ class Queue:
 
     def ran(self) -> Counter[int]:
         for worker in self.workers:
-            require(worker.runs(), f"{worker.name} has ended:\n{worker.last_words()}")
+            worker.require_running()
         return Counter(job for worker in self.workers for job in jobs_of(worker))
 
     def wait_for_new_job(self) -> None:
@@ -88,7 +80,7 @@ class Queue:
         number = len(jobs_of(self.producer)) + 1
 
         def has_run() -> bool:
-            require(self.producer.runs(), f"{self.producer.name} has ended:\n{self.producer.last_words()}")
+            self.producer.require_running()
             return number in self.ran()
 
         wait_until(f"{self.library} runs job {number}", has_run)
@@ -122,15 +114,13 @@ def changes(stage: Stage) -> Iterator[str]:
     stage.remove(NODES[-1])
     stage.add(NODES[-1])
     yield "the restart of the only compute node"
-    for node, process in zip(STORAGE_NODES, stage.storage, strict=True):
-        process.stop()
-        process.start()
-        process.wait_for(f"http://{stage.storage_http(node)}/readyz")
+    for process in stage.storage:
+        process.restart()
         yield f"the restart of {process.name}"
 
 
 def queues(stage: Stage) -> str:
-    shelf = Shelf(stage.args.packages, {})
+    shelf = Shelf(stage.args.packages)
     commands = {library: LIBRARIES[library].install(shelf) for library in stage.args.queues}
     with stage.serving(NODES[0]), stage.connect() as observer, contextlib.ExitStack() as cleanup:
         running = [Queue(stage, library, command, cleanup) for library, command in commands.items()]
@@ -139,7 +129,7 @@ def queues(stage: Stage) -> str:
             for queue in running:
                 queue.wait_for_new_job()
             # procrastinate opens a listener's connection again without a word.
-            lost = Metrics.of([page(f"{stage.proxy_http}/metrics")]).total(LOST_SESSIONS)
+            lost = stage.proxy.metrics().total(LOST_SESSIONS)
             require(not lost, f"the proxy has lost {lost:.0f} sessions by {change}")
             time.sleep(stage.args.seconds / 5)
         jobs = [f"{queue.finish(observer):,} jobs of {queue.library}" for queue in running]

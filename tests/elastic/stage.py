@@ -7,21 +7,15 @@ import os
 import pathlib
 import shlex
 import signal
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cached_property
 
 import harness
 import pgbench
 import psycopg
-from contention.load import Connection, Failed
-from harness.servers import POLL_SECONDS, Cluster, Process, Unfit, free_ports
+from harness import PATIENCE_SECONDS, QUIET, Cluster, Connection, Proxy, running, start_together, wait_until
 
 NODES = (0, 1, 2)
-# What takes longer hangs, also on a slow and busy machine.
-PATIENCE_SECONDS = 120
-# The default, without a line for each statement.
-LOG = "info,quire::statement=off,openraft=error,foyer=error"
 
 
 def name(node: int) -> str:
@@ -32,51 +26,31 @@ def url(port: int) -> str:
     return f"postgres://quire@127.0.0.1:{port}/quire?sslmode=disable"
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> float:
-    """Returns the seconds that it took."""
-    began = time.monotonic()
-    while not condition():
-        if time.monotonic() - began > PATIENCE_SECONDS:
-            raise Failed(f"not within {PATIENCE_SECONDS} s: {what}")
-        time.sleep(POLL_SECONDS)
-    return time.monotonic() - began
-
-
 class Stage(Cluster):
     """Between two parts only storage runs."""
 
-    def __init__(self, args: argparse.Namespace) -> None:
-        env = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", LOG)}
-        super().__init__(args.quire, args.work, args.logs, (args.work / "objects").as_uri(), env, len(NODES))
+    def __init__(self, args: argparse.Namespace, storage_flags: tuple[str, ...] = (), compute_nodes: int = len(NODES)) -> None:
+        super().__init__(args.quire, args.work, args.logs, env=QUIET, compute_nodes=compute_nodes, storage_flags=storage_flags)
         self.args = args
-        self.proxy = Process("proxy", args.logs / "proxy.log", [], env, stop_signal=signal.SIGINT)
-        self.proxy_port = 0
-        self.compute_flags: list[str] = []
+        for node, process in enumerate(self.computes):
+            process.command += ["--node-name", name(node)]
+        self.proxy = Proxy(args.quire, self.storage_addresses, args.logs / "proxy.log")
+        self.proxy.env |= QUIET
+        self.proxy.stop_signal = signal.SIGINT
         # Holds the process id of the node that the proxy has started, and is locked for as long as that runs.
         self.woken: pathlib.Path = args.work / "woken"
         self.woken.touch()
 
-    def compute_command(self, node: int) -> list[str]:
-        return [*super().compute_command(node), "--node-name", name(node)]
-
-    def http(self, node: int) -> str:
-        return f"http://127.0.0.1:{self.compute_port(node) + 1}"
-
     @property
     def proxy_url(self) -> str:
-        return url(self.proxy_port)
-
-    @property
-    def proxy_http(self) -> str:
-        return f"http://127.0.0.1:{self.proxy_port + 1}"
+        return url(self.proxy.port)
 
     def connect(self) -> Connection:
         """Through the proxy."""
         return psycopg.connect(self.proxy_url, autocommit=True, connect_timeout=PATIENCE_SECONDS)
 
-    def prepare(self, *storage_flags: str, with_tpch: bool) -> None:
-        """Starts storage, and loads it through a compute node."""
-        self.start(*storage_flags)
+    def prepare(self, with_tpch: bool) -> None:
+        """Loads storage through a compute node, and stops the compute nodes."""
         if with_tpch:
             harness.tool(self.quire, "tpch", "load", "--url", self.url, "--scale", f"{self.args.scale:g}")
         self.remove(*NODES)
@@ -84,57 +58,39 @@ class Stage(Cluster):
     @cached_property
     def bank(self) -> pgbench.System:
         """pgbench's tables, made at the first call. It talks to the first compute node, which has to run."""
-        system = pgbench.System("directly", url(self.compute_port(0)), pgbench.programs())
-        system.init(self.args.branches)
-        return system
+        return pgbench.bank("directly", url(self.compute.port), self.args.branches)
 
     def add(self, *nodes: int) -> None:
-        for node in nodes:
-            self.computes[node].command = [*self.compute_command(node), *self.compute_flags]
-            self.computes[node].start()
-        for node in nodes:
-            self.computes[node].wait_for(f"{self.http(node)}/readyz")
+        start_together([self.computes[node] for node in nodes])
 
     def remove(self, *nodes: int) -> None:
         """SIGTERM to all at once, as Kubernetes does it. Each has to leave by itself."""
-        children = {node: child for node in nodes if (child := self.computes[node].child)}
-        for child in children.values():
-            child.terminate()
-        wait_until("nodes leave at SIGTERM", lambda: not any(self.computes[node].runs() for node in children))
-        for node, child in children.items():
-            if child.returncode:
-                raise Failed(f"{name(node)} ends with status {child.returncode}:\n{self.computes[node].last_words()}")
-
-    def kill(self, node: int) -> None:
-        if child := self.computes[node].child:
-            child.kill()
-            child.wait()
+        leaving = [self.computes[node] for node in nodes if self.computes[node].child]
+        for process in leaving:
+            process.terminate()
+        for process in leaving:
+            process.ends(0)
 
     @contextlib.contextmanager
     def serving(
         self, *nodes: int, sleep_after: str = "", compute_flags: tuple[str, ...] = (), proxy_flags: tuple[str, ...] = ()
     ) -> Iterator[None]:
         """The proxy and these nodes. With `sleep_after`, the proxy itself starts and stops the first node."""
-        self.compute_flags, self.proxy_port = list(compute_flags), free_ports(2)
-        self.proxy.command = [str(self.quire), "proxy", "--storage", self.storage_addresses, *proxy_flags]
-        self.proxy.command += ["--listen", f"127.0.0.1:{self.proxy_port}", "--http", f"127.0.0.1:{self.proxy_port + 1}"]
-        if sleep_after:
-            self.proxy.command += ["--sleep-after", sleep_after, *self.scaling_flags()]
+        self.proxy.flags = [*proxy_flags, *(["--sleep-after", sleep_after, *self.scaling_flags()] if sleep_after else [])]
+        for process in self.computes:
+            process.flags = compute_flags
         with contextlib.ExitStack() as stack:
             stack.callback(self.stop_woken)
-            for process in [*self.computes, self.proxy]:
-                stack.callback(process.stop)
+            stack.enter_context(running(*self.computes))
             self.add(*nodes)
-            self.proxy.start()
-            self.proxy.wait_for(f"{self.proxy_http}/readyz")
+            stack.enter_context(self.proxy)
             yield
-            if not self.proxy.runs():
-                raise Unfit(f"the proxy has ended:\n{self.proxy.last_words()}")
+            self.proxy.require_running()
 
     def scaling_flags(self) -> list[str]:
         """A wake waits for the lock, and so for the end of a node that is still leaving."""
         woken, log = shlex.quote(str(self.woken)), shlex.quote(str(self.compute.log))
-        node = shlex.join(self.compute_command(0))
+        node = shlex.join(self.compute.command)
         wake = f"exec 9>>{woken} && flock 9 && echo $$ >{woken} && exec {node} >>{log} 2>&1"
         sleep = f"flock --nonblock {woken} true || kill $(cat {woken})"
         return ["--wake-command", wake, "--sleep-command", sleep]

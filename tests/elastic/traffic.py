@@ -3,15 +3,14 @@
 import contextlib
 import itertools
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 
 import psycopg
-from contention.load import Connection, Failed, row
+from harness import PATIENCE_SECONDS, Connection, Failed, row, wait_until
 from tpch.texts import validation_text
 
-from .stage import PATIENCE_SECONDS, Stage, name, wait_until
+from .stage import Stage, name
 
 # A grouping, a join and a filter of TPC-H. Their rows have one right order.
 QUERIES = (1, 14, 6)
@@ -94,13 +93,4 @@ def seconds_until_even(stage: Stage, observer: Connection, sessions: int, check:
         counts = [found[one] for one in names]
         return sum(counts) == found.total() == sessions and max(counts) - min(counts) <= 1
 
-    try:
-        return wait_until(f"{sessions} sessions are even on {', '.join(names)}", is_even)
-    except Failed as error:
-        raise Failed(f"{error}\nsessions by node: {dict(found)}") from error
-
-
-def milliseconds(work: Callable[[], object]) -> float:
-    began = time.perf_counter()
-    work()
-    return (time.perf_counter() - began) * 1e3
+    return wait_until(f"{sessions} sessions are even on {', '.join(names)}", is_even, details=lambda: f"sessions by node: {dict(found)}")

@@ -3,12 +3,11 @@
 import shutil
 import statistics
 
-from contention.load import Connection, Failed, row
+from harness import Connection, Failed, milliseconds, row, wait_until
 from start import STATEMENTS
 from tpch.texts import validation_text
 
-from .stage import Stage, wait_until
-from .traffic import milliseconds
+from .stage import Stage
 
 WAKE_MS_MAX = 650.0
 SEAL_SECONDS_MAX = 600.0

@@ -1,4 +1,4 @@
-"""The parts of `make files`. Each flag can be a variable of the environment, too, as ONLY=text is --only text."""
+"""The parts of `make files`."""
 
 import harness
 from harness import parts

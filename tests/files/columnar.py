@@ -10,7 +10,7 @@ import fastparquet
 import pandas
 import pyarrow
 import pyarrow.ipc
-from harness.parts import require
+from harness import require
 
 from .loader import Loader, orders, run_cases
 

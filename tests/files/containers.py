@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 import duckdb
 import pandas
-from harness.parts import require
+from harness import require
 
 from .loader import Loader, orders, run_cases
 

@@ -4,13 +4,13 @@ import argparse
 import datetime
 import json
 import pathlib
-import re
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 
 import xlsxwriter
-from harness.parts import require
+from harness import require
+from tpch.memory import fields
 
 from .loader import LOAD_SECONDS_MAX, Loader, run_cases
 
@@ -49,8 +49,7 @@ def measure(loader: Loader, path: pathlib.Path, count: int) -> tuple[float, floa
     command = loader.command(path)
     with subprocess.Popen(command, cwd=loader.folder, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         while process.poll() is None:
-            if found := re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{process.pid}/status").read_text()):
-                peak = int(found[1])
+            peak = fields(process.pid).get("VmHWM", peak)
             if time.monotonic() - began > LOAD_SECONDS_MAX:
                 process.kill()
             time.sleep(POLL_SECONDS)
@@ -58,7 +57,7 @@ def measure(loader: Loader, path: pathlib.Path, count: int) -> tuple[float, floa
     require(process.returncode == 0, f"status {process.returncode}: {errors.strip()}")
     totals = loader.connection.execute("SELECT count(DISTINCT code), sum(id) FROM t").fetchone()
     require(totals == (count, count * (count - 1) // 2), f"{count} rows give the count and sum {totals}")
-    return seconds, peak / 1024
+    return seconds, peak / (1 << 20)
 
 
 def grows(loader: Loader, name: str, write: Callable[[pathlib.Path, int], None], count: int) -> str:

@@ -13,9 +13,7 @@ from dataclasses import dataclass
 import numpy
 import pandas
 import psycopg
-from contention.load import Connection, Failed
-from harness.parts import require
-from harness.servers import Dev, running
+from harness import Connection, Dev, Failed, require
 
 LOAD_SECONDS_MAX = 300
 
@@ -93,8 +91,7 @@ def run_cases(args: argparse.Namespace, *cases: Case) -> str:
     """Runs all cases on one server, also after a failure. A case may return figures to print."""
     server = Dev(args.quire, args.work / "data", args.logs / "quire.log")
     figures, failures = [], []
-    with running(server):
-        server.start()
+    with server:
         for case in cases:
             folder = args.work / case.__name__
             folder.mkdir()

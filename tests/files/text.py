@@ -7,7 +7,7 @@ import json
 
 import duckdb
 import pandas
-from harness.parts import require
+from harness import require
 
 from .loader import Loader, orders, run_cases
 

@@ -1,18 +1,17 @@
-"""The program: `python -m fuzz --quire PROGRAM`, with tests/ and benches/ in PYTHONPATH."""
+"""Sends broken input to each parser: `make fuzz`."""
 
 import argparse
 import pathlib
 import random
 import re
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from clients.servers import SCRATCH, Failed, Quire, running
-from harness.servers import Unfit
+import harness
+from harness import Failed, parts, psql
 
 from .calls import CALL_TARGETS
 from .handover import HANDOVER_TARGETS
@@ -22,7 +21,7 @@ from .nesting import nesting
 from .page_servers import PAGE_SERVER_TARGETS
 from .replication import replication
 from .samples import TABLES
-from .standalone import STANDALONE_TARGETS
+from .standalone import STANDALONE_TARGETS, strict_node
 from .targets import TARGETS, Case
 from .traces import TRACE_TARGETS
 from .transactions import TRANSACTION_TARGETS
@@ -50,20 +49,6 @@ NAMES = [*WITH_SESSIONS, *WITH_OWN_PROCESSES]
 SHOWN_MAX = 20
 
 
-def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="fuzz", description=__doc__)
-    parser.add_argument("--quire", type=pathlib.Path, required=True, help="the program")
-    parser.add_argument("--out", type=pathlib.Path, required=True, help="where findings and logs go")
-    parser.add_argument("--seconds", type=float, default=400.0, help="for each target")
-    parser.add_argument("--seed", type=int, default=1, help="of the first case; the others follow")
-    parser.add_argument("--cases", type=int, help="for each target, instead of a time")
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"{', '.join(NAMES)}; all of them if none is named")
-    args = parser.parse_args()
-    if unknown := set(args.targets) - set(NAMES):
-        parser.error(f"no target is called {', '.join(sorted(unknown))}; there are {', '.join(NAMES)}")
-    return args
-
-
 def one(case: Case, seed: int) -> tuple[bytes, str | None]:
     try:
         return case(random.Random(seed))
@@ -78,19 +63,17 @@ def one(case: Case, seed: int) -> tuple[bytes, str | None]:
 @contextmanager
 def started(name: str, quire: pathlib.Path, log: pathlib.Path) -> Iterator[Callable[[], Case]]:
     """Starts what a target needs. Gives a function that makes the target's case, with a new session if the target has sessions."""
-    if name in WITH_OWN_PROCESSES:
-        log.write_bytes(b"")
-        with (
-            tempfile.TemporaryDirectory(prefix="quire-fuzz-", dir=SCRATCH) as work,
-            WITH_OWN_PROCESSES[name](quire, pathlib.Path(work), log) as case,
-        ):
-            yield lambda: case
-    else:
-        with running(Quire(quire), 1, log.parent, False) as [server]:
-            server.run(TABLES, "CREATE EXTENSION IF NOT EXISTS hstore", "CREATE EXTENSION IF NOT EXISTS ltree")
-            connect = partial(Connection, server.port, ANSWER_SECONDS_MAX)
-            yield partial(WITH_SESSIONS[name], connect)
-            connect().close()
+    with harness.folder("fuzz") as work:
+        if name in WITH_OWN_PROCESSES:
+            log.write_bytes(b"")
+            with WITH_OWN_PROCESSES[name](quire, work, log) as case:
+                yield lambda: case
+        else:
+            with strict_node(quire, work, log) as server:
+                psql(server.url, TABLES, "CREATE EXTENSION IF NOT EXISTS hstore", "CREATE EXTENSION IF NOT EXISTS ltree")
+                connect = partial(Connection, server.port, ANSWER_SECONDS_MAX)
+                yield partial(WITH_SESSIONS[name], connect)
+                connect().close()
 
 
 def fuzz(name: str, new_case: Callable[[], Case], args: argparse.Namespace) -> dict[str, str]:
@@ -112,18 +95,17 @@ def fuzz(name: str, new_case: Callable[[], Case], args: argparse.Namespace) -> d
     return found
 
 
-def main() -> None:
-    args = arguments()
-    args.out.mkdir(parents=True, exist_ok=True)
+def main(args: argparse.Namespace) -> None:
     found: dict[str, str] = {}
-    for name in args.targets or NAMES:
+    for name in args.names:
         log = args.out / name / "quire-0.log"
         log.parent.mkdir(exist_ok=True)
         try:
-            with started(name, args.quire.resolve(), log) as new_case:
+            with started(name, args.quire, log) as new_case:
                 found |= {f"{name}: {kind}": text for kind, text in fuzz(name, new_case, args).items()}
-        except (Failed, Unfit, Closed, Silence, ConnectionError) as error:
+        except (Failed, Closed, Silence, ConnectionError) as error:
             found[f"{name}: server"] = f"the server has ended or does not answer: {error!r}"
+            print(f"{name}: {found[f'{name}: server']}", flush=True)
         if panics := re.findall(r".*panicked at.*", log.read_text(errors="replace")):
             found[f"{name}: panic"] = panics[0]
             print(f"{name}: {panics[0]}", flush=True)
@@ -132,4 +114,9 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    parser = parts.parser("fuzz", __doc__)
+    harness.option(parser, "seconds", 400.0, type=float, help="for each target")
+    harness.option(parser, "seed", 1, type=int, help="of the first case; the others follow")
+    harness.option(parser, "cases", None, type=int, help="for each target, instead of a time")
+    parts.add_names(parser, "target", NAMES)
+    harness.conduct("fuzz", parser.parse_args(), main, is_bound=False)

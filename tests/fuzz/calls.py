@@ -10,14 +10,11 @@ import select
 import socket
 import socketserver
 import struct
-import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 
-from clients.servers import Failed
-from harness.servers import free_ports
+from harness import Compute, Failed, free_ports, in_thread, wait_until
 
 from .grpc import (
     FIXED64,
@@ -35,7 +32,7 @@ from .grpc import (
     with_part,
 )
 from .mutation import mutated
-from .standalone import Target, serving
+from .standalone import Target, serving, single_node, with_memory_limit
 from .targets import Case
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection
 
@@ -46,8 +43,6 @@ TOKEN, VERSION, QUERY, SETTINGS = b"quire-token", b"quire-version", b"quire-quer
 # The first field of a ScanReply with rows.
 FOUND = proto((1, 2))
 
-# A worker that allocates by a number in a call ends here, before the machine's memory does.
-WORKER_BYTES_MAX = 3 << 30
 
 ROWS = 600
 # The type of each column, its value in row i, and a Datum of that type.
@@ -71,14 +66,6 @@ QUERIES = [
 ]
 
 
-def until(is_so: Callable[[], object], otherwise: str) -> None:
-    deadline = time.monotonic() + ANSWER_SECONDS_MAX
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise Failed(otherwise)
-        time.sleep(0.05)
-
-
 def rows_of(session: Connection, sql: str) -> list[list[bytes | None]]:
     if (answer := session.run(sql)).errors:
         raise Failed(f"{sql}: {answer.errors}")
@@ -88,14 +75,12 @@ def rows_of(session: Connection, sql: str) -> list[list[bytes | None]]:
 @contextmanager
 def sealed_table(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[tuple[Connection, int]]:
     """Runs `quire dev` with the table t in segments. Gives a session, and the storage node's port."""
-    port = free_ports(3)
-    listen = ["--listen", f"{HOST}:{port}", "--storage-listen", f"{HOST}:{port + 1}"]
-    data = ["--data-dir", work / "data", "--object-store", (work / "objects").as_uri(), "--storage-nodes", 1, "--touch-memory", 0]
+    data = ["--object-store", (work / "objects").as_uri(), "--touch-memory", 0]
     seals = ["--seal-rows", 1, "--seal-age", "3ms", "--seal-parts", 3]
-    with serving([quire, "dev", *listen, *data, *seals], port + 2, log), closing(Connection(port, ANSWER_SECONDS_MAX)) as session:
+    with single_node(quire, work, log, *data, *seals) as dev, closing(Connection(dev.port, ANSWER_SECONDS_MAX)) as session:
         rows_of(session, f"CREATE TABLE t ({', '.join(f'c{at} {name}' for at, (name, _, _) in enumerate(COLUMNS))})")
         rows_of(session, f"INSERT INTO t SELECT {', '.join(value for _, value, _ in COLUMNS)} FROM generate_series(1, {ROWS}) i")
-        yield session, port + 1
+        yield session, dev.storage_port
 
 
 def scan_request(table: int, segment: int, rng: random.Random) -> bytes:
@@ -139,7 +124,7 @@ def storage_scans(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
             ids = [(int(file.parent.name), int(file.name[:16], 16)) for file in (work / "objects").rglob("segments/*/*.parquet")]
             return [pair for pair in ids if first_column(*pair).startswith(FOUND)]
 
-        until(segments, "no unchanged request finds rows")
+        wait_until("an unchanged request finds rows", segments, ANSWER_SECONDS_MAX)
         # Ids are random, and rows are not.
         table, segment = min(segments(), key=lambda pair: first_column(*pair))
         expected, answers = first_column(table, segment), [rows_of(session, query) for query in QUERIES]
@@ -192,7 +177,7 @@ def storage_indexes(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) 
             ids = [(int(file.parent.name), int(file.name[:16], 16)) for file in (work / "objects").rglob("segments/*/*.parquet")]
             return [pair for pair in ids if b"row " in first_text(*pair)]
 
-        until(lambda: len(segments()) == 3, "no unchanged request finds rows")
+        wait_until("an unchanged request finds rows", lambda: len(segments()) == 3, ANSWER_SECONDS_MAX)
         (table, segment), (_, other), _ = sorted(segments(), key=lambda pair: first_text(*pair))
         expected, answers = first_text(table, segment), [rows_of(session, query) for query in QUERIES]
 
@@ -229,12 +214,8 @@ def recording(port: int, onward_port: int) -> Iterator[list[bytearray]]:
     class Listener(socketserver.ThreadingTCPServer):
         allow_reuse_address = daemon_threads = True
 
-    with Listener((HOST, port), Relay) as listener:
-        threading.Thread(target=listener.serve_forever, daemon=True).start()
-        try:
-            yield recorded
-        finally:
-            listener.shutdown()
+    with in_thread(Listener((HOST, port), Relay)):
+        yield recorded
 
 
 @dataclass(frozen=True)
@@ -301,18 +282,18 @@ def task_mutated(task: Task, rng: random.Random) -> Task:
 def peer_tasks(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
     """Tasks that were recorded on their way to a worker, with its token and version. Without the token, no task may be taken."""
     with sealed_table(quire, work, log) as (session, storage_port):
-        port = free_ports(4)
-        peer = ["--peer-listen", f"{HOST}:{port + 1}", "--peer-advertise", f"{HOST}:{port + 2}"]
-        worker = ["prlimit", f"--data={WORKER_BYTES_MAX}", quire, "compute", "--storage", f"{HOST}:{storage_port}", "--listen", f"{HOST}:{port}", *peer]
-        with recording(port + 2, port + 1) as recorded, serving([*worker, "--touch-memory", 0, "--memory-limit", "1GiB"], port + 3, log):
+        port = free_ports(2)
+        peer = ["--peer-listen", f"{HOST}:{port}", "--peer-advertise", f"{HOST}:{port + 1}"]
+        worker = Compute(quire, f"{HOST}:{storage_port}", log, *peer, "--touch-memory", 0, "--memory-limit", "1GiB")
+        with recording(port + 1, port) as recorded, serving(with_memory_limit(worker)):
             rows_of(session, "SET quire.distribute = always")
-            until(lambda: rows_of(session, QUERIES[0]) and recorded_tasks(recorded), "no query is distributed")
+            wait_until("a query is distributed", lambda: rows_of(session, QUERIES[0]) and recorded_tasks(recorded), ANSWER_SECONDS_MAX)
             earlier, answers = recorded_tasks(recorded), [rows_of(session, query) for query in QUERIES]
             tasks = [task for task in recorded_tasks(recorded) if task not in earlier]
 
             def refusal_of(task: Task) -> str | None:
                 # The worker remembers queries, so this id does not come from the seed.
-                rows = task.of_query(random.randbytes(16)).rows(port + 1)
+                rows = task.of_query(random.randbytes(16)).rows(port)
                 return None if rows.is_ok() else f"an unchanged task fails: {rows.refusal()}"
 
             def run(rng: random.Random) -> tuple[bytes, str | None]:
@@ -320,7 +301,7 @@ def peer_tasks(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> It
                 task = task_mutated(sample.of_query(random.randbytes(16)), rng)
                 if rng.random() < 0.1:
                     task = replace(task, headers=task.headers | {TOKEN: rng.choice([b"", sample.headers[TOKEN][:-1], b"0" * 32])})
-                rows = task.rows(port + 1)
+                rows = task.rows(port)
                 sent = repr(task.headers).encode() + task.read + task.start
                 if task.headers[TOKEN] != sample.headers[TOKEN] and (rows.is_ok() or rows.data):
                     return sent, "a task was taken without the token"

@@ -14,12 +14,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import BinaryIO
 
-from clients.servers import Failed
-from harness.servers import free_ports
+from harness import Failed
 
 from .mutation import mutated
 from .page_servers import call, parts
-from .standalone import Target, serving
+from .standalone import Target, single_node
 from .targets import Case
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection, message, query
 
@@ -64,12 +63,9 @@ def changed(value: bytes, rng: random.Random) -> bytes:
 
 @contextmanager
 def handovers(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
-    port = free_ports(3)
-    listen = ["--listen", f"{HOST}:{port}", "--storage-listen", f"{HOST}:{port + 1}"]
-    dev = [quire, "dev", "--data-dir", work / "data", "--storage-nodes", 1, *listen]
-    with serving(dev, port + 2, log):
-        Connection(port, ANSWER_SECONDS_MAX).run("SELECT count(*) FROM quire_nodes")
-        (node,) = parts(call(port + 1, REPORT, b"").first_message(), 1)
+    with single_node(quire, work, log) as dev:
+        Connection(dev.port, ANSWER_SECONDS_MAX).run("SELECT count(*) FROM quire_nodes")
+        (node,) = parts(call(dev.storage_port, REPORT, b"").first_message(), 1)
         peer_port, token = int(parts(node, 4)[0].rpartition(b":")[2]), parts(node, 5)[0].decode()
         # The first session stays open, because it holds the lock that the others inherit.
         with socket.create_connection((HOST, peer_port), timeout=ANSWER_SECONDS_MAX) as first, first.makefile("rb") as answers:

@@ -12,20 +12,19 @@ import os
 import pathlib
 import random
 import re
-import subprocess
 import tempfile
 import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 
-from clients.servers import Failed, Quire, running
+from harness import Failed
 
 from .load_samples import ARROW, WORKBOOK
 from .mutation import mutated, overwritten
-from .standalone import Target
+from .standalone import Target, run_command, strict_node
 from .targets import Case
-from .wire import ANSWER_SECONDS_MAX, HOST, Connection, Silence
+from .wire import ANSWER_SECONDS_MAX, Connection
 
 CSV = 'id,name,price,at,ok\n1,"Lee, ""Ann""\nJosé","1,234.50",2024-01-31T10:30:00.5+01:00,true\n2,,(3.25),1/31/24 6:05 PM Z,n/a\n'
 SPREADSHEET = "sep=;\r\nReport;;;\r\n\r\nZip;Größe;Tag;\r\n01234;1.234,5;31.01.2024;\r\n99999;1,5E-03;3rd Feb 2024;\r\n"
@@ -122,18 +121,15 @@ def files(
     change: Change = any_change,
     wrong: re.Pattern[str] = WRONG,
 ) -> Iterator[Case]:
-    with running(Quire(quire), 1, log.parent, False) as [server], closing(Connection(server.port, ANSWER_SECONDS_MAX)) as connection:
+    with strict_node(quire, work, log) as server, closing(Connection(server.port, ANSWER_SECONDS_MAX)) as connection:
         samples, file = make_samples(connection), work / "loaded"
-        command = [str(quire), "load", str(file), "--url", f"postgres://quire@{HOST}:{server.port}/quire", *options]
+        command = [str(quire), "load", str(file), "--url", server.url, *options]
 
         def load(data: bytes) -> tuple[int, str]:
             file.write_bytes(data)
             (work / REJECTS).unlink(missing_ok=True)
             connection.run("DROP TABLE IF EXISTS loaded")
-            try:
-                done = subprocess.run(command, cwd=work, env={}, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
-            except subprocess.TimeoutExpired as error:
-                raise Silence from error
+            done = run_command(command, work, {})
             return done.returncode, done.stderr.decode(errors="replace")
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
@@ -158,10 +154,7 @@ def folders(quire: pathlib.Path, work: pathlib.Path, _: pathlib.Path) -> Iterato
             folder.mkdir()
             (folder / "loaded").write_text("field,n\n1,2\n")
             command = [str(quire), "load", f"{root}/*/loaded", "--dry-run"]
-            try:
-                done = subprocess.run(command, env={}, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
-            except subprocess.TimeoutExpired as error:
-                raise Silence from error
+            done = run_command(command, work, {})
         return name, None if done.returncode in (0, 1) else f"exit status {done.returncode}: {done.stderr!r}"
 
     yield run

@@ -14,9 +14,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 
-from clients.servers import Failed
-from harness.postgres import Postgres
-from harness.servers import Dev, running
+from harness import Dev, Failed, Postgres, in_thread
 
 from .mutation import mutated
 from .standalone import Target
@@ -63,9 +61,7 @@ def require(text: bytes, outcome: tuple[bytes, str | None]) -> None:
 def servers(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[tuple[Postgres, Dev]]:
     source = Postgres(work, log.parent, settings={"wal_level": "logical", "fsync": "off"})
     target = Dev(quire, work / "quire", log, "--storage-nodes", 1)
-    with running(source, target):
-        source.start()
-        target.start()
+    with source, target:
         yield source, target
 
 
@@ -140,12 +136,12 @@ def changes(oid: int) -> list[bytes]:
 
 @contextmanager
 def replication_streams(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
-    with servers(quire, work, log) as (source, target), socketserver.ThreadingTCPServer((HOST, 0), Relay) as relay:
+    with servers(quire, work, log) as (source, target), in_thread(socketserver.ThreadingTCPServer((HOST, 0), Relay)) as port:
         with closing(Connection(source.port, ANSWER_SECONDS_MAX, "postgres", "postgres")) as connection:
             [[oid]] = connection.run("CREATE TABLE t (id int PRIMARY KEY, body text); SELECT 't'::regclass::oid").rows
         samples, Relay.port = changes(int(oid or 0)), source.port
         end = message(b"E", b"SERROR\0CXX000\0Mthe sample ends\0\0")
-        url = f"postgres://postgres@{HOST}:{relay.server_address[1]}/postgres"
+        url = f"postgres://postgres@{HOST}:{port}/postgres"
 
         def framed(bodies: list[bytes]) -> bytes:
             return b"".join(message(b"d", body) for body in bodies) + end
@@ -162,12 +158,8 @@ def replication_streams(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Pa
                 stream = framed([mutated(body, samples, rng) if rng.random() < 0.2 else body for body in samples])
             return stream, follow(stream)[1]
 
-        threading.Thread(target=relay.serve_forever, daemon=True).start()
-        try:
-            require(b"the sample ends", follow(framed(samples)))
-            yield run
-        finally:
-            relay.shutdown()
+        require(b"the sample ends", follow(framed(samples)))
+        yield run
 
 
 MIGRATE_TARGETS: dict[str, Target] = {

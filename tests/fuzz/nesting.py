@@ -3,7 +3,7 @@
 import random
 import time
 
-from .targets import Case, Connect, Session, internal
+from .targets import Case, Connect, internal
 
 TEXT_BYTES_MAX = 64 << 10
 SECONDS_MAX = 1.0
@@ -78,14 +78,14 @@ def repeated(rng: random.Random) -> str:
 
 def nesting(connect: Connect) -> Case:
     """The statements are sent in an aborted transaction, which only parses them."""
-    session = Session(connect)
-    session.get().run("BEGIN; SELECT 1 / 0")
+    connection = connect()
+    connection.run("BEGIN; SELECT 1 / 0")
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
         text, is_valid = statement(rng) if rng.random() < 0.8 else (repeated(rng), False)
         sent = text.encode()
         begun = time.monotonic()
-        answer = session.get().run(sent)
+        answer = connection.run(sent)
         seconds = time.monotonic() - begun
         if seconds > SECONDS_MAX:
             return sent, f"{len(sent)} bytes took {seconds:.1f} s"

@@ -12,15 +12,14 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 
-from clients.servers import Failed
-from harness.servers import free_ports
+from harness import Failed, PageServer, wait_until
 
-from .calls import FOUND, PICK, SCAN, WORKER_BYTES_MAX, broken_run, fixed, pick_request, rows_of, sealed_table, until
+from .calls import FOUND, PICK, SCAN, broken_run, fixed, pick_request, rows_of, sealed_table
 from .grpc import NUMBERS, Channel, Stream, encoded, field_mutated, fields_of, part, proto, with_part
 from .mutation import mutated
-from .standalone import Target, serving
+from .standalone import Target, serving, with_memory_limit
 from .targets import Case
-from .wire import HOST
+from .wire import ANSWER_SECONDS_MAX, HOST
 
 SEEK, RUN_JOB = b"/quire.v1.Indexes/Seek", b"/quire.v1.Jobs/Run"
 ANNOUNCE, LIST = b"/quire.v1.Members/Announce", b"/quire.v1.Members/List"
@@ -131,12 +130,11 @@ def keyed_table(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path, rows
         rows_of(session, f"INSERT INTO keyed SELECT {values} FROM generate_series(1, {rows}) i")
         created = (part(part(change, 1), 3) for change in parts(call(storage_port, SNAPSHOT, proto((3, 1))).first_message(), 4))
         [definition] = (table for table in created if part(table, 3) == b"keyed")
-        table, objects, port = number_in(definition, 1), work / "objects", free_ports(2)
-        until(lambda: len(indexed_segments(storage_port, table, objects)) == segments, "the table has no segments with runs")
-        pages = ["pages", "--storage", f"{HOST}:{storage_port}", "--listen", f"{HOST}:{port}", "--object-store", objects.as_uri()]
-        with serving(["prlimit", f"--data={WORKER_BYTES_MAX}", quire, *pages], port + 1, log):
+        table, objects = number_in(definition, 1), work / "objects"
+        wait_until("the table has segments with runs", lambda: len(indexed_segments(storage_port, table, objects)) == segments, ANSWER_SECONDS_MAX)
+        with serving(with_memory_limit(PageServer(quire, f"{HOST}:{storage_port}", objects.as_uri(), log))) as pages:
             answer = rows_of(session, QUERY)
-            yield KeyedTable(storage_port, port, definition, indexed_segments(storage_port, table, objects), objects)
+            yield KeyedTable(storage_port, pages.port, definition, indexed_segments(storage_port, table, objects), objects)
             if rows_of(session, QUERY) != answer:
                 raise Failed("a query gets another answer than before")
 

@@ -11,18 +11,18 @@ import random
 import socket
 import struct
 import subprocess
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from typing import TypeVar
 
-from clients.servers import Failed
-from harness.servers import Process, free_ports, running
+from harness import Dev, Failed, Node, Proxy, Voter, free_ports, in_thread, psql
 
 from .mutation import mutated
 from .samples import TABLES
 from .targets import Case, messages
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection, Silence, message
 
+N = TypeVar("N", bound=Node)
 # Takes the program, an empty directory, and the log that is searched for panics.
 Target = Callable[[pathlib.Path, pathlib.Path, pathlib.Path], AbstractContextManager[Case]]
 
@@ -30,6 +30,8 @@ Target = Callable[[pathlib.Path, pathlib.Path, pathlib.Path], AbstractContextMan
 INTEGER, BIT_STRING, OBJECT_ID, UTF8_STRING, UTC_TIME, SEQUENCE, SET = 0x02, 0x03, 0x06, 0x0C, 0x17, 0x30, 0x31
 # In PKCS #8. Ed25519 with a fixed key always gives the same signature, so a seed always gives the same case.
 PRIVATE_KEY = bytes.fromhex("302e020100300506032b657004220420") + bytes(32)
+# A worker that allocates by a number in a call ends here, before the machine's memory does.
+WORKER_BYTES_MAX = 3 << 30
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 TLS_RECORD_BYTES_MAX = 1 << 14
 # The record of the fatal alert decrypt_error.
@@ -37,16 +39,38 @@ BAD_SIGNATURE_ALERT = bytes.fromhex("15 0303 0002 02 33")
 
 
 @contextmanager
-def serving(command: list[object], http_port: int, log: pathlib.Path) -> Iterator[None]:
+def serving(node: N) -> Iterator[N]:
     """Runs a node, which must still run at the end."""
-    http_address = f"{HOST}:{http_port}"
-    process = Process("quire", log, [*command, "--http", http_address])
-    with running(process):
-        process.start()
-        process.wait_for(f"http://{http_address}/readyz")
-        yield
-        if not process.runs():
-            raise Failed(process.last_words())
+    with node:
+        yield node
+        node.require_running()
+
+
+def with_memory_limit(node: Node) -> Node:
+    node.command = ["prlimit", f"--data={WORKER_BYTES_MAX}", *node.command]
+    return node
+
+
+def single_node(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path, *flags: object) -> AbstractContextManager[Dev]:
+    return serving(Dev(quire, work / "data", log, "--storage-nodes", 1, *flags))
+
+
+@contextmanager
+def strict_node(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path, *flags: object) -> Iterator[Dev]:
+    """A node that refuses what PostgreSQL refuses, and logs no statements."""
+    dev = Dev(quire, work / "data", log, "--storage-nodes", 1, *flags)
+    dev.env.setdefault("QUIRE_LOG", "warn")
+    with serving(dev):
+        psql(dev.url, "ALTER ROLE quire SET quire.strict_sql = on")
+        yield dev
+
+
+def run_command(command: list[str], cwd: pathlib.Path, env: dict[str, str]) -> subprocess.CompletedProcess[bytes]:
+    """Runs a command of the program with no other environment than this."""
+    try:
+        return subprocess.run(command, cwd=cwd, env=env, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
+    except subprocess.TimeoutExpired as error:
+        raise Silence from error
 
 
 def exchange(port: int, data: bytes, asks_for_tls: bool = False) -> bytes:
@@ -114,7 +138,6 @@ def client_certificates(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Pa
     (work / "signed.der").write_bytes(der(SEQUENCE, fields))
     signature = der(BIT_STRING, b"\0", output_of(work, "openssl", "pkeyutl -sign -rawin -inkey key.pem -in signed.der"))
     sample = der(SEQUENCE, der(SEQUENCE, fields), ed25519, signature)
-    port = free_ports(3)
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
         # Most changes of the whole certificate break its outer length, and the parser would stop there.
@@ -122,16 +145,15 @@ def client_certificates(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Pa
             certificate = der(SEQUENCE, der(SEQUENCE, mutated(fields, [sample], rng)), ed25519, signature)
         else:
             certificate = mutated(sample, [sample], rng)
-        exchange(port, tls_handshake(certificate), asks_for_tls=True)
+        exchange(dev.port, tls_handshake(certificate), asks_for_tls=True)
         return certificate, None
 
-    listen = ["--listen", f"{HOST}:{port}", "--storage-listen", f"{HOST}:{port + 1}"]
     tls = ["--tls-cert", work / "ca.crt", "--tls-key", work / "key.pem", "--tls-client-ca", work / "ca.crt"]
     (work / "rules").write_text("hostssl all all all cert\n")
     tls += ["--hba-file", work / "rules"]
-    with serving([quire, "dev", "--data-dir", work / "data", "--storage-nodes", 1, *listen, *tls], port + 2, log):
+    with single_node(quire, work, log, *tls) as dev:
         # The server checks the handshake's signature only after it has accepted the certificate.
-        if not (answer := exchange(port, tls_handshake(sample), asks_for_tls=True)).endswith(BAD_SIGNATURE_ALERT):
+        if not (answer := exchange(dev.port, tls_handshake(sample), asks_for_tls=True)).endswith(BAD_SIGNATURE_ALERT):
             raise Failed(f"the unchanged certificate is not accepted: {answer[-20:]!r}")
         yield run
 
@@ -161,10 +183,9 @@ def unencrypted_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path
         return sent, None
 
     output_of(work, quire, "admin certs --dir . --cluster fuzz --nodes 1")
-    node = ["--node-id", "1", "--listen", f"{HOST}:{port}", "--peers", f"1={HOST}:{port}"]
     data = ["--data-dir", work / "data", "--object-store", (work / "objects").as_uri()]
     tls = ["--node-ca", work / "ca.crt", "--node-cert", work / "storage-1.crt", "--node-key", work / "storage-1.key"]
-    with serving([quire, "storage", *node, *data, *tls], port + 1, log):
+    with serving(Voter(quire, 1, {1: port}, log, *data, *tls, port=port)):
         if b"requires a certificate" not in (answer := exchange(port, sample)):
             raise Failed(f"the unchanged call gets no advice: {answer!r}")
         yield run
@@ -200,10 +221,7 @@ def credentials_files(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path
 
     def verify(text: bytes) -> tuple[int, bytes]:
         file.write_bytes(text)
-        try:
-            done = subprocess.run(command, env=environment, capture_output=True, timeout=ANSWER_SECONDS_MAX, check=False)
-        except subprocess.TimeoutExpired as error:
-            raise Silence from error
+        done = run_command(command, work, environment)
         with log.open("ab") as out:
             out.write(done.stderr)
         return done.returncode, done.stderr
@@ -213,34 +231,27 @@ def credentials_files(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path
         status, errors = verify(text)
         return text, None if status == 1 else f"exit status {status}: {errors.decode(errors='replace')}"
 
-    with store:
-        threading.Thread(target=store.serve_forever, daemon=True).start()
-        try:
-            if b"403 Forbidden" not in (errors := verify(sample)[1]):
-                raise Failed(f"the unchanged file leads to no request: {errors!r}")
-            yield run
-        finally:
-            store.shutdown()
+    with in_thread(store):
+        if b"403 Forbidden" not in (errors := verify(sample)[1]):
+            raise Failed(f"the unchanged file leads to no request: {errors!r}")
+        yield run
 
 
 @contextmanager
-def proxied_cluster(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[int]:
-    """Runs `quire dev` and a proxy. Gives the proxy's Postgres port; its peer port and its HTTP port are the next two."""
-    port = free_ports(6)
-    storage = f"{HOST}:{port + 4}"
-    dev = [quire, "dev", "--data-dir", work / "data", "--storage-nodes", 1, "--listen", f"{HOST}:{port + 3}", "--storage-listen", storage]
-    proxy = [quire, "proxy", "--storage", storage, "--listen", f"{HOST}:{port}", "--peer-listen", f"{HOST}:{port + 1}"]
-    with serving(dev, port + 5, log), serving(proxy, port + 2, log):
-        yield port
+def proxied_cluster(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[tuple[Dev, Proxy, int]]:
+    """Runs `quire dev` and a proxy. Gives both, and the proxy's peer port."""
+    peer_port = free_ports(1)
+    with single_node(quire, work, log) as dev, serving(Proxy(quire, dev.storage, log, "--peer-listen", f"{HOST}:{peer_port}")) as proxy:
+        yield dev, proxy, peer_port
 
 
 @contextmanager
 def proxied_messages(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
     """The cases of the target `messages`, through a proxy."""
-    with proxied_cluster(quire, work, log) as port:
-        if errors := Connection(port, ANSWER_SECONDS_MAX).run(TABLES).errors:
+    with proxied_cluster(quire, work, log) as (_, proxy, _):
+        if errors := Connection(proxy.port, ANSWER_SECONDS_MAX).run(TABLES).errors:
             raise Failed(f"the tables cannot be made: {errors}")
-        yield messages(lambda: Connection(port, ANSWER_SECONDS_MAX))
+        yield messages(lambda: Connection(proxy.port, ANSWER_SECONDS_MAX))
 
 
 @contextmanager
@@ -248,14 +259,14 @@ def peer_sessions(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
     """The beginning of a relayed session on the peer port, without the node's token. No session may be opened."""
     hello = b'H{"token":"","user":"quire","database":"quire","parameters":[["a","b"]],"client":"127.0.0.1:1","secret":[1],"entries":1}'
     state = message(b"x", b"Sidentity\0{}")
-    with proxied_cluster(quire, work, log) as port:
+    with proxied_cluster(quire, work, log) as (_, _, peer_port):
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             whole = message(b"x", hello) + state
             sent = mutated(whole, [whole], rng) if rng.random() < 0.3 else message(b"x", mutated(hello, [hello], rng)) + state
-            return sent, "a session was opened" if exchange(port + 1, sent).startswith(b"x") else None
+            return sent, "a session was opened" if exchange(peer_port, sent).startswith(b"x") else None
 
-        if b"the token is not this node's" not in (answer := exchange(port + 1, message(b"x", hello))):
+        if b"the token is not this node's" not in (answer := exchange(peer_port, message(b"x", hello))):
             raise Failed(f"the unchanged beginning is not read: {answer!r}")
         yield run
 
@@ -269,10 +280,10 @@ def console_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
         "cancel": b'{"pid":1}',
         "sql": b'{"sql":"SELECT 1; SHOW timezone"}',
     }
-    with proxied_cluster(quire, work, log) as port:
+    with proxied_cluster(quire, work, log) as (_, proxy, _):
 
         def call(name: str, body: bytes, token: str) -> tuple[int, bytes]:
-            connection = http.client.HTTPConnection(HOST, port + 2, timeout=ANSWER_SECONDS_MAX)
+            connection = http.client.HTTPConnection(HOST, proxy.http_port, timeout=ANSWER_SECONDS_MAX)
             try:
                 connection.request("POST", f"/console/api/{name}", body, {"Content-Type": "application/json", "Authorization": f"Bearer {token}"})
                 answer = connection.getresponse()
@@ -295,12 +306,12 @@ def console_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) ->
 @contextmanager
 def iceberg_calls(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
     """Paths, tokens and logins of the Iceberg catalog."""
-    with proxied_cluster(quire, work, log) as port:
-        Connection(port, ANSWER_SECONDS_MAX).run(f"{TABLES} ALTER DATABASE quire SET quire.iceberg = on")
+    with proxied_cluster(quire, work, log) as (dev, proxy, _):
+        Connection(proxy.port, ANSWER_SECONDS_MAX).run(f"{TABLES} ALTER DATABASE quire SET quire.iceberg = on")
 
         def call(method: bytes, path: bytes, authorization: bytes, body: bytes) -> bytes:
             head = b"%s /iceberg/%s HTTP/1.0\r\nHost: localhost\r\nAuthorization: %s\r\nContent-Length: %d\r\n\r\n"
-            with socket.create_connection((HOST, port + 5), timeout=ANSWER_SECONDS_MAX) as connection:
+            with socket.create_connection((HOST, dev.http_port), timeout=ANSWER_SECONDS_MAX) as connection:
                 connection.sendall(head % (method, path, authorization, len(body)) + body)
                 return connection.makefile("rb").read()
 

@@ -126,7 +126,7 @@ def copy(options: str, given: bytes | None = None) -> Callable[[Connect], Case]:
     """Rows that are accepted are written and read again: they must stay the same. The sample is given, or the server writes it."""
 
     def target(connect: Connect) -> Case:
-        session = Session(connect)
+        connection = connect()
 
         def into(connection: Connection, data: bytes, options: str = options) -> Answer:
             connection.run("BEGIN")
@@ -136,9 +136,9 @@ def copy(options: str, given: bytes | None = None) -> Callable[[Connect], Case]:
             connection.send(message(b"d", data) + message(b"c"))
             return connection.answer()
 
-        into(session.get(), COPY_TEXT, "FORMAT text")
-        sample = given or bytes(session.get().run(f"COPY {COPIED} TO STDOUT ({options})").copied)
-        session.get().run("ROLLBACK")
+        into(connection, COPY_TEXT, "FORMAT text")
+        sample = given or bytes(connection.run(f"COPY {COPIED} TO STDOUT ({options})").copied)
+        connection.run("ROLLBACK")
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             data = mutated(sample, [sample], rng)
@@ -146,7 +146,6 @@ def copy(options: str, given: bytes | None = None) -> Callable[[Connect], Case]:
                 # Any change of the length would move all that the footer points at.
                 at, new = rng.randrange(len(sample) - 8), rng.choice([rng.randbytes(1), rng.randbytes(3), b"\xfc\xff\xff\xff\x07"])
                 data = sample[:at] + new + sample[at + len(new) :]
-            connection = session.get()
             answer = into(connection, data)
             wrong = internal(answer)
             if not answer.errors:
@@ -168,7 +167,7 @@ def value(types: list[str]) -> Callable[[Connect], Case]:
     """Texts and binary forms of these types; what a value is written as is read as the same value."""
 
     def target(connect: Connect) -> Case:
-        session = Session(connect)
+        connection = connect()
         samples = {ty: [text.encode() for text in VALUES[ty]] for ty in types}
         everything = [text for texts in samples.values() for text in texts]
 
@@ -180,7 +179,6 @@ def value(types: list[str]) -> Callable[[Connect], Case]:
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             ty = rng.choice(types)
-            connection = session.get()
             is_binary = rng.random() < 0.3
             if is_binary:
                 send = b"SELECT %s" % (b"$1::" + ty.encode())
@@ -215,7 +213,7 @@ def binary_form(connection: Connection, ty: str, text: bytes) -> bytes:
 
 def statements(connect: Connect) -> Case:
     """Statements are read, rewritten and planned, and not run."""
-    session = Session(connect)
+    connection = connect()
     samples = STATEMENTS * 20 + slt_statements()
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
@@ -224,7 +222,6 @@ def statements(connect: Connect) -> Case:
         if rng.random() < 0.3:
             sent = mutated(sent, [text.encode()], rng)
         sent = sent.replace(b"\0", b"")
-        connection = session.get()
         connection.send(parse(sent) + message(b"D", b"S\0") + SYNC)
         return sent, internal(connection.answer())
 
@@ -233,12 +230,11 @@ def statements(connect: Connect) -> Case:
 
 def templates(connect: Connect) -> Case:
     """Each query string comes twice, so that the session tries to take its constants out."""
-    session = Session(connect)
+    connection = connect()
     samples = [b"1 = -2, 3 + 4.50 BETWEEN 5 AND 3000000000", "'é' IN ('a''b', '') AS \"c = 1\"".encode(), b"* FROM (VALUES (1), ('2')) v"]
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
         sent = b"SELECT " + mutated(rng.choice(samples), samples, rng).replace(b"\0", b"")
-        connection = session.get()
         for _ in range(2):
             connection.send(message(b"Q", sent + b"\0"))
             if fault := internal(connection.answer()):
@@ -252,12 +248,11 @@ def parameter(sql: bytes, texts: list[str]) -> Callable[[Connect], Case]:
     """Mutations of these texts as the parameter of a statement."""
 
     def target(connect: Connect) -> Case:
-        session = Session(connect)
+        connection = connect()
         samples = [text.encode() for text in texts]
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             given = mutated(rng.choice(samples), samples, rng).replace(b"\0", b"")
-            connection = session.get()
             connection.send(parse(sql) + bind([given], False) + EXECUTE + SYNC)
             return sql + b" -- " + given, internal(connection.answer())
 

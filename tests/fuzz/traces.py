@@ -1,18 +1,17 @@
 """Comments with a trace context, before and after a statement, in both protocols. Only a node that sends traces reads them."""
 
-import http.server
 import json
 import pathlib
 import random
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from clients.servers import Failed, Quire, running
+from harness import in_thread, wait_until
+from harness.collector import Collector
 
 from .mutation import mutated
-from .standalone import Target
+from .standalone import Target, strict_node
 from .targets import Case, Session, internal
 from .wire import ANSWER_SECONDS_MAX, EXECUTE, HOST, SYNC, Connection, bind, message, parse
 
@@ -21,42 +20,22 @@ COMMENT = b"/*action='a',traceparent='00-" + TRACE_ID + b"-00f067aa0ba902b7-01'*
 SAMPLES = [COMMENT + " SELECT 'é'".encode(), b"SELECT 1 " + COMMENT + b";", COMMENT + b"SELECT $$--$$" + COMMENT]
 
 
-@contextmanager
-def collector(has_trace: threading.Event, broken: list[bytes]) -> Iterator[str]:
-    """Gives the URL of a collector. It sets `has_trace` when the samples' trace arrives, and adds bodies that are no JSON to `broken`."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            body = self.rfile.read(int(self.headers["Content-Length"]))
-            try:
-                json.loads(body)
-            except ValueError:
-                broken.append(body)
-            if TRACE_ID in body:
-                has_trace.set()
-            self.send_response(200)
-            self.send_header("Content-Length", "0")
-            self.end_headers()
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    with http.server.ThreadingHTTPServer((HOST, 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+def broken_body(collector: Collector) -> bytes | None:
+    """Takes the bodies that have arrived, up to the first that is no JSON."""
+    while collector.bodies:
         try:
-            yield f"http://{HOST}:{server.server_port}"
-        finally:
-            server.shutdown()
+            json.loads(body := collector.bodies.pop(0))
+        except ValueError:
+            return body
+    return None
 
 
 @contextmanager
-def traceparents(quire: pathlib.Path, _: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
-    has_trace, broken = threading.Event(), list[bytes]()
-    with collector(has_trace, broken) as url, running(Quire(quire, "--otlp-endpoint", url), 1, log.parent, False) as [server]:
+def traceparents(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    with in_thread(collector := Collector()) as port, strict_node(quire, work, log, "--otlp-endpoint", f"http://{HOST}:{port}") as server:
         session = Session(partial(Connection, server.port, ANSWER_SECONDS_MAX))
         session.get().run(SAMPLES[0].decode())
-        if not has_trace.wait(ANSWER_SECONDS_MAX):
-            raise Failed("the trace of an unchanged sample has not reached the collector")
+        wait_until("the trace of an unchanged sample arrives", lambda: TRACE_ID in b"".join(collector.bodies), ANSWER_SECONDS_MAX)
 
         def run(rng: random.Random) -> tuple[bytes, str | None]:
             sent = mutated(rng.choice(SAMPLES), SAMPLES, rng).replace(b"\0", b"")
@@ -67,7 +46,8 @@ def traceparents(quire: pathlib.Path, _: pathlib.Path, log: pathlib.Path) -> Ite
             except Exception:
                 session.forget()
                 raise
-            return (broken.pop(), "the collector got a body that is no JSON") if broken and not wrong else (sent, wrong)
+            body = None if wrong else broken_body(collector)
+            return (sent, wrong) if body is None else (body, "the collector got a body that is no JSON")
 
         yield run
 

@@ -4,7 +4,7 @@ import random
 import struct
 
 from .mutation import mutated
-from .targets import Case, Connect, Session, binary_form, internal
+from .targets import Case, Connect, binary_form, internal
 from .wire import EXECUTE, SYNC, Answer, Connection, bind, message, parse
 
 DENSE = [b"[1,2,3]", b" [ -0 , 0.1 , 65504 ] ", b"[6e-8]", b"[+.5,1E2,0x10]", b"[" + b"0.25," * 69 + b"1]"]
@@ -64,19 +64,18 @@ def stored_wrongly(connection: Connection, ty: str) -> str | None:
 
 def vectors(connect: Connect) -> Case:
     """A broken value may be refused. One that is stored must be valid."""
-    session = Session(connect)
+    connection = connect()
     columns = ", ".join(f'"{ty}" {ty}' for ty in SAMPLES)
-    setup = session.get().run(f"CREATE EXTENSION IF NOT EXISTS vector; CREATE TABLE IF NOT EXISTS embedded ({columns})")
+    setup = connection.run(f"CREATE EXTENSION IF NOT EXISTS vector; CREATE TABLE IF NOT EXISTS embedded ({columns})")
     if setup.errors:
         raise ConnectionError(f"the table of vectors cannot be created: {setup.errors}")
-    binary = {ty: [binary_form(session.get(), ty, text) for text in texts] for ty, texts in SAMPLES.items()}
+    binary = {ty: [binary_form(connection, ty, text) for text in texts] for ty, texts in SAMPLES.items()}
     if refused := [ty for ty, forms in binary.items() if not all(forms)]:
         raise ConnectionError(f"samples of {refused} are refused")
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
         ty, is_binary, is_copy = rng.choice(list(SAMPLES)), rng.random() < 0.5, rng.random() < 0.5
         given = broken_binary(binary[ty], rng) if is_binary else mutated(rng.choice(SAMPLES[ty]), DENSE + SPARSE, rng)
-        connection = session.get()
         connection.run("BEGIN")
         if is_copy:
             answer = copied(connection, f'"{ty}"', given, is_binary)

@@ -4,7 +4,8 @@ import socket
 import struct
 from dataclasses import dataclass, field
 
-HOST = "127.0.0.1"
+from harness import HOST
+
 # Of one input. A long one on a busy machine takes some seconds.
 ANSWER_SECONDS_MAX = 30.0
 

@@ -1,3 +1,25 @@
-"""What suites and benchmarks share."""
+"""What suites and benchmarks share: servers, other processes, waiting, failures, options and parts. It imports neither of them."""
 
-from .options import *  # noqa: F403
+from .checks import PATIENCE_SECONDS, POLL_SECONDS, Failed, expect, logged_errors, require, summary, wait_until
+from .machine import machine
+from .metrics import GAUGE_SECONDS, Metrics, page, since
+from .options import conditions, conduct, option, parser, path, save
+from .packages import Shelf, conda_postgres, debian_version, postgres_15, postgres_programs
+from .processes import CACHE, HOST, Process, certificate, folder, free_ports, in_thread, output, running, tool
+from .relay import Relay
+from .servers import (
+    QUIET,
+    STORAGE_NODES,
+    Cluster,
+    Compute,
+    Dev,
+    Node,
+    PageServer,
+    Postgres,
+    Proxy,
+    Replicated,
+    Voter,
+    start_together,
+    with_pgvector,
+)
+from .sql import Connection, milliseconds, psql, row

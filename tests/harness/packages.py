@@ -1,63 +1,56 @@
 """Suites and what they need, from PyPI, npm, conda-forge and Debian's source packages into one folder. What is there is not fetched again."""
 
+import contextlib
+import fcntl
 import os
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from clients.servers import Failed
+from .checks import Failed
+from .processes import output
 
-LAST_WORDS = 400
-
-
-def call(*command: str | pathlib.Path, cwd: pathlib.Path | None = None, env: dict[str, str] | None = None) -> str:
-    """Runs a program that must succeed, and returns its output."""
-    try:
-        done = subprocess.run(
-            [str(word) for word in command], cwd=cwd, env={**os.environ, **(env or {})}, capture_output=True, text=True, check=False
-        )
-    except FileNotFoundError as error:
-        raise Failed(f"{command[0]} is not installed") from error
-    if done.returncode != 0:
-        raise Failed(f"{' '.join(map(str, command[:4]))}…: {(done.stderr or done.stdout).strip()[-LAST_WORDS:]}")
-    return done.stdout
+# Debian 12 has only PostgreSQL 15.
+POSTGRES_18 = "18.6"
+PGVECTOR = "pgvector==0.8.1"
 
 
 class Shelf:
     """The folder. `sources` has checkouts that the user has given instead of a package: name to folder."""
 
-    def __init__(self, folder: pathlib.Path, sources: dict[str, pathlib.Path]) -> None:
+    def __init__(self, folder: pathlib.Path, sources: dict[str, pathlib.Path] | None = None) -> None:
         self.folder = folder
-        self.sources = sources
+        self.sources = sources or {}
         folder.mkdir(parents=True, exist_ok=True)
 
     def python(self, name: str, requirements: Sequence[str]) -> pathlib.Path:
         """The interpreter of a virtual environment with these packages."""
         venv = self.folder / f"python-{name}"
         python = venv / "bin" / "python"
-        if not python.exists():
-            call(sys.executable, "-m", "venv", venv)
-        call(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *requirements)
+        wanted = " ".join(requirements)
+        # Suites that run side by side may need the same environment.
+        with (self.folder / f"python-{name}.installed").open("a+") as stamp:
+            fcntl.flock(stamp, fcntl.LOCK_EX)
+            stamp.seek(0)
+            if stamp.read() != wanted or not python.exists():
+                stamp.truncate(0)
+                output(sys.executable, "-m", "venv", venv)
+                output(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *requirements)
+                stamp.write(wanted)
         return python
 
     def sdist(self, python: pathlib.Path, package: str) -> pathlib.Path:
         """The source of the version that is installed beside `python`."""
-        version = subprocess.run(
-            [str(python), "-c", "import importlib.metadata as m, sys; print(m.version(sys.argv[1]))", package],
-            capture_output=True,
-            text=True,
-            check=True,
-        ).stdout.strip()
+        version = output(python, "-c", "import importlib.metadata as m, sys; print(m.version(sys.argv[1]))", package).strip()
         source = self.folder / f"{package}-{version}"
         if not source.exists():
             with tempfile.TemporaryDirectory(dir=self.folder) as scratch:
                 options = ["--no-deps", "--no-binary", package, "--dest", scratch]
-                call(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", *options, f"{package}=={version}")
+                output(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", *options, f"{package}=={version}")
                 [archive] = pathlib.Path(scratch).glob("*.tar.gz")
                 with tarfile.open(archive) as packed:
                     packed.extractall(scratch, filter="data")
@@ -71,16 +64,16 @@ class Shelf:
         folder.mkdir(exist_ok=True)
         (folder / "package.json").write_text('{"private": true}\n')
         # Scripts of packages would fetch programs from elsewhere.
-        call("npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", *packages, cwd=folder)
+        output("npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", *packages, cwd=folder)
         return folder
 
-    def conda(self, package: str, version: str) -> pathlib.Path:
-        """The folder with the programs of a package of conda-forge. It needs micromamba."""
+    def conda(self, package: str, version: str, *others: str) -> pathlib.Path:
+        """The folder with the programs of a package of conda-forge, and of others beside it. It needs micromamba."""
         prefix = self.folder / f"conda-{package}-{version}"
         if not any(prefix.glob(f"conda-meta/{package}-{version}-*.json")):
             shutil.rmtree(prefix, ignore_errors=True)
             channel = ["--override-channels", "--channel", "conda-forge"]
-            call("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, *channel, f"{package}=={version}")
+            output("micromamba", "create", "--quiet", "--yes", "--prefix", prefix, *channel, f"{package}=={version}", *others)
         return prefix / "bin"
 
     def debian_source(self, package: str, version: str | None = None, release: str | None = None) -> pathlib.Path:
@@ -95,7 +88,7 @@ class Shelf:
             apt = self.apt(release)
             shutil.rmtree(folder, ignore_errors=True)
             folder.mkdir()
-            call("apt-get", "source", "-qq", f"{package}={version}" if version else package, cwd=folder, env=apt)
+            output("apt-get", "source", "-qq", f"{package}={version}" if version else package, cwd=folder, env=apt)
             found = unpacked(folder)
         if not found:
             raise Failed(f"apt-get source {package} brought no folder")
@@ -106,9 +99,9 @@ class Shelf:
         folder = self.folder / f"debian-{packages[0]}"
         if not folder.exists():
             with tempfile.TemporaryDirectory(dir=self.folder) as scratch:
-                call("apt-get", "download", "-qq", *packages, cwd=pathlib.Path(scratch))
+                output("apt-get", "download", "-qq", *packages, cwd=pathlib.Path(scratch))
                 for package in pathlib.Path(scratch).glob("*.deb"):
-                    call("dpkg-deb", "-x", package, pathlib.Path(scratch) / "unpacked")
+                    output("dpkg-deb", "-x", package, pathlib.Path(scratch) / "unpacked")
                 (pathlib.Path(scratch) / "unpacked").rename(folder)
         return folder
 
@@ -117,7 +110,7 @@ class Shelf:
 
         Nothing is installed, so no package's script runs, and no service is started or enabled.
         """
-        plan = call("apt-get", "install", "--simulate", "--no-install-recommends", "-o", "Dir::State::status=/dev/null", *packages)
+        plan = output("apt-get", "install", "--simulate", "--no-install-recommends", "-o", "Dir::State::status=/dev/null", *packages)
         needed = {line.split()[1] for line in plan.splitlines() if line.startswith("Inst ")}
         folder = self.debian_files([*packages, *sorted(needed - {*packages, "libc6"})])
         for link in filter(pathlib.Path.is_symlink, list(folder.rglob("*"))):
@@ -148,7 +141,7 @@ class Shelf:
         settings = (f'{name} "{place if place.startswith("/") else folder / place}";\n' for name, place in places.items())
         (folder / "apt.conf").write_text("".join(settings))
         environment = {"APT_CONFIG": str(folder / "apt.conf")}
-        call("apt-get", "update", "-qq", env=environment)
+        output("apt-get", "update", "-qq", env=environment)
         return environment
 
 
@@ -166,3 +159,35 @@ def choose_release(parts: pathlib.Path, release: str) -> None:
 
 def unpacked(folder: pathlib.Path) -> list[pathlib.Path]:
     return [path for path in folder.glob("*") if path.is_dir()]
+
+
+def postgres_programs(*others: str) -> pathlib.Path:
+    """Where the newest server's programs are, and these: Debian keeps them out of PATH. PG_BIN says otherwise."""
+    given = [pathlib.Path(os.environ["PG_BIN"])] if os.environ.get("PG_BIN") else []
+    in_path = [pathlib.Path(found).parent for found in [shutil.which("postgres")] if found]
+    debian = sorted(pathlib.Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
+    for directory in [*given, *in_path, *debian]:
+        if all(os.access(directory / program, os.X_OK) for program in ("postgres", "pg_isready", *others)):
+            return directory
+    raise Failed("there is no PostgreSQL server: apt-get install postgresql")
+
+
+def postgres_15() -> pathlib.Path:
+    """The programs of version 15 where Debian has it, or else those of any version."""
+    debian = pathlib.Path("/usr/lib/postgresql/15/bin")
+    return debian if (debian / "postgres").exists() else postgres_programs()
+
+
+def debian_version() -> str | None:
+    """Of the package of PostgreSQL 15, where it is Debian's."""
+    found = re.search(r"\(Debian (\S+)\)", output(postgres_15() / "postgres", "--version"))
+    return found[1] if found else None
+
+
+@contextlib.contextmanager
+def conda_postgres(*extensions: str) -> Iterator[pathlib.Path]:
+    """Installs PostgreSQL 18 into a temporary folder, and gives the folder with its programs. micromamba keeps the downloads."""
+    # Root runs the server as the user postgres, who cannot read root's cache.
+    with tempfile.TemporaryDirectory(prefix="quire-postgres-", dir=os.environ.get("TMPDIR", "/var/tmp")) as scratch:
+        os.chmod(scratch, 0o755)
+        yield Shelf(pathlib.Path(scratch)).conda("postgresql", POSTGRES_18, *extensions)

@@ -1,49 +1,78 @@
-"""A check in parts, each of which starts its own servers in an empty folder and says what it has found."""
+"""A suite in parts. Each part says what it has found, and a part that fails does not stop the others."""
 
 import argparse
-import sys
+import contextlib
 import textwrap
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from typing import Any
 
 import psycopg
-from contention.load import Failed
 
-import harness
+from . import options
+from .checks import Failed, require
+from .processes import CACHE, folder
 
-Part = Callable[[argparse.Namespace], str]
+Part = Callable[[Any], str | None]
+# Calls a part with what it works on.
+Caller = Callable[[Part], str | None]
 
 
 def parser(name: str, description: str | None) -> argparse.ArgumentParser:
-    made = harness.parser(name, description, out=f"reports/{name}")
-    made.set_defaults(logs=f"reports/{name}")
+    made = options.parser(name, description, out=f"reports/{name}", logs=f"reports/{name}")
+    made.add_argument("--packages", type=options.path, default=CACHE / "clients", help="where other people's programs are installed")
     return made
 
 
-def require(condition: object, complaint: str) -> None:
-    if not condition:
-        raise Failed(complaint)
+def add_names(made: argparse.ArgumentParser, what: str, known: Collection[str]) -> None:
+    """Adds the positional arguments `names`, which choose among the known ones."""
+
+    def name(text: str) -> str:
+        if text not in known:
+            raise argparse.ArgumentTypeError(f"no {what} is called {text}; there are {', '.join(known)}")
+        return text
+
+    made.add_argument("names", nargs="*", type=name, default=list(known), metavar=what.upper(), help="the ones to run")
 
 
-def passes(part: Part, args: argparse.Namespace) -> bool:
-    print(f"{part.__name__}:", flush=True)
-    own = argparse.Namespace(**vars(args) | {"logs": args.logs / part.__name__})
+def passes(name: str, work: Callable[[], str | None]) -> bool:
+    print(f"{name}:", flush=True)
     began = time.monotonic()
     try:
-        is_passed, text = True, harness.conduct(part.__name__, own, part)
-    except (Failed, psycopg.Error) as error:
-        is_passed, text = False, str(error)
-    verdict = "ok" if is_passed else "FAILED"
-    print(textwrap.indent(f"{verdict} after {time.monotonic() - began:.0f} s: {text}", "    "), flush=True)
+        is_passed, text = True, work()
+    except (Failed, psycopg.Error, TimeoutError) as error:
+        is_passed, text = False, f"{getattr(error, 'sqlstate', None) or type(error).__name__}: {error}"
+    verdict = f"{'ok' if is_passed else 'FAILED'} after {time.monotonic() - began:.0f} s"
+    print(textwrap.indent(f"{verdict}: {text}" if text else verdict, "    "), flush=True)
     return is_passed
 
 
-def run(made: argparse.ArgumentParser, *known: Part) -> None:
-    names = [part.__name__ for part in known]
-    harness.option(made, "only", names, nargs="+", help="the parts to run")
-    args = made.parse_args()
-    if not set(args.only) <= set(names):
-        made.error(f"--only takes {' '.join(names)}")
-    harness.bind(args.threads)
-    if failed := [part.__name__ for part in known if part.__name__ in args.only and not passes(part, args)]:
-        sys.exit(f"{made.prog}: failed: {', '.join(failed)}\nlogs: {args.logs}")
+@contextlib.contextmanager
+def in_own_folders(args: argparse.Namespace) -> Iterator[Caller]:
+    """Each part gets the options with empty folders for data and logs, and starts its own servers."""
+
+    def call(part: Part) -> str | None:
+        (logs := args.logs / part.__name__).mkdir(exist_ok=True)
+        with folder(part.__name__) as work:
+            return part(argparse.Namespace(**vars(args) | {"logs": logs, "work": work}))
+
+    yield call
+
+
+def run(
+    made: argparse.ArgumentParser,
+    *known: Part,
+    stage: Callable[[argparse.Namespace], contextlib.AbstractContextManager[Caller]] = in_own_folders,
+    is_bound: bool = True,
+) -> None:
+    """Runs the chosen parts in the order of `known`. `stage` starts what they share."""
+    by_name = {part.__name__: part for part in known}
+    options.option(made, "only", list(by_name), nargs="+", choices=list(by_name), metavar="PART", help="the parts to run")
+
+    def run_chosen(args: argparse.Namespace) -> None:
+        with stage(args) as call:
+            failed = [name for name, part in by_name.items() if name in args.only and not passes(name, partial(call, part))]
+        require(not failed, f"failed: {', '.join(failed)}")
+
+    options.conduct(made.prog, made.parse_args(), run_chosen, is_bound)

@@ -1,6 +1,7 @@
 """One database address in front of several nodes. Connections go to the nodes in turn, and the nodes' errors are recorded.
 
-Applications catch, retry and hide errors, so their logs do not show all that a database refused.
+Applications and `isolationtester` take one address for all of their sessions. Applications catch, retry
+and hide errors, so their logs do not show all that a database refused.
 """
 
 import contextlib
@@ -10,9 +11,11 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-HOST = "127.0.0.1"
+from .processes import HOST
+
 # SSLRequest and GSSENCRequest. The relay declines both, because it reads the messages.
 ENCRYPTION_REQUESTS = [code.to_bytes(4, "big") for code in (80877103, 80877104)]
+CANCEL_REQUEST = (80877102).to_bytes(4, "big")
 READ_BYTES_MAX = 1 << 16
 
 
@@ -30,21 +33,15 @@ class Relay(socketserver.ThreadingTCPServer):
 
     def __init__(self, node_ports: Sequence[int]) -> None:
         super().__init__((HOST, 0), Connection)
-        self.port: int = self.socket.getsockname()[1]
         self.connections = dict.fromkeys(node_ports, 0)
         self.errors: list[DatabaseError] = []
         self.lock = threading.Lock()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def next_port(self) -> int:
         with self.lock:
             port = min(self.connections, key=self.connections.__getitem__)
             self.connections[port] += 1
             return port
-
-    def stop(self) -> None:
-        self.shutdown()
-        self.server_close()
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -56,8 +53,20 @@ class Connection(socketserver.BaseRequestHandler):
         client: socket.socket = self.request
         while (startup := read_startup(client))[4:8] in ENCRYPTION_REQUESTS:
             client.sendall(b"N")
-        if not startup:
-            return
+        if startup[4:8] == CANCEL_REQUEST:
+            self.cancel(startup)
+        elif startup:
+            self.pass_on(client, startup)
+
+    def cancel(self, request: bytes) -> None:
+        """Every node gets the request, since only one of them knows its key."""
+        for port in self.server.connections:
+            with socket.create_connection((HOST, port)) as node:
+                node.sendall(request)
+                # The server closes the connection when it has handled the request.
+                node.recv(1)
+
+    def pass_on(self, client: socket.socket, startup: bytes) -> None:
         with socket.create_connection((HOST, self.server.next_port())) as node:
             node.sendall(startup)
             answers = threading.Thread(target=forward, args=(node, client, self.from_node), daemon=True)

@@ -3,15 +3,25 @@
 import pathlib
 import sys
 
-from harness.servers import Process
+from .processes import HOST, Process, free_ports, output
 
 PROGRAM = pathlib.Path(__file__).resolve().parents[1] / "s3/server.py"
 SECRETS = {"AWS_ACCESS_KEY_ID": "quire", "AWS_SECRET_ACCESS_KEY": "quirequire", "AWS_REGION": "us-east-1"}
 
 
-def server(port: int, folder: pathlib.Path, log: pathlib.Path) -> Process:
+class Server(Process):
     """With a bucket called quire."""
-    return Process("s3 server", log, [sys.executable, PROGRAM, "--port", port, "--dir", folder, "--bucket", "quire"], SECRETS)
+
+    def __init__(self, folder: pathlib.Path, log: pathlib.Path, *flags: str) -> None:
+        # The installation may take longer than a start is allowed to.
+        output(sys.executable, PROGRAM, "--install")
+        self.port = free_ports(1)
+        self.address = f"http://{HOST}:{self.port}"
+        command = [sys.executable, PROGRAM, "--port", self.port, "--dir", folder, "--bucket", "quire", *flags]
+        super().__init__("s3 server", log, command, SECRETS)
+
+    def is_ready(self) -> bool:
+        return "running and ready to use" in self.said()
 
 
 def environment(address: str) -> dict[str, str]:

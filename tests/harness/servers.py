@@ -1,268 +1,149 @@
-"""Starts nodes, and stops them: all of a cluster in one process, or three storage nodes and compute nodes with a process each."""
+"""The one module that starts Quire and PostgreSQL: single nodes, `quire dev`, clusters, and PostgreSQL with or without standbys."""
 
 import contextlib
-import http.client
-import math
 import os
 import pathlib
-import random
-import re
 import shutil
 import signal
-import socket
 import subprocess
 import time
-import urllib.error
-import urllib.request
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
-from typing import Protocol
+from collections.abc import Iterator, Mapping, Sequence
+
+from .checks import Failed, wait_until
+from .metrics import GAUGE_SECONDS, Metrics, page
+from .packages import PGVECTOR, conda_postgres, postgres_programs
+from .processes import HOST, Process, Service, certificate, free_ports, output, running
+from .sql import psql
 
 STORAGE_NODES = (1, 2, 3)
-# Of a node that starts: its log is replayed, and a leader elected.
-READY_SECONDS_MAX = 120.0
-# A node lets requests under way go on for 5 s, then writes its cache out.
-STOP_SECONDS_MAX = 30.0
-POLL_SECONDS = 0.05
-# Until gauges, which are renewed every 2 s, show what was done.
-GAUGE_SECONDS = 2.5
-LAST_WORDS = 20
-
-SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$")
-LABEL = re.compile(r'(\w+)="([^"]*)"')
+# The default filter of a node's log, without a line for each statement.
+QUIET = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "info,quire::statement=off,openraft=error,foyer=error")}
 
 
-class Unfit(Exception):
-    """A process that does not do what it was started for. Nothing can be measured then."""
+class Node(Process):
+    """One process of Quire, named after its log. It listens at `port`, and by default serves HTTP at the next."""
+
+    def __init__(self, quire: pathlib.Path, role: str, log: pathlib.Path, *flags: object, port: int = 0, http_port: int = 0) -> None:
+        self.port = port or free_ports(2)
+        self.http_port = http_port or self.port + 1
+        self.address, self.http = f"{HOST}:{self.port}", f"{HOST}:{self.http_port}"
+        self.url = f"postgres://quire@{self.address}/quire"
+        command = [quire, role, "--listen", self.address, "--http", self.http, *flags]
+        super().__init__(log.stem, log, command, ready_url=f"http://{self.http}/readyz")
+
+    def metrics(self) -> Metrics:
+        return Metrics.of([page(f"http://{self.http}/metrics")])
 
 
-def free_ports(count: int) -> int:
-    """The first of so many consecutive free ports, below those that the kernel gives to outgoing connections."""
-    for _ in range(1000):
-        first = random.randrange(15000, 32000 - count)
-        if all(is_free(port) for port in range(first, first + count)):
-            return first
-    raise Unfit("no free ports")
-
-
-def is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
-
-
-def page(url: str, seconds_max: float = 10.0) -> str:
-    with urllib.request.urlopen(url, timeout=seconds_max) as answer:
-        return str(answer.read(), "utf-8")
-
-
-class Process:
-    """A program in a session of its own, so that Ctrl-C does not reach it before we say so. Each start appends to its log."""
+class Voter(Node):
+    """A storage node. `peers` has the port at which the others find each node, by its id."""
 
     def __init__(
-        self,
-        name: str,
-        log: pathlib.Path,
-        command: Iterable[object],
-        env: Mapping[str, str] | None = None,
-        stop_signal: int = signal.SIGTERM,
+        self, quire: pathlib.Path, node: int, peers: Mapping[int, int], log: pathlib.Path, *flags: object, port: int, http_port: int = 0
     ) -> None:
-        self.name, self.log, self.command, self.stop_signal = name, log, [str(word) for word in command], stop_signal
-        self.env = os.environ | dict(env or {})
-        self.child: subprocess.Popen[bytes] | None = None
-        log.write_bytes(b"")
-
-    def start(self) -> None:
-        with self.log.open("ab") as log:
-            self.child = subprocess.Popen(
-                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.env, start_new_session=True
-            )
-
-    def runs(self) -> bool:
-        return self.child is not None and self.child.poll() is None
-
-    @property
-    def pid(self) -> int:
-        return self.child.pid if self.child else 0
-
-    def wait_for(self, url: str, any_answer: bool = False) -> None:
-        """Until the URL answers with success, or with anything at all."""
-        end = time.monotonic() + READY_SECONDS_MAX
-        while time.monotonic() < end:
-            try:
-                page(url)
-                return
-            except urllib.error.HTTPError:
-                if any_answer:
-                    return
-            except (OSError, http.client.HTTPException):
-                pass
-            if not self.runs():
-                raise Unfit(f"{self.name} ended before it was ready:\n{self.last_words()}")
-            time.sleep(POLL_SECONDS)
-        raise Unfit(f"{self.name} is not ready after {READY_SECONDS_MAX:.0f} s:\n{self.last_words()}")
-
-    def last_words(self) -> str:
-        return "\n".join(self.log.read_text(errors="replace").splitlines()[-LAST_WORDS:])
-
-    def stop(self) -> None:
-        child, self.child = self.child, None
-        if child is None:
-            return
-        child.send_signal(self.stop_signal)
-        try:
-            child.wait(STOP_SECONDS_MAX)
-        except subprocess.TimeoutExpired:
-            child.kill()
-            child.wait()
-            raise Unfit(f"{self.name} did not stop within {STOP_SECONDS_MAX:.0f} s and was killed") from None
+        addresses = ",".join(f"{peer}={HOST}:{at}" for peer, at in peers.items())
+        super().__init__(quire, "storage", log, "--node-id", node, "--peers", addresses, *flags, port=port, http_port=http_port)
 
 
-@dataclass
-class Metrics:
-    """Samples of one or more nodes' /metrics."""
-
-    samples: list[tuple[str, dict[str, str], float]] = field(default_factory=list)
-
-    @classmethod
-    def of(cls, texts: Iterable[str]) -> "Metrics":
-        found = (SAMPLE.match(line) for text in texts for line in text.splitlines())
-        return cls([(m[1], dict(LABEL.findall(m[2] or "")), float(m[3])) for m in found if m])
-
-    def values(self, name: str, **labels: str) -> list[float]:
-        """Those that have the labels; a counter that has not counted yet has no sample."""
-        return [value for one, has, value in self.samples if one == name and labels.items() <= has.items()]
-
-    def total(self, name: str, **labels: str) -> float:
-        return math.fsum(self.values(name, **labels))
-
-    def largest(self, name: str, **labels: str) -> float:
-        return max(self.values(name, **labels), default=0.0)
+class Compute(Node):
+    def __init__(self, quire: pathlib.Path, storage: str, log: pathlib.Path, *flags: object) -> None:
+        super().__init__(quire, "compute", log, "--storage", storage, *flags)
 
 
-def since(before: Metrics, now: Metrics, name: str, **labels: str) -> int:
-    """What a counter has counted in between, on all nodes."""
-    return round(now.total(name, **labels) - before.total(name, **labels))
+class Proxy(Node):
+    def __init__(self, quire: pathlib.Path, storage: str, log: pathlib.Path, *flags: object) -> None:
+        super().__init__(quire, "proxy", log, "--storage", storage, *flags)
+
+
+class PageServer(Node):
+    def __init__(self, quire: pathlib.Path, storage: str, object_store: str, log: pathlib.Path, *flags: object) -> None:
+        super().__init__(quire, "pages", log, "--storage", storage, "--object-store", object_store, *flags)
 
 
 class Served:
-    """What a measurement asks of nodes that run."""
+    """What a measurement asks of storage nodes that run."""
 
     def storage_metrics(self) -> Metrics:
         raise NotImplementedError
 
     def wait_sealed(self, seconds_max: float) -> float:
-        """Until all rows are in segments. Gauges are renewed every 2 s; until a node has said how many rows it has, it may have any."""
-        started = time.monotonic()
+        """Until all rows are in segments. A node that has not yet said how many rows it has may have any."""
+
+        def delta_rows() -> list[float]:
+            return self.storage_metrics().values("quire_storage_delta_rows")
+
         time.sleep(GAUGE_SECONDS)
-        while (rows := self.delta_rows()) != 0:
-            if time.monotonic() - started > seconds_max:
-                shown = "nobody knows how many" if rows is None else f"{rows:.0f}"
-                raise Unfit(f"{shown} rows are in no segment after {seconds_max:.0f} s")
-            time.sleep(1)
-        return time.monotonic() - started
-
-    def delta_rows(self) -> float | None:
-        """Rows in no segment, by the node that has most; None while some node does not say."""
-        rows = self.storage_metrics().values("quire_storage_delta_rows")
-        return max(rows) if len(rows) >= len(STORAGE_NODES) else None
+        sealed = [0] * len(STORAGE_NODES)
+        return GAUGE_SECONDS + wait_until("all rows are in segments", lambda: delta_rows() == sealed, seconds_max, 1, details=delta_rows)
 
 
-class Dev(Served):
-    """`quire dev`: three storage nodes and a compute node in one process."""
+class Dev(Node, Served):
+    """`quire dev`: storage nodes, by default three, and a compute node in one process."""
 
-    def __init__(self, quire: pathlib.Path, data: pathlib.Path, log: pathlib.Path, *flags: object) -> None:
-        port = free_ports(len(STORAGE_NODES) + 2)
-        self.storage = f"127.0.0.1:{port}"
-        self.address, self.http = (f"127.0.0.1:{port + len(STORAGE_NODES) + n}" for n in (0, 1))
-        command = [quire, "dev", "--data-dir", data, "--storage-listen", self.storage, "--listen", self.address, "--http", self.http]
-        self.process = Process("quire dev", log, [*command, *flags])
-
-    @property
-    def url(self) -> str:
-        return f"postgres://quire@{self.address}/quire"
-
-    def start(self) -> None:
-        self.process.start()
-        self.process.wait_for(f"http://{self.http}/readyz")
-
-    def stop(self) -> None:
-        self.process.stop()
+    def __init__(self, quire: pathlib.Path, data: pathlib.Path, log: pathlib.Path, *flags: object, storage_port: int = 0) -> None:
+        self.storage_port = storage_port or free_ports(len(STORAGE_NODES))
+        self.storage = f"{HOST}:{self.storage_port}"
+        super().__init__(quire, "dev", log, "--data-dir", data, "--storage-listen", self.storage, *flags)
 
     def storage_metrics(self) -> Metrics:
-        return Metrics.of([page(f"http://{self.http}/metrics")])
+        return self.metrics()
 
 
-class Cluster(Served):
-    """Storage nodes 1 to 3 and compute nodes, usually one. `work` holds their data, `logs` what they say."""
+class Cluster(Service, Served):
+    """Storage nodes 1 to 3 and compute nodes, usually one. `work` holds their data, by default also the object store.
+
+    The log knows its members by their addresses, so a cluster on earlier data needs the earlier `port`.
+    The storage nodes find each other at the three ports from `dialled_port` on, if there are links between them.
+    """
 
     def __init__(
         self,
         quire: pathlib.Path,
         work: pathlib.Path,
         logs: pathlib.Path,
-        object_store: str,
+        object_store: str = "",
         env: Mapping[str, str] | None = None,
         compute_nodes: int = 1,
+        storage_flags: Sequence[str] = (),
+        compute_flags: Sequence[str] = (),
+        port: int = 0,
+        dialled_port: int = 0,
     ) -> None:
-        self.quire, self.work, self.logs, self.object_store = quire, work, logs, object_store
-        self.port = free_ports(2 * (len(STORAGE_NODES) + compute_nodes))
-        self.storage = [Process(f"storage {n}", logs / f"storage-{n}.log", [], env) for n in STORAGE_NODES]
-        names = [f"compute-{n + 1}" if n else "compute" for n in range(compute_nodes)]
-        self.computes = [Process(name, logs / f"{name}.log", self.compute_command(n), env) for n, name in enumerate(names)]
-
-    def storage_address(self, node: int) -> str:
-        return f"127.0.0.1:{self.port + node - 1}"
-
-    def dialled_address(self, node: int) -> str:
-        """Where the other storage nodes find it."""
-        return self.storage_address(node)
-
-    def storage_http(self, node: int) -> str:
-        return f"127.0.0.1:{self.port + len(STORAGE_NODES) + node - 1}"
+        self.quire, self.work, self.logs = quire, work, logs
+        self.object_store = object_store or (work / "objects").as_uri()
+        self.port = port or free_ports(len(STORAGE_NODES))
+        peers = {node: (dialled_port or self.port) + node - 1 for node in STORAGE_NODES}
+        self.storage: list[Voter] = []
+        for node in STORAGE_NODES:
+            data, log = ["--data-dir", self.data_dir(node), "--object-store", self.object_store], logs / f"storage-{node}.log"
+            self.storage.append(Voter(quire, node, peers, log, *data, *storage_flags, port=self.port + node - 1, http_port=free_ports(1)))
+        self.storage_addresses = ",".join(voter.address for voter in self.storage)
+        self.computes: list[Compute] = []
+        for node in range(compute_nodes):
+            log = logs / (f"compute-{node + 1}.log" if node else "compute.log")
+            self.computes.append(Compute(quire, self.storage_addresses, log, "--cache-dir", self.cache_dir(node), *compute_flags))
+        for process in self.nodes:
+            process.env |= env or {}
 
     @property
-    def compute(self) -> Process:
+    def nodes(self) -> list[Node]:
+        return [*self.storage, *self.computes]
+
+    @property
+    def compute(self) -> Compute:
         return self.computes[0]
-
-    def compute_port(self, node: int) -> int:
-        return self.port + 2 * (len(STORAGE_NODES) + node)
-
-    @property
-    def compute_http(self) -> str:
-        return f"127.0.0.1:{self.compute_port(0) + 1}"
 
     @property
     def url(self) -> str:
-        return self.urls[0]
+        return self.compute.url
 
     @property
     def urls(self) -> list[str]:
-        """Of each compute node."""
-        return [f"postgres://quire@127.0.0.1:{self.compute_port(node)}/quire" for node in range(len(self.computes))]
+        return [node.url for node in self.computes]
 
     @property
     def pids(self) -> dict[str, int]:
-        return {process.name: process.pid for process in [*self.storage, *self.computes]}
-
-    def storage_command(self, node: int, flags: Iterable[str]) -> list[str]:
-        peers = ",".join(f"{n}={self.dialled_address(n)}" for n in STORAGE_NODES)
-        command = [str(self.quire), "storage", "--node-id", str(node), "--listen", self.storage_address(node), "--peers", peers]
-        command += ["--http", self.storage_http(node), "--data-dir", str(self.data_dir(node)), "--object-store", self.object_store]
-        return [*command, *flags]
-
-    def compute_command(self, node: int) -> list[str]:
-        port = self.compute_port(node)
-        command = [str(self.quire), "compute", "--storage", self.storage_addresses, "--listen", f"127.0.0.1:{port}"]
-        return [*command, "--http", f"127.0.0.1:{port + 1}", "--cache-dir", str(self.cache_dir(node))]
-
-    @property
-    def storage_addresses(self) -> str:
-        return ",".join(map(self.storage_address, STORAGE_NODES))
+        return {process.name: process.pid for process in self.nodes}
 
     def data_dir(self, node: int) -> pathlib.Path:
         return self.work / f"storage-{node}"
@@ -270,22 +151,14 @@ class Cluster(Served):
     def cache_dir(self, node: int) -> pathlib.Path:
         return self.work / f"compute-{node + 1}"
 
-    def start(self, *storage_flags: str) -> None:
-        """All nodes; returns when all can serve."""
-        for node, process in zip(STORAGE_NODES, self.storage, strict=True):
-            process.command = self.storage_command(node, storage_flags)
-            process.start()
-        for node, process in zip(STORAGE_NODES, self.storage, strict=True):
-            process.wait_for(f"http://{self.storage_http(node)}/readyz")
-        for node, process in enumerate(self.computes):
-            process.start()
-            process.wait_for(f"http://127.0.0.1:{self.compute_port(node) + 1}/readyz")
+    def start(self) -> None:
+        start_together(self.storage)
+        start_together(self.computes)
 
     def stop(self) -> None:
         """Compute first, as a user would. All are stopped, whatever one of them does."""
-        with contextlib.ExitStack() as stack:
-            for process in [*self.storage, *self.computes]:
-                stack.callback(process.stop)
+        with running(*self.nodes):
+            pass
 
     def empty_caches(self) -> None:
         """Of stopped nodes: what docs/operating/running.md says may be deleted."""
@@ -293,27 +166,110 @@ class Cluster(Served):
         for directory in [*caches, *(self.data_dir(node) / "pages" for node in STORAGE_NODES)]:
             shutil.rmtree(directory, ignore_errors=True)
 
+    def replace_compute(self) -> None:
+        """Restarts the first compute node without its cache."""
+        self.compute.stop()
+        shutil.rmtree(self.cache_dir(0))
+        self.compute.start()
+
     def storage_metrics(self) -> Metrics:
-        return Metrics.of(page(f"http://{self.storage_http(node)}/metrics") for node in STORAGE_NODES)
+        return Metrics.of(page(f"http://{voter.http}/metrics") for voter in self.storage)
 
-    def leader(self) -> Process:
-        for node, process in zip(STORAGE_NODES, self.storage, strict=True):
-            if Metrics.of([page(f"http://{self.storage_http(node)}/metrics")]).total("quire_storage_leader"):
-                return process
-        raise Unfit("no voter leads")
-
-    def compute_metrics(self) -> Metrics:
-        return Metrics.of([page(f"http://{self.compute_http}/metrics")])
+    def leader(self) -> Voter:
+        for voter in self.storage:
+            if voter.metrics().total("quire_storage_leader"):
+                return voter
+        raise Failed("no voter leads")
 
 
-class Stoppable(Protocol):
-    def stop(self) -> None: ...
+def start_together(nodes: Sequence[Process]) -> None:
+    for node in nodes:
+        node.launch()
+    for node in nodes:
+        node.wait_ready()
+
+
+class Postgres(Process):
+    """One server with its data in `work`. It refuses to run as root: there it runs as the user postgres.
+
+    `initdb` has further options of that program, which replace earlier ones.
+    """
+
+    def __init__(
+        self,
+        work: pathlib.Path,
+        logs: pathlib.Path,
+        name: str = "postgres",
+        settings: Mapping[str, object] | None = None,
+        copy_of: "Postgres | None" = None,
+        bin: pathlib.Path | None = None,
+        user: str = "postgres",
+        initdb: Sequence[str] = (),
+    ) -> None:
+        self.bin, self.port, self.data = bin or postgres_programs(), free_ports(1), work / name
+        self.url = f"postgres://{user}@{HOST}:{self.port}/postgres"
+        self.data.mkdir()
+        # The server stays in the directory where it was called. setpriv becomes the program, so that our signals reach it.
+        self.within: list[object] = ["env", "-C", self.data]
+        if os.geteuid() == 0:
+            shutil.chown(self.data, "postgres", "postgres")
+            work.chmod(0o711)
+            self.within += ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"]
+        given = {"port": self.port, "listen_addresses": HOST, "unix_socket_directories": ""} | dict(settings or {})
+        if copy_of:
+            output(*self.within, "cp", "-a", copy_of.data / "data", "data")
+        else:
+            sync = ["--no-sync"] if given.get("fsync") == "off" else []
+            output(*self.within, self.bin / "initdb", "-D", "data", "-U", user, "--auth=trust", "-E", "UTF8", "--locale=C", *sync, *initdb)
+        options = [word for key, value in given.items() for word in ("-c", f"{key}={value}")]
+        # SIGINT is the fast shutdown. At SIGTERM the server would wait for its sessions.
+        super().__init__(name, logs / f"{name}.log", [*self.within, self.bin / "postgres", "-D", "data", *options], stop_signal=signal.SIGINT)
+
+    def is_ready(self) -> bool:
+        return subprocess.run([self.bin / "pg_isready", "-q", "-h", HOST, "-p", str(self.port)], check=False).returncode == 0
 
 
 @contextlib.contextmanager
-def running(*processes: Stoppable) -> Iterator[None]:
-    """Stops them in the end, the last one first, whether started or not."""
-    with contextlib.ExitStack() as stack:
-        for process in processes:
-            stack.callback(process.stop)
-        yield
+def with_pgvector(work: pathlib.Path, logs: pathlib.Path, settings: Mapping[str, object]) -> Iterator[Postgres]:
+    """Gives a running PostgreSQL 18 on which `CREATE EXTENSION vector` works. Its `bin` also has psql and pg_dump."""
+    with conda_postgres(PGVECTOR) as programs, Postgres(work, logs, "pgvector", settings, bin=programs) as server:
+        yield server
+
+
+class Replicated(Service):
+    """A primary and two standbys: a commit is on the disk of the primary and of one standby before it is acknowledged, two of three as in Quire."""
+
+    STANDBYS = (1, 2)
+    FOLLOWING = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'"
+
+    def __init__(self, work: pathlib.Path, logs: pathlib.Path, settings: Mapping[str, object], tls: bool) -> None:
+        names = ", ".join(f"standby_{n}" for n in self.STANDBYS)
+        given = dict(settings) | {"synchronous_standby_names": f"ANY 1 ({names})", "ssl": "on" if tls else "off"}
+        self.primary = Postgres(work, logs, "primary", given)
+        self.url = self.primary.url
+        if tls:
+            self.certificate, self.key = certificate(self.primary.data / "data/server", f"IP:{HOST}")
+            shutil.chown(self.key, self.primary.data.owner())
+        self.standbys = [self.standby(work, logs, settings, number) for number in self.STANDBYS]
+
+    def standby(self, work: pathlib.Path, logs: pathlib.Path, settings: Mapping[str, object], number: int) -> Postgres:
+        """A copy of the new, stopped primary."""
+        primary = f"host=127.0.0.1 port={self.primary.port} user=postgres sslmode=disable application_name=standby_{number}"
+        made = Postgres(work, logs, f"standby-{number}", dict(settings) | {"primary_conninfo": primary}, copy_of=self.primary)
+        output(*made.within, "touch", "data/standby.signal")
+        return made
+
+    def is_whole(self) -> bool:
+        """Whether both standbys follow the primary without a break, so that a commit can be on the disk of either."""
+        return psql(self.url, self.FOLLOWING) == [str(len(self.STANDBYS))]
+
+    def start(self) -> None:
+        for standby in self.standbys:
+            standby.launch()
+        self.primary.start()
+        self.primary.until("both standbys follow", self.is_whole)
+
+    def stop(self) -> None:
+        """The standbys last, so that a commit which waits for one ends."""
+        with running(*self.standbys, self.primary):
+            pass

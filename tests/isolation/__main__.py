@@ -1,32 +1,20 @@
 """Runs PostgreSQL's isolation specs. Fails if a spec differs that known_differences.txt does not list."""
 
 import argparse
+import contextlib
 import pathlib
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from clients.servers import Failed
-from harness.servers import Unfit
+import harness
+from harness import Cluster, Failed, Postgres, parts, postgres_15, psql
 
-from . import servers, specs, tester
+from . import specs, tester
 from .specs import Spec
 
 # Of the diff of a spec that differs unexpectedly. The file has all lines.
 SHOWN_LINES = 30
-
-
-def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="isolation", description=__doc__)
-    path = pathlib.Path
-    parser.add_argument("--quire", type=path, required=True, help="the program")
-    parser.add_argument("--packages", type=path, required=True, help="where the source package is unpacked")
-    parser.add_argument("--out", type=path, required=True, help="where outputs, diffs and logs go")
-    parser.add_argument("--postgres", action="store_true", help="run on PostgreSQL, where every spec must match")
-    parser.add_argument("--compute-nodes", type=int, choices=range(1, 10), default=3, metavar="COUNT", help="default: 3")
-    parser.add_argument("--seconds", type=int, default=300, help="the time limit of one spec; default: 300")
-    parser.add_argument("specs", nargs="*", metavar="SPEC", help="all specs if none is named")
-    return parser.parse_args()
 
 
 def difference(spec: Spec, ports: Sequence[int], out: pathlib.Path, seconds_max: int) -> str:
@@ -56,17 +44,28 @@ def run(chosen: Sequence[Spec], causes: Mapping[str, str], ports: Sequence[int],
     return matching
 
 
-def main() -> int:
-    args = arguments()
-    scheduled = specs.scheduled(args.packages.resolve())
+@contextlib.contextmanager
+def servers(args: argparse.Namespace) -> Iterator[list[int]]:
+    """Starts new servers with a superuser and a database called quire, and gives the ports that take SQL."""
+    if args.postgres:
+        settings = {"timezone": "UTC", "fsync": "off"}
+        with Postgres(args.work, args.out, settings=settings, bin=postgres_15(), user=tester.NAME, initdb=["--locale=C.UTF-8"]) as server:
+            psql(server.url, f"CREATE DATABASE {tester.NAME}")
+            yield [server.port]
+    else:
+        with Cluster(args.quire, args.work, args.out, compute_nodes=args.compute_nodes) as cluster:
+            yield [node.port for node in cluster.computes]
+
+
+def main(args: argparse.Namespace) -> int:
+    scheduled = specs.scheduled(args.packages)
     if unknown := [name for name in args.specs if name not in scheduled]:
         raise Failed(f"no spec is called {', '.join(unknown)}; there are {', '.join(scheduled)}")
     names = args.specs or list(scheduled)
     causes = {} if args.postgres else specs.known_differences()
-    args.out = args.out.resolve() / ("postgres" if args.postgres else "quire")
+    args.out = args.out / ("postgres" if args.postgres else "quire")
     args.out.mkdir(parents=True, exist_ok=True)
-    server = servers.postgres(args.out) if args.postgres else servers.quire(args.quire, args.compute_nodes, args.out)
-    with server as ports:
+    with servers(args) as ports:
         matching = run([scheduled[name] for name in names], causes, ports, args)
     print(f"\n{len(matching)} of {len(names)} specs match; outputs and diffs are in {args.out}")
     if mended := [name for name in matching if name in causes]:
@@ -77,7 +76,9 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    try:
-        sys.exit(main())
-    except (Failed, Unfit) as error:
-        sys.exit(f"isolation: {error}")
+    parser = parts.parser("isolation", __doc__)
+    parser.add_argument("--postgres", action="store_true", help="run on PostgreSQL, where every spec must match")
+    parser.add_argument("--compute-nodes", type=int, choices=range(1, 10), default=3, metavar="COUNT", help="of Quire")
+    parser.add_argument("--seconds", type=int, default=300, help="the time limit of one spec")
+    parser.add_argument("specs", nargs="*", metavar="SPEC", help="all specs if none is named")
+    sys.exit(harness.conduct("isolation", parser.parse_args(), main, is_bound=False))

@@ -4,8 +4,7 @@ import pathlib
 import subprocess
 from dataclasses import dataclass
 
-from clients.servers import Failed, Postgres
-from harness.packages import Shelf
+from harness import Failed, Shelf, debian_version
 
 SOURCE_PACKAGE = "postgresql-15"
 KNOWN_DIFFERENCES = pathlib.Path(__file__).with_name("known_differences.txt")
@@ -40,7 +39,7 @@ def diff(expected: pathlib.Path, output: pathlib.Path) -> str:
 
 def source(packages: pathlib.Path) -> pathlib.Path:
     """The source of the installed PostgreSQL. Debian withdraws a version after an update; the newest serves then."""
-    shelf, version = Shelf(packages, {}), Postgres().package_version()
+    shelf, version = Shelf(packages), debian_version()
     try:
         return shelf.debian_source(SOURCE_PACKAGE, version)
     except Failed as error:

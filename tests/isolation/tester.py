@@ -5,13 +5,13 @@ import pathlib
 import subprocess
 from collections.abc import Sequence
 
-from clients.servers import HOST, NAME, Failed, Server
+from harness import HOST, Failed, Relay, in_thread, psql
 
-from .relay import relay
 from .specs import Spec
 
 # Debian's postgresql-client-15 has the program.
 PROGRAM = pathlib.Path("/usr/lib/postgresql/15/lib/pgxs/src/test/isolation/isolationtester")
+NAME = "quire"
 # Specs name the database.
 DATABASE = "isolation_regression"
 DATABASE_SETTINGS = {
@@ -47,12 +47,13 @@ def run(spec: Spec, ports: Sequence[int], output: pathlib.Path, seconds_max: int
     """Writes what the tester prints to `output`. The tester cancels a step after a tenth of `seconds_max`."""
     if not PROGRAM.exists():
         raise Failed(f"there is no {PROGRAM}: apt-get install postgresql-client-15")
-    Server("the server", ports[0]).run(
+    psql(
+        f"postgres://{NAME}@{HOST}:{ports[0]}/{NAME}",
         f"DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE)",
         f"CREATE DATABASE {DATABASE} TEMPLATE=template0",
         "".join(f"ALTER DATABASE {DATABASE} SET {name} TO '{value}';" for name, value in DATABASE_SETTINGS.items()),
     )
-    with relay(ports) as port, spec.path.open("rb") as text, output.open("wb", buffering=0) as printed:
+    with in_thread(Relay(ports)) as port, spec.path.open("rb") as text, output.open("wb", buffering=0) as printed:
         command = [str(PROGRAM), f"dbname={DATABASE}"]
         env = environment(spec, port, max(seconds_max // 10, 1))
         try:

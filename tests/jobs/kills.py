@@ -2,8 +2,8 @@
 
 import time
 
-from contention.load import Connection, Failed, row
-from elastic.stage import NODES, Stage, wait_until
+from elastic.stage import NODES, Stage
+from harness import Connection, Failed, row, wait_until
 
 KILL_EVERY_SECONDS = 3
 
@@ -39,12 +39,11 @@ def kill_in_turn(stage: Stage) -> int:
     count = max(1, stage.args.seconds // KILL_EVERY_SECONDS)
     for turn in range(count):
         time.sleep(KILL_EVERY_SECONDS)
-        stage.kill(node := NODES[turn % len(NODES)])
+        stage.computes[node := NODES[turn % len(NODES)]].kill()
         stage.add(node)
-        if turn == count // 2 and (child := (leader := stage.leader()).child):
-            child.kill()
-            child.wait()
-            leader.start()
+        if turn == count // 2:
+            (leader := stage.leader()).kill()
+            leader.launch()
     return count
 
 

@@ -2,8 +2,8 @@
 
 import time
 
-from contention.load import Failed, row
-from elastic.stage import Stage, wait_until
+from elastic.stage import Stage
+from harness import Failed, row, wait_until
 
 DELAY_SECONDS_MAX = 5.0
 # Long enough for the group to fall asleep between two runs.
@@ -26,9 +26,7 @@ def wake(stage: Stage) -> str:
             wait_until("the proxy stops the idle node", lambda: not stage.is_awake())
             due_times.append((int(time.time()) // EVERY_SECONDS + 1) * EVERY_SECONDS)
             if turn:
-                stage.proxy.stop()
-                stage.proxy.start()
-                stage.proxy.wait_for(f"{stage.proxy_http}/readyz")
+                stage.proxy.restart()
             time.sleep(max(0.0, due_times[-1] + DELAY_SECONDS_MAX - time.time()))
         with stage.connect() as connection:
             delays = [row(connection, "SELECT at - due FROM woken WHERE due = %s", due)[0] for due in due_times]

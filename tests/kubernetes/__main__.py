@@ -7,8 +7,8 @@ import shutil
 import sys
 import time
 
-from clients.servers import Failed
-from harness.packages import Shelf
+import harness
+from harness import Failed, Shelf, parts
 
 from . import addons, control, images, steps
 from .release import Release
@@ -21,17 +21,13 @@ DEBIAN = ["containerd", "runc", "containernetworking-plugins", "busybox-static"]
 
 
 def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="kubernetes", description=__doc__)
-    path = pathlib.Path
-    parser.add_argument("--quire", type=path, required=True, help="the program")
-    parser.add_argument("--before", type=path, help="an older program, which is installed first and upgraded under load")
-    parser.add_argument("--packages", type=path, required=True, help="where Kubernetes, Helm and containerd are unpacked")
-    parser.add_argument("--out", type=path, required=True, help="where logs go")
+    parser = parts.parser("kubernetes", __doc__)
+    parser.add_argument("--before", type=harness.path, help="an older program, which is installed first and upgraded under load")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
-def enter(shelf: Shelf) -> None:
+def enter(shelf: Shelf, out: pathlib.Path) -> None:
     """Fetches the tools while there is a network, and starts this program again in the namespaces."""
     if os.geteuid() != 0:
         raise Failed("a kubelet needs root")
@@ -44,7 +40,8 @@ def enter(shelf: Shelf) -> None:
     environment["PATH"] = os.pathsep.join([*map(str, folders), os.environ["PATH"]])
     environment["HOME"] = str(control.STATE)
     script = pathlib.Path(__file__).with_name("enter.sh")
-    os.execve(script, [str(script), sys.executable, "-m", "kubernetes", *sys.argv[1:], "--inside"], environment)
+    folder_flags = [f"--packages={shelf.folder}", f"--out={out}"]
+    os.execve(script, [str(script), sys.executable, "-m", "kubernetes", *sys.argv[1:], *folder_flags, "--inside"], environment)
 
 
 def test(before: pathlib.Path, quire: pathlib.Path, debian: pathlib.Path, out: pathlib.Path) -> None:
@@ -66,18 +63,12 @@ def test(before: pathlib.Path, quire: pathlib.Path, debian: pathlib.Path, out: p
         (out / "objects.log").write_text(control.kubectl("get", "all,pvc,events", "-o", "wide"))
 
 
-def main() -> int:
+if __name__ == "__main__":
     args = arguments()
-    shelf = Shelf(args.packages.resolve(), {})
+    shelf = Shelf(args.packages)
     try:
         if not args.inside:
-            enter(shelf)
-        test((args.before or args.quire).resolve(), args.quire.resolve(), shelf.debian_files(DEBIAN), args.out.resolve())
+            enter(shelf, args.out)
+        test(args.before or args.quire, args.quire, shelf.debian_files(DEBIAN), args.out)
     except Failed as error:
-        print(f"kubernetes: {error}\nlogs are in {args.out}", file=sys.stderr)
-        return 1
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        sys.exit(f"kubernetes: {error}\nlogs are in {args.out}")

@@ -7,7 +7,7 @@ import secrets
 import shutil
 
 from . import images
-from .commands import Word, certificate, run, start, wait_until
+from .commands import Word, await_cluster, certificate, run, start
 
 STATE = pathlib.Path("/var/lib/cluster")
 KUBECONFIG = STATE / "kubeconfig"
@@ -63,7 +63,7 @@ def start_control_plane(logs: pathlib.Path) -> None:
         f"--service-account-signing-key-file={accounts_key}",
         "--kubelet-preferred-address-types=InternalIP",
     )
-    wait_until("the API server is ready", lambda: kubectl("get", "--raw", "/readyz"))
+    await_cluster("the API server is ready", lambda: kubectl("get", "--raw", "/readyz"))
     common = [f"--kubeconfig={KUBECONFIG}", "--secure-port=0", "--leader-elect=false"]
     start(logs / "kube-scheduler.log", "kube-scheduler", *common)
     start(
@@ -97,7 +97,7 @@ def start_containerd(debian: pathlib.Path, logs: pathlib.Path) -> None:
         containerd.runtimes.runc.options.BinaryName = "{runc}"
     """
     start(logs / "containerd.log", "containerd", "--config", write("containerd.toml", config))
-    wait_until("containerd answers", lambda: run("ctr", "version"))
+    await_cluster("containerd answers", lambda: run("ctr", "version"))
 
 
 def start_node(logs: pathlib.Path) -> None:
@@ -120,7 +120,7 @@ def start_node(logs: pathlib.Path) -> None:
     }
     config = write("kubelet.json", json.dumps(kubelet))
     start(logs / "kubelet.log", "kubelet", f"--kubeconfig={KUBECONFIG}", f"--config={config}", f"--node-ip={NODE_ADDRESS}")
-    wait_until("the node is ready", lambda: kubectl("wait", "--for=condition=Ready", "node/node", "--timeout=5s"))
+    await_cluster("the node is ready", lambda: kubectl("wait", "--for=condition=Ready", "node/node", "--timeout=5s"))
     start(
         logs / "kube-proxy.log",
         "kube-proxy",

@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any
 
-from clients.servers import Failed
+from harness import Failed
 
 from .commands import PATIENCE_SECONDS, Word, certificate, run, start
 from .control import STATE, add_volume, create, kubectl

@@ -6,10 +6,10 @@ import signal
 import subprocess
 import time
 
-from clients.servers import Failed
+from harness import Failed, expect
 
 from . import addons, images
-from .commands import PATIENCE_SECONDS, run, wait_until
+from .commands import PATIENCE_SECONDS, await_cluster, run
 from .control import kubectl, write
 from .release import NAMESPACE, Release
 
@@ -21,11 +21,6 @@ LARGE_QUERY = "SELECT count(DISTINCT l_comment) FROM lineitem"
 SMALL_QUERY = "SELECT * FROM nation WHERE n_nationkey = 1"
 PAGE_SERVERS = "SELECT count(*) FROM quire_nodes WHERE kind = 'pages'"
 DEFAULT_NODES = "FROM quire_nodes WHERE kind = 'compute' AND node_group = 'default'"
-
-
-def expect(what: str, found: object, expected: object) -> None:
-    if found != expected:
-        raise Failed(f"{what}: expected {expected!r}, found {found!r}")
 
 
 def expect_refusal(release: Release, connection: str, message: str) -> None:
@@ -54,12 +49,12 @@ def run_tpch(release: Release, log: str) -> None:
 
 
 def wait_for_archive(release: Release) -> None:
-    wait_until("all is archived", lambda: release.sql("SELECT max(archive_lag_ms) = 0 FROM quire_storage_nodes") == "t")
+    await_cluster("all is archived", lambda: release.sql("SELECT max(archive_lag_ms) = 0 FROM quire_storage_nodes") == "t")
 
 
 def install(release: Release) -> str:
     release.install()
-    wait_until("the service answers", lambda: release.sql("SELECT 1"))
+    await_cluster("the service answers", lambda: release.sql("SELECT 1"))
     expect_refusal(release, "password=wrong", "password authentication failed")
     expect_refusal(release, "sslmode=disable", "no pg_hba.conf entry")
     expect("the proxy may scale its group", proxy_may("patch", "deployments/quire-compute", "--subresource=scale"), True)
@@ -85,7 +80,7 @@ def cancel(release: Release) -> str:
     sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
     for _ in range(CANCELS):
         with subprocess.Popen(["psql", "-Xc", "SELECT pg_sleep(30)"], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as psql:
-            wait_until("the statement runs", lambda: release.sql(sleepers) == "1")
+            await_cluster("the statement runs", lambda: release.sql(sleepers) == "1")
             psql.send_signal(signal.SIGINT)
             _, errors = psql.communicate()
         expect(f"the statement is cancelled ({errors})", "due to user request" in errors, True)
@@ -104,10 +99,10 @@ def console(release: Release) -> str:
 def scale_up(release: Release) -> str:
     started = time.monotonic()
     with release.pgbench("large", "--client=9", "--file", write("large.sql", LARGE_QUERY)) as load:
-        wait_until("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
+        await_cluster("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
         seconds = time.monotonic() - started
     with release.pgbench("small", "--client=6", "--rate=20", "--file", write("small.sql", SMALL_QUERY)):
-        wait_until("one pod is left", lambda: len(release.pods("compute")) == 1)
+        await_cluster("one pod is left", lambda: len(release.pods("compute")) == 1)
     return f"the queue took compute from 1 pod to 3 in {seconds:.0f} s ({load.transactions} queries), and back to 1, without an error"
 
 
@@ -115,7 +110,7 @@ def sessions(release: Release) -> str:
     # Five sessions a pod, of the default 500.
     release.helm("upgrade", "compute.targets.sessionsPercent=1")
     with release.pgbench("sessions", "--client=14", "--rate=20", "--file", write("small.sql", SMALL_QUERY)):
-        wait_until("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
+        await_cluster("three pods have sessions", lambda: release.sql(f"SELECT count(*) {DEFAULT_NODES} AND sessions >= 2") == "3")
     release.helm("upgrade", "compute.targets.sessionsPercent=0")
     return "14 sessions without a large query took compute to 3 pods"
 
@@ -124,7 +119,7 @@ def zero(release: Release) -> str:
     psql = ["psql", "-XAtq", "--set=ON_ERROR_STOP=1"]
     with subprocess.Popen(psql, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as session:
         print(f"SET application_name = 'parked'; PREPARE lines AS {COUNT};", file=session.stdin, flush=True)
-        wait_until("no compute pod is left", lambda: not release.pods("compute") and not release.pods("compute-etl"))
+        await_cluster("no compute pod is left", lambda: not release.pods("compute") and not release.pods("compute-etl"))
         release.sql("SELECT 1")
         expect("replicas after SELECT 1", kubectl("get", "deployment", "quire-compute", "-o", "jsonpath={.spec.replicas}"), "0")
         started = time.monotonic()
@@ -150,14 +145,14 @@ def upgrade(release: Release) -> str:
         expect("images of storage", images_of("storage"), {images.QUIRE_NEXT})
         # Harder than the manual's second step: storage restarts again, together with compute and proxies.
         release.helm("upgrade", f"image={images.QUIRE_NEXT}", "storage.podAnnotations.restart=again")
-        wait_until("the old compute pods are gone", lambda: images_of("compute") == {images.QUIRE_NEXT})
+        await_cluster("the old compute pods are gone", lambda: images_of("compute") == {images.QUIRE_NEXT})
         expect("images of the proxies, while the old ones linger", images_of("proxy"), {images.QUIRE, images.QUIRE_NEXT})
     transactions = staying.transactions + connecting.transactions
     expect("rows of pgbench_history", release.sql("SELECT count(*) FROM pgbench_history"), str(transactions))
     sums = (f"(SELECT sum({table[0]}balance) FROM pgbench_{table})" for table in ("accounts", "branches", "tellers"))
     deltas = release.sql("SELECT sum(delta) FROM pgbench_history")
     expect("sums of the balances", release.sql(f"SELECT {', '.join(sums)}").split("|"), [deltas] * 3)
-    wait_until("the old proxies have left with their clients", lambda: images_of("proxy") == {images.QUIRE_NEXT})
+    await_cluster("the old proxies have left with their clients", lambda: images_of("proxy") == {images.QUIRE_NEXT})
     restarts = kubectl("get", "pods", "-o", "jsonpath={..restartCount}")
     expect("restarts of containers", set(restarts.split()), {"0"})
     retried = staying.retried + connecting.retried
@@ -166,7 +161,7 @@ def upgrade(release: Release) -> str:
 
 def pages(release: Release) -> str:
     release.helm("upgrade", "pages.enabled=true")
-    wait_until("two page servers are listed", lambda: release.sql(PAGE_SERVERS) == "2")
+    await_cluster("two page servers are listed", lambda: release.sql(PAGE_SERVERS) == "2")
     # Their successors have empty caches.
     kubectl("delete", "pods", "-l", "app.kubernetes.io/component=compute")
     run_tpch(release, "tpch-pages.log")
@@ -177,7 +172,7 @@ def pages(release: Release) -> str:
     kubectl("delete", "pod", "quire-pages-0", "--now", "--wait=false")
     run_tpch(release, "tpch-pages-replaced.log")
     kubectl("rollout", "status", "statefulset/quire-pages", f"--timeout={PATIENCE_SECONDS}s")
-    wait_until("two page servers are listed again", lambda: release.sql(PAGE_SERVERS) == "2")
+    await_cluster("two page servers are listed again", lambda: release.sql(PAGE_SERVERS) == "2")
     return f"two page servers served {sum(served) >> 20} MiB; the 22 answers are right, also when one is replaced"
 
 
@@ -201,7 +196,7 @@ def drill(release: Release) -> str:
         expect(f"the dry run has restored ({output})", "would have restored" in output and " 0 rows" not in output, True)
 
     release.helm("upgrade", "admin.verify.schedule=* * * * *")
-    wait_until("the scheduled check has succeeded", succeeded_checks)
+    await_cluster("the scheduled check has succeeded", succeeded_checks)
     report = kubectl("logs", succeeded_checks()[0])
     expect(f"the check has read the archive ({report})", "a restore leads to any LSN" in report, True)
     release.helm("upgrade", "admin.verify.schedule=")
@@ -216,7 +211,7 @@ def restore(release: Release) -> str:
     wait_for_archive(release)
     release.add_storage_volumes("second")
     release.follow_manual("Restore")
-    wait_until("the service answers", lambda: release.sql("SELECT 1"))
+    await_cluster("the service answers", lambda: release.sql("SELECT 1"))
     expect("pgbench_history", release.sql(history), before)
     expect("rows of lineitem", release.sql(COUNT), LINEITEMS)
     return "the manual's commands brought the database back on empty volumes"

@@ -1,4 +1,4 @@
-"""The parts of `make lake`. Each flag can be a variable of the environment, too, as SCALE=1 is --scale 1."""
+"""The parts of `make lake`."""
 
 import pathlib
 

@@ -8,9 +8,7 @@ import time
 
 import pyarrow
 import pyarrow.parquet
-from contention.load import row
-from harness import s3
-from harness.parts import require
+from harness import require, row, s3
 
 from .server import Lake, serving, upload
 

@@ -9,7 +9,7 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
-from harness.parts import require
+from harness import require
 from psycopg import sql
 
 from .server import Lake, serving

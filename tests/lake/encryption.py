@@ -5,14 +5,11 @@ import base64
 import json
 import secrets
 import shutil
-import time
 
 import psycopg
-from contention.load import Failed, row
-from harness import s3
-from harness.parts import require
+from harness import Failed, require, row, s3, wait_until
 
-from .server import PREFIX, Lake, keys, s3_server, secured, started
+from .server import PREFIX, Lake, keys, secured, started
 from .tables import compare, wait_published
 
 # Random bytes survive compression, so they can be searched for in the S3 server's files.
@@ -43,10 +40,7 @@ def fill(lake: Lake, secret: bytes) -> None:
         archived = archive(lake)
         quire.execute("INSERT INTO t VALUES (0, %s)", [secret])
         wait_published(quire)
-    end = time.monotonic() + ARCHIVE_SECONDS_MAX
-    while archive(lake) <= archived:
-        require(time.monotonic() < end, "the log is not archived")
-        time.sleep(0.5)
+    wait_until("the log is archived", lambda: archive(lake) - archived, ARCHIVE_SECONDS_MAX, 0.5)
 
 
 def read_after_restart(args: argparse.Namespace, lake: Lake) -> object:
@@ -62,7 +56,7 @@ def read_after_restart(args: argparse.Namespace, lake: Lake) -> object:
 
 
 def check_other_key(args: argparse.Namespace, lake: Lake) -> None:
-    lake.quire.process.env |= customer_key()
+    lake.quire.env |= customer_key()
     try:
         read_after_restart(args, lake)
     except psycopg.errors.IoError as error:
@@ -79,9 +73,11 @@ def is_stored_in_clear(args: argparse.Namespace, name: str, variables: dict[str,
     quire, certificate = secured(own, "--object-store", f"s3://{PREFIX}")
     config = own.work / "s3.json"
     config.write_text(json.dumps(KMS))
-    with s3_server(own, "--config", str(config), environment={"WEED_S3_SSE_KEK": secrets.token_hex(32)}) as address:
-        quire.process.env |= s3.environment(address) | variables
-        with started(Lake(quire, certificate, address)) as lake:
+    store = s3.Server(own.work / "s3", own.logs / "s3.log", "--config", str(config))
+    store.env["WEED_S3_SSE_KEK"] = secrets.token_hex(32)
+    with store:
+        quire.env |= s3.environment(store.address) | variables
+        with started(Lake(quire, certificate, store.address)) as lake:
             fill(lake, secret)
             require(read_after_restart(own, lake) == (ROWS + 1, [secret, secret]), f"{name}: the table has other rows after a restart")
             if "AWS_SSE_CUSTOMER_KEY_BASE64" in variables:

@@ -7,8 +7,7 @@ from collections.abc import Callable
 import duckdb
 import polars
 import pyarrow.parquet
-from contention.load import Connection
-from harness.parts import require
+from harness import Connection, require
 
 from .server import serving
 from .tables import HERE

@@ -2,7 +2,7 @@
 
 import argparse
 
-from harness.parts import require
+from harness import require
 
 from .readers import Readers
 from .server import serving

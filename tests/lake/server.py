@@ -3,21 +3,18 @@
 import argparse
 import contextlib
 import pathlib
-import subprocess
 import tarfile
-import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 
+import harness
 import psycopg
 import pyarrow.fs
-from contention.load import Connection
-from harness import s3
-from harness.servers import Dev, free_ports, running
+from harness import Connection, Dev, s3, wait_until
 
 PASSWORD = "a-password-of-tests"
 # Released data has its storage nodes' addresses in the log.
-RELEASED_STORAGE = "127.0.0.1:27101"
+RELEASED_STORAGE_PORT = 27101
 LEVEL_SECONDS_MAX = 30
 PREFIX = "quire/data"
 
@@ -61,42 +58,22 @@ def upload(folder: pathlib.Path, address: str, prefix: str) -> None:
 def publish(connection: Connection) -> None:
     """The level of a released version's log rises some seconds after the start."""
     statement = "ALTER DATABASE quire SET quire.iceberg = on"
-    for _ in range(LEVEL_SECONDS_MAX):
-        try:
-            connection.execute(statement)
-            return
-        except psycopg.errors.ObjectNotInPrerequisiteState:
-            time.sleep(1)
-    connection.execute(statement)
+    not_yet = (psycopg.errors.ObjectNotInPrerequisiteState,)
+    wait_until("the level rises", lambda: connection.execute(statement), LEVEL_SECONDS_MAX, 1, not_yet)
 
 
-@contextlib.contextmanager
-def s3_server(args: argparse.Namespace, *flags: str, environment: Mapping[str, str] | None = None) -> Iterator[str]:
-    """Yields the address of an S3 server that keeps its files in the folder s3 of `args.work`."""
-    port = free_ports(1)
-    address, server = f"http://127.0.0.1:{port}", s3.server(port, args.work / "s3", args.logs / "s3.log")
-    server.command += flags
-    server.env |= environment or {}
-    with running(server):
-        server.start()
-        server.wait_for(address, any_answer=True)
-        yield address
-
-
-def secured(args: argparse.Namespace, *flags: str) -> tuple[Dev, pathlib.Path]:
+def secured(args: argparse.Namespace, *flags: str, storage_port: int = 0) -> tuple[Dev, pathlib.Path]:
     """Returns a server that is not started yet, and its certificate."""
-    certificate, key, password, data = (args.work / name for name in ("server.crt", "server.key", "password", "data"))
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=quire -addext subjectAltName=IP:127.0.0.1"
-    subprocess.run([*request.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    certificate, key = harness.certificate(args.work / "quire", "IP:127.0.0.1")
+    password, data = args.work / "password", args.work / "data"
     password.write_text(PASSWORD)
     secrets = ["--tls-cert", certificate, "--tls-key", key, "--admin-password-file", password]
-    return Dev(args.quire, data, args.logs / "quire.log", *secrets, *flags), certificate
+    return Dev(args.quire, data, args.logs / "quire.log", *secrets, *flags, storage_port=storage_port), certificate
 
 
 @contextlib.contextmanager
 def started(lake: Lake) -> Iterator[Lake]:
-    with running(lake.quire):
-        lake.quire.start()
+    with lake.quire:
         with lake.connect() as connection:
             publish(connection)
         yield lake
@@ -105,13 +82,13 @@ def started(lake: Lake) -> Iterator[Lake]:
 @contextlib.contextmanager
 def serving(args: argparse.Namespace, *flags: str, released: pathlib.Path | None = None) -> Iterator[Lake]:
     """`released` is an archive of a data directory to begin with."""
-    quire, certificate = secured(args, "--object-store", f"s3://{PREFIX}", *flags)
-    with s3_server(args) as address:
-        quire.process.env |= s3.environment(address)
+    quire, certificate = secured(args, "--object-store", f"s3://{PREFIX}", *flags, storage_port=RELEASED_STORAGE_PORT if released else 0)
+    with s3.Server(args.work / "s3", args.logs / "s3.log") as store:
+        address = store.address
+        quire.env |= s3.environment(address)
         if released:
             with tarfile.open(released) as archive:
                 archive.extractall(args.work / "data")
             upload(args.work / "data/objects", address, PREFIX)
-            quire.process.command[quire.process.command.index(quire.storage)] = RELEASED_STORAGE
         with started(Lake(quire, certificate, address)) as lake:
             yield lake

@@ -4,8 +4,7 @@ import argparse
 import time
 
 import pyarrow
-from contention.load import row
-from harness.parts import require
+from harness import require, row
 from psycopg import sql
 
 from .readers import Readers, difference

@@ -10,8 +10,7 @@ import sys
 from collections.abc import Iterator
 
 import pyarrow
-from contention.load import row
-from harness.parts import require
+from harness import require, row
 from psycopg import sql
 from pyiceberg.table import StaticTable
 from pyspark.sql import SparkSession

@@ -6,8 +6,7 @@ import time
 
 import harness
 import pyarrow
-from contention.load import Connection, row
-from harness.parts import require
+from harness import Connection, require, row, wait_until
 from psycopg import sql
 
 from .readers import Readers, difference
@@ -23,10 +22,8 @@ PUBLISHED = "SELECT schemaname, tablename, metadata_location, lsn FROM quire_ice
 def wait_published(quire: Connection) -> None:
     """Until every table is published with all commits so far."""
     (last,) = row(quire, "SELECT coalesce(max(lsn), 0) FROM quire_history")
-    end = time.monotonic() + PATIENCE_SECONDS
-    while behind := quire.execute(f"{PUBLISHED} AND (state <> 'published' OR lsn < {last})").fetchall():
-        require(time.monotonic() < end, f"not published at LSN {last}: {behind}")
-        time.sleep(0.5)
+    behind = f"{PUBLISHED} AND (state <> 'published' OR lsn < {last})"
+    wait_until(f"LSN {last} is published", lambda: not list(quire.execute(behind)), PATIENCE_SECONDS, 0.5, details=lambda: list(quire.execute(behind)))
 
 
 def selected(field: pyarrow.Field) -> sql.Composed:

@@ -6,8 +6,7 @@ import json
 import harness
 import pyarrow
 import pyarrow.parquet
-from contention.load import row
-from harness.parts import require
+from harness import require, row
 
 from .readers import Readers, difference
 from .server import Lake, serving

@@ -2,7 +2,9 @@
 
 import pathlib
 
-from .stage import LARGE, Stage, expect
+from harness import expect
+
+from .stage import LARGE, Stage
 
 HERE = pathlib.Path(__file__).parent
 NOT_FOLLOWED = ("no_key", "not_logged", "no_identity", "deferred_key")
@@ -26,24 +28,24 @@ def kinds(stage: Stage) -> None:
     source.run(";".join(f"ALTER DATABASE kinds SET {setting}" for setting in SETTINGS))
     run = stage.follow().says("public.no_key has no replica identity").says("public.not_logged is unlogged")
     stage.expect_equal()
-    expect(target.values("TABLE a_second"), [3], "a materialized view after the copy")
+    expect("a materialized view after the copy", target.values("TABLE a_second"), [3])
     for changes in (HERE / "changes.sql").read_text().split("\n\n"):
         source.run(changes)
         stage.catch_up(run)
         stage.expect_equal(*NOT_FOLLOWED)
-    expect("trying again" in run.said(), False, "a retry without a fault")
+    expect("a retry without a fault", "trying again" in run.said(), False)
     stage.finish()
     stage.expect_equal()
-    expect(target.values("TABLE a_second"), [6], "a materialized view in the end")
+    expect("a materialized view in the end", target.values("TABLE a_second"), [6])
     for query in (
         "INSERT INTO computed DEFAULT VALUES RETURNING ARRAY[id, n, twice]",
         "SELECT nextval('unused')",
         "SELECT tgenabled::text FROM pg_trigger WHERE NOT tgisinternal ORDER BY tgname",
     ):
-        expect(target.values(query), source.values(query), query)
+        expect(query, target.values(query), source.values(query))
     with target.connect() as connection:
         connection.execute("SET ROLE clerk")
-        expect(connection.execute("TABLE guarded").fetchall(), [("clerk",)], "the rows that a policy shows")
+        expect("the rows that a policy shows", connection.execute("TABLE guarded").fetchall(), [("clerk",)])
 
 
 def large(stage: Stage) -> None:
@@ -68,7 +70,7 @@ def large(stage: Stage) -> None:
     """)
     stage.catch_up(run)
     growth = peak_kb(run.pid) - before
-    expect(growth < GROWTH_KB_MAX, True, f"the memory is bounded, having grown by {growth} kB")
+    expect(f"the memory is bounded, having grown by {growth} kB", growth < GROWTH_KB_MAX, True)
     stage.expect_equal()
     stage.finish("--recopy", "public.big")
     print(f"large: the memory has grown by {growth // 1000} MB")
@@ -99,9 +101,9 @@ def schema_changes(stage: Stage) -> None:
         before = run.said().count("copied public.t:")
         source.run(f"{WRITE}; {change}; {WRITE}")
         stage.becomes_equal(run)
-        expect(run.said().count("copied public.t:") - before, copies, f"copies after {change}")
+        expect(f"copies after {change}", run.said().count("copied public.t:") - before, copies)
     stage.finish()
-    expect(stage.target.values("SELECT to_regclass('later') IS NOT NULL"), [True], "the new index")
+    expect("the new index", stage.target.values("SELECT to_regclass('later') IS NOT NULL"), [True])
 
 
 def reused_names(stage: Stage) -> None:
@@ -119,7 +121,7 @@ def reused_names(stage: Stage) -> None:
 
     def expect_same_answers() -> None:
         for query in ("SELECT v::text FROM v ORDER BY 1", COLUMN_DETAILS, KEYS):
-            expect(sorted(target.values(query)), sorted(source.values(query)), query)
+            expect(query, sorted(target.values(query)), sorted(source.values(query)))
 
     for change in [
         "ALTER TABLE t RENAME a TO c; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME c TO b",

@@ -4,7 +4,9 @@ import pathlib
 import random
 import time
 
-from .stage import Run, Stage, expect
+from harness import Process, expect
+
+from .stage import Stage
 
 FIRST, *DEPLOYMENTS = (pathlib.Path(__file__).parent / "deployments.sql").read_text().split("\n\n")
 ITEMS = "CREATE TABLE item (id int PRIMARY KEY, n int); INSERT INTO item SELECT n, n FROM generate_series(1, 200) n"
@@ -19,25 +21,25 @@ COMMIT;
 KILL_SECONDS_MAX = 2
 
 
-def begin(stage: Stage) -> tuple[Run, Run]:
+def begin(stage: Stage) -> tuple[Process, Process]:
     """Returns pgbench and the run that follows it."""
     stage.prepare_pgbench()
     stage.source.run(f"{ITEMS}; {FIRST}")
     return stage.start_pgbench(APPLICATION), stage.follow()
 
 
-def end(stage: Stage, load: Run, run: Run) -> None:
+def end(stage: Stage, load: Process, run: Process) -> None:
     stage.stop_pgbench(load, run)
     stage.becomes_equal(run)
     counts = stage.target.values("SELECT count(*) FROM pgbench_history UNION ALL SELECT count(*) FROM event WHERE item > 0")
-    expect(all(counts), True, "both scripts have run")
+    expect("both scripts have run", all(counts), True)
     stage.finish()
     stage.expect_equal()
     for query in (
         "INSERT INTO invoice (person) VALUES (1) RETURNING invoice::text",
         "INSERT INTO person (id, name, age) VALUES (5, 'Ann', -2) RETURNING rank",
     ):
-        expect(stage.target.values(query), stage.source.values(query), query)
+        expect(query, stage.target.values(query), stage.source.values(query))
 
 
 def deployments(stage: Stage) -> None:
@@ -82,7 +84,7 @@ def rewrites(stage: Stage) -> None:
     run = stage.follow()
     stage.source.run(double)
     stage.becomes_equal(run)
-    expect(run.said().count("copied public.untouched"), 1, "copies of the other table")
+    expect("copies of the other table", run.said().count("copied public.untouched"), 1)
     run.kill()
     stage.source.run(double)
     run = stage.follow()

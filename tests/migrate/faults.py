@@ -7,9 +7,9 @@ import signal
 import time
 from collections.abc import Iterator
 
-from harness.servers import Process
+from harness import POLL_SECONDS, Process, expect
 
-from .stage import LARGE, OTHER_SESSIONS, POLL_SECONDS, SLOTS, Database, Run, Stage, expect
+from .stage import LARGE, OTHER_SESSIONS, SLOTS, Database, Stage
 
 DOCUMENTS = """
     CREATE TABLE document (id int PRIMARY KEY, version int, body text);
@@ -47,14 +47,14 @@ def kills(stage: Stage) -> None:
     stage.stop_pgbench(load, run)
     stage.catch_up(run)
     stage.expect_equal()
-    expect((said + run.said()).count("copied public.pgbench_history") <= 1, True, "the history was copied once")
+    expect("the history was copied once", (said + run.said()).count("copied public.pgbench_history") <= 1, True)
     counts = stage.target.values("SELECT count(*) FROM pgbench_history UNION ALL SELECT sum(version) FROM document")
-    expect(all(counts), True, "both scripts have run")
+    expect("both scripts have run", all(counts), True)
     stage.finish()
     print(f"kills: {args.kills} kills during {sum(counts)} transactions")
 
 
-def says_or_follows(run: Run, text: str) -> None:
+def says_or_follows(run: Process, text: str) -> None:
     run.until(text, lambda: text in run.said() or "following changes" in run.said())
 
 
@@ -65,11 +65,11 @@ def holding(database: Database, statement: str) -> Iterator[None]:
         yield
 
 
-def reaches_lock(run: Run, database: Database) -> None:
+def reaches_lock(run: Process, database: Database) -> None:
     run.until("a lock", lambda: database.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND wait_event_type = 'Lock'"))
 
 
-def kill_at_lock(run: Run, database: Database) -> None:
+def kill_at_lock(run: Process, database: Database) -> None:
     reaches_lock(run, database)
     run.kill()
 
@@ -97,19 +97,19 @@ def steps(stage: Stage) -> None:
             kill_at_lock(stage.migrate(), database)
         source.run(write)
     run = stage.follow()
-    expect(["copied public.a" in run.said(), "copied public.b" in run.said()], [False, True], "which tables are copied")
+    expect("which tables are copied", ["copied public.a" in run.said(), "copied public.b" in run.said()], [False, True])
     stage.catch_up(run)
     with holding(target, "LOCK b IN SHARE MODE"):  # within a transaction of changes
         source.run(write)
         kill_at_lock(run, target)
-    expect(target.contents("a"), target.contents("b"), "a transaction arrives whole")
+    expect("a transaction arrives whole", target.contents("a"), target.contents("b"))
     stage.catch_up(run := stage.follow())
     stage.expect_equal()
     run.kill()
     with holding(target, "LOCK quire_migrate.statements IN ACCESS SHARE MODE"):  # the cleanup, after the slot is dropped
         kill_at_lock(stage.migrate("--finish"), target)
         target.run(f"SELECT pg_terminate_backend(pid) FROM {OTHER_SESSIONS} AND wait_event_type = 'Lock'")
-    expect(source.values(f"SELECT slot_name FROM {SLOTS}"), [], "slots")
+    expect("slots", source.values(f"SELECT slot_name FROM {SLOTS}"), [])
     stage.finish()
     stage.expect_equal()
 
@@ -127,8 +127,7 @@ def connections(stage: Stage) -> None:
         stage.catch_up(run)
     for server in (stage.postgres, stage.quire):
         stage.source.run(write)
-        server.stop()
-        server.start()
+        server.restart()
         stage.source.run(write)
         stage.catch_up(run)
     stage.expect_equal()
@@ -157,10 +156,9 @@ def shutdown(stage: Stage) -> None:
             reaches_lock(run, stage.target)
             source.run(f"INSERT INTO log SELECT n, repeat(md5(n::text), 16) FROM generate_series(1, {rows}) n")
             source.run("CHECKPOINT")
-            is_down = stops_in_time(postgres.process, mode)
-        postgres.stop()
-        postgres.start()
-        expect(is_down, True, f"the source is down {STOP_SECONDS_MAX} s after {mode.name}")
+            is_down = stops_in_time(postgres, mode)
+        postgres.restart()
+        expect(f"the source is down {STOP_SECONDS_MAX} s after {mode.name}", is_down, True)
         stage.catch_up(run)
         stage.expect_equal()
     stage.finish()

@@ -1,8 +1,8 @@
 """What the command must refuse, and that it leaves the source unharmed."""
 
-from harness.postgres import called
+from harness import expect, output
 
-from .stage import SLOTS, Database, Stage, expect
+from .stage import SLOTS, Database, Stage
 
 TABLE = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0);"
 
@@ -18,9 +18,9 @@ def check(stage: Stage) -> None:
     stage.migrate("--exclude", "t").ends(1, "the source has no table t")
     stage.migrate("--abort").ends(1, "no migration")
     stage.expect_nothing_left()
-    expect(target.values("SELECT to_regclass('t') IS NULL AND to_regrole('reader') IS NULL"), [True], "an unchanged target")
+    expect("an unchanged target", target.values("SELECT to_regclass('t') IS NULL AND to_regrole('reader') IS NULL"), [True])
 
-    expect("left out the rows of public.page" in stage.finish("--skip-unsupported"), True, "--finish names what is missing")
+    expect("--finish names what is missing", "left out the rows of public.page" in stage.finish("--skip-unsupported"), True)
     stage.migrate("--skip-unsupported").ends(1, "the target already has public.t")
     stage.expect_equal("page")
 
@@ -41,7 +41,7 @@ def causes(stage: Stage) -> None:
     """)
     said = stage.migrate("--check").ends(1, "CREATE TABLE public.page", "regoper", "CREATE RULE told", "public.first_pages")
     listed = [text for text in ("does not exist", "COMMENT ON", "OWNER TO", "GRANT SELECT", "CREATE INDEX") if text in said]
-    expect(listed, [], f"{said}\nconsequences")
+    expect(f"{said}\nconsequences", listed, [])
     stage.expect_nothing_left()
 
 
@@ -96,7 +96,7 @@ def logins(stage: Stage) -> None:
     request = [*postgres.within, "openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
     signed = ["-CA", data / "ca.crt", "-CAkey", data / "ca.key", "-addext", "basicConstraints=CA:FALSE"]
     for name, more in [("ca", []), ("stranger", []), ("server", [*signed, "-addext", "subjectAltName=IP:127.0.0.1"])]:
-        called([*request, "-subj", f"/CN={name}", "-keyout", data / f"{name}.key", "-out", data / f"{name}.crt", *more])
+        output(*request, "-subj", f"/CN={name}", "-keyout", data / f"{name}.key", "-out", data / f"{name}.crt", *more)
     (data / "pg_hba.conf").write_text("hostssl all mover 127.0.0.1/32 scram-sha-256\nhost all postgres 127.0.0.1/32 trust\n")
     source.run("ALTER SYSTEM SET ssl = on")
     source.run(f"{TABLE} CREATE ROLE mover LOGIN PASSWORD 'se:cret@'; GRANT SELECT ON t TO mover; ALTER TABLE t ENABLE ROW LEVEL SECURITY")
@@ -112,7 +112,7 @@ def logins(stage: Stage) -> None:
         (url(host="localhost"), "not valid for name"),
         (url(host="localhost", mode="verify-ca"), "replication connection", "needs CREATE", "must own public.t", "BYPASSRLS"),
     ]:
-        expect("cret" in stage.migrate(source=given).ends(1, *texts), False, "the password is shown")
+        expect("the password is shown", "cret" in stage.migrate(source=given).ends(1, *texts), False)
     source.run("ALTER ROLE mover REPLICATION; GRANT CREATE ON DATABASE logins TO mover; ALTER TABLE t OWNER TO mover")
     (passfile := stage.args.work / "pgpass").touch(0o600)
     passfile.write_text("127.0.0.1:*:logins:mover:se\\:cret@\n")

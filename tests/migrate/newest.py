@@ -3,10 +3,10 @@
 import contextlib
 from collections.abc import Iterable, Iterator
 
-from harness import pgvector_server
+from harness import expect, with_pgvector
 
 from .changes import WRITE
-from .stage import Stage, expect
+from .stage import Stage
 
 COLUMNS = """
     SELECT concat_ws(' ', relname, attname, attgenerated, attnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, adrelid) END)
@@ -24,7 +24,7 @@ def on_version_18(outer: Stage) -> Iterator[Stage]:
     """Gives a stage whose source is a server of its own, with PostgreSQL 18 and pgvector."""
     args, name = outer.args, f"{outer.name}_18"
     (work := args.work / name).mkdir()
-    with pgvector_server.started(work, args.logs, {"wal_level": "logical", "fsync": "off"}) as postgres:
+    with with_pgvector(work, args.logs, {"wal_level": "logical", "fsync": "off"}) as postgres:
         stage = Stage(args, postgres, outer.quire, name)
         with stage.cleanup:
             yield stage
@@ -33,7 +33,7 @@ def on_version_18(outer: Stage) -> Iterator[Stage]:
 def expect_same_columns(stage: Stage) -> None:
     for query in (COLUMNS, NAMED_NOT_NULLS):
         wanted, found = set(stage.source.values(query)), set(stage.target.values(query))
-        expect(sorted(found - wanted), sorted(wanted - found), "the columns that differ in Quire")
+        expect("the columns that differ in Quire", sorted(found - wanted), sorted(wanted - found))
 
 
 def follow(outer: Stage, tables: str, changes: Iterable[str]) -> None:
@@ -46,7 +46,7 @@ def follow(outer: Stage, tables: str, changes: Iterable[str]) -> None:
             stage.source.run(f"{WRITE}; {change}; {WRITE}")
             stage.becomes_equal(run)
             stage.soon(run, lambda: expect_same_columns(stage))
-        expect("warning" in run.said(), False, f"{run.last_words()}\na refused definition")
+        expect(f"{run.last_words()}\na refused definition", "warning" in run.said(), False)
         stage.finish()
         stage.expect_equal()
         expect_same_columns(stage)

@@ -3,17 +3,13 @@
 import argparse
 import contextlib
 import hashlib
-import time
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
 import psycopg
-from contention.load import Failed
-from harness.postgres import Postgres
-from harness.servers import Dev, Process
+from harness import Dev, Failed, Postgres, Process, expect, wait_until
 
-POLL_SECONDS = 0.02
 # The command reads the source's catalog every second. The rest is for a busy machine; larger scales get more, to copy a table again.
 NOTICE_SECONDS_MAX = 30
 OPTIONS = "-c TimeZone=UTC -c DateStyle=ISO,MDY -c IntervalStyle=postgres -c extra_float_digits=1 -c bytea_output=hex"
@@ -33,11 +29,6 @@ LARGE = """
     CREATE FUNCTION large(seed int) RETURNS text LANGUAGE sql
     AS $$ SELECT string_agg(md5(seed || ';' || n), '') FROM generate_series(1, 400) n; $$;
 """
-
-
-def expect(found: object, wanted: object, what: str) -> None:
-    if found != wanted:
-        raise Failed(f"{what}: {found!r} instead of {wanted!r}")
 
 
 class Database:
@@ -65,40 +56,6 @@ class Database:
             return Counter((bytes(row[2:60]), hashlib.sha256(row).digest()) for row in rows)
 
 
-class Run(Process):
-    seconds_max: float
-
-    def said(self) -> str:
-        return self.log.read_text(errors="replace")
-
-    def until(self, what: str, holds: Callable[[], object]) -> None:
-        end = time.monotonic() + self.seconds_max
-        while True:
-            ran = self.runs()
-            if holds():
-                return
-            if not ran or time.monotonic() > end:
-                raise Failed(f"{self.name} has not reached {what!r}:\n{self.last_words()}")
-            time.sleep(POLL_SECONDS)
-
-    def says(self, text: str) -> "Run":
-        self.until(text, lambda: text in self.said())
-        return self
-
-    def ends(self, status: int, *texts: str) -> str:
-        self.until("its end", lambda: not self.runs())
-        expect(self.child and self.child.returncode, status, f"{self.last_words()}\nexit status of {self.name}")
-        for text in texts:
-            self.says(text)
-        return self.said()
-
-    def kill(self) -> None:
-        if not self.child or not self.runs():
-            raise Failed(f"{self.name} has ended by itself:\n{self.last_words()}")
-        self.child.kill()
-        self.child.wait()
-
-
 class Stage:
     def __init__(self, args: argparse.Namespace, postgres: Postgres, quire: Dev, name: str) -> None:
         self.args, self.postgres, self.quire, self.name = args, postgres, quire, name
@@ -106,37 +63,35 @@ class Stage:
         self.cleanup = contextlib.ExitStack()
         self.started = 0
 
-    def start(self, *command: object) -> Run:
+    def start(self, *command: object) -> Process:
         self.started += 1
         name = f"{self.name}-{self.started}"
-        run = Run(name, self.args.logs / f"{name}.log", command)
+        run = Process(name, self.args.logs / f"{name}.log", command)
         run.seconds_max = self.args.timeout
-        self.cleanup.callback(run.stop)
-        run.start()
-        return run
+        return self.cleanup.enter_context(run)
 
-    def migrate(self, *flags: str, source: str = "", target: str = "") -> Run:
+    def migrate(self, *flags: str, source: str = "", target: str = "") -> Process:
         urls = [source or self.source.url, target or self.target.url]
         return self.start(self.args.quire, "migrate", *urls, "--pg-dump", self.postgres.bin / "pg_dump", *flags)
 
-    def follow(self, *flags: str, source: str = "") -> Run:
+    def follow(self, *flags: str, source: str = "") -> Process:
         return self.migrate(*flags, source=source).says("following changes")
 
     def prepare_pgbench(self) -> None:
         self.start(self.postgres.bin / "pgbench", "-iq", "-s", self.args.scale, "--foreign-keys", self.source.url).ends(0)
 
-    def start_pgbench(self, script: str) -> Run:
+    def start_pgbench(self, script: str) -> Process:
         """Starts pgbench on the source. A fifth of its transactions are this script."""
         (path := self.args.work / f"{self.name}.sql").write_text(script)
         scripts = ["-b", "tpcb-like@4", "-f", f"{path}@1"]
         return self.start(self.postgres.bin / "pgbench", "-n", "-c", 4, "-T", 86400, "-R", self.args.rate, *scripts, self.source.url)
 
-    def stop_pgbench(self, load: Run, run: Run) -> None:
+    def stop_pgbench(self, load: Process, run: Process) -> None:
         load.kill()
-        expect("error" in load.said(), False, f"{load.last_words()}\npgbench has failed")
+        expect(f"{load.last_words()}\npgbench has failed", "error" in load.said(), False)
         run.until("the end of pgbench", lambda: not self.source.values(f"SELECT 1 FROM {OTHER_SESSIONS} AND application_name = 'pgbench'"))
 
-    def catch_up(self, run: Run) -> None:
+    def catch_up(self, run: Process) -> None:
         """Waits until the run has acknowledged all that the source has written."""
         [end] = self.source.values("SELECT pg_current_wal_lsn()")
         query = f"SELECT 1 FROM {SLOTS} AND NOT temporary AND confirmed_flush_lsn >= '{end}'"
@@ -145,7 +100,7 @@ class Stage:
 
     def expect_equal(self, *left_out: str) -> None:
         tables = sorted(set(self.source.values(TABLES)) - set(left_out))
-        expect(bool(tables), True, "there are tables to compare")
+        expect("there are tables to compare", bool(tables), True)
         for table in tables:
             wanted, found = self.source.contents(table), self.target.contents(table)
             if wanted != found:
@@ -158,26 +113,25 @@ class Stage:
             if wanted != found:
                 raise Failed(f"the schema in Quire lacks {sorted(wanted - found)} and has {sorted(found - wanted)} too many")
 
-    def soon(self, run: Run, check: Callable[[], None]) -> None:
+    def soon(self, run: Process, check: Callable[[], None]) -> None:
         """Repeats a check until it passes. The slot's position does not tell when the run has noticed a change of the schema."""
-        end = time.monotonic() + NOTICE_SECONDS_MAX * max(1, self.args.scale // 2)
-        while True:
-            try:
-                return check()
-            except (Failed, psycopg.Error) as error:
-                if not run.runs() or time.monotonic() > end:
-                    raise Failed(f"{error}\n{run.name} has said:\n{run.last_words()}") from None
-            time.sleep(10 * POLL_SECONDS)
 
-    def becomes_equal(self, run: Run) -> None:
+        def passes() -> bool:
+            check()
+            return True
+
+        seconds_max = NOTICE_SECONDS_MAX * max(1, self.args.scale // 2)
+        wait_until(f"{run.name} follows", passes, seconds_max, 0.2, tolerated=(Failed, psycopg.Error), details=run.last_words)
+
+    def becomes_equal(self, run: Process) -> None:
         self.soon(run, self.expect_same_schema)
         self.catch_up(run)
         self.soon(run, self.expect_equal)
 
     def expect_nothing_left(self) -> None:
-        expect(self.source.values(f"SELECT slot_name FROM {SLOTS}"), [], "slots")
-        expect(self.source.values("SELECT pubname FROM pg_publication"), [], "publications")
-        expect(self.target.values("SELECT 1 FROM pg_namespace WHERE nspname = 'quire_migrate'"), [], "the state")
+        expect("slots", self.source.values(f"SELECT slot_name FROM {SLOTS}"), [])
+        expect("publications", self.source.values("SELECT pubname FROM pg_publication"), [])
+        expect("the state", self.target.values("SELECT 1 FROM pg_namespace WHERE nspname = 'quire_migrate'"), [])
 
     def finish(self, *flags: str) -> str:
         said = self.migrate("--finish", *flags).ends(0, "the migration is finished")

@@ -1,7 +1,9 @@
 """A database with pgvector's types and indexes arrives. Its server is conda-forge's PostgreSQL 18, so this needs micromamba."""
 
+from harness import expect
+
 from .newest import on_version_18
-from .stage import Stage, expect
+from .stage import Stage
 
 # PostgreSQL stores 600 dimensions out of line, and does not send them with an update of another column.
 TABLES = """
@@ -49,9 +51,9 @@ def vectors(outer: Stage) -> None:
             stage.source.run(changes)
             stage.catch_up(run)
             stage.expect_equal()
-        expect("trying again" in run.said(), False, "a retry without a fault")
+        expect("a retry without a fault", "trying again" in run.said(), False)
         stage.finish()
         stage.expect_equal()
         for query in QUERIES:
-            expect(stage.target.values(query), stage.source.values(query), query)
-        expect(stage.target.values(NEAREST), [1210], "the nearest row")
+            expect(query, stage.target.values(query), stage.source.values(query))
+        expect("the nearest row", stage.target.values(NEAREST), [1210])

@@ -5,9 +5,8 @@ import itertools
 from collections.abc import Callable
 
 import pgbench
-from contention.load import Connection, row
 from distributed.answers import Stage
-from harness.parts import require
+from harness import Connection, require, row
 from tpch.texts import NUMBERS
 
 PGBENCH_CLIENTS = 4

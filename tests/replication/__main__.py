@@ -1,10 +1,6 @@
-"""The parts of `make replication`. Each flag can be a variable of the environment, too, as KILLS=3 is --kills 3."""
-
-import pathlib
-import sys
+"""The parts of `make replication`."""
 
 import harness
-from clients.servers import Failed
 from harness import parts
 
 from .debezium import debezium
@@ -14,17 +10,11 @@ from .shuffled import shuffled
 from .subscribers import subscribers, version_18
 from .vectors import vectors
 
-
-def path(text: str) -> pathlib.Path:
-    return pathlib.Path(text).resolve()
-
-
-def main() -> None:
+if __name__ == "__main__":
     parser = parts.parser("replication", __doc__)
-    parser.add_argument("--packages", type=path, required=True, help="where Debezium is installed")
     harness.option(parser, "on", "quire", choices=["quire", "postgres"], help="the publisher")
     harness.option(parser, "subscribers", [15, 18], type=int, nargs="+", choices=[15, 18], help="their versions of PostgreSQL")
-    harness.option(parser, "pg18", None, type=path, help="the folder above bin/ of PostgreSQL 18, instead of conda-forge's package")
+    harness.option(parser, "pg18", None, type=harness.path, help="the folder above bin/ of PostgreSQL 18, instead of conda-forge's package")
     harness.option(parser, "kills", 20, type=int, help="of senders; every fourth time their compute node is killed")
     harness.option(parser, "failovers", 5, type=int, help="kills of the storage leader")
     harness.option(parser, "pause", 2.0, type=float, help="the most seconds between two faults")
@@ -35,10 +25,3 @@ def main() -> None:
     harness.option(parser, "rows", 10_000_000, type=int, help="of the UPDATE of the part `large`")
     harness.option(parser, "timeout", 300.0, type=float, help="seconds after which a wait has failed")
     parts.run(parser, subscribers, version_18, vectors, shuffled, debezium, migrate, way_back, large, lost)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except Failed as error:
-        sys.exit(f"replication: {error}")

@@ -1,16 +1,13 @@
 """A sender's memory does not grow with a transaction, and a slot does not hold the log for ever."""
 
 import argparse
-import pathlib
-import re
 import time
 from collections import Counter
 
 import pgoutput
 import psycopg
-from contention.load import Failed
-from harness.parts import require
-from migrate.stage import expect
+from harness import Failed, expect, require
+from tpch.memory import fields
 
 from .stage import NODES, publisher
 
@@ -19,10 +16,6 @@ RESIDENT_BYTES_MAX = 3 << 29
 SLOT_AGE = "3s"
 CREATE_SLOT = "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')"
 PEEK = "SELECT count(*) FROM pg_logical_slot_peek_binary_changes('{}', NULL, NULL, 'proto_version', '1', 'publication_names', 'p')"
-
-
-def resident_peak_bytes(pid: int) -> int:
-    return int(re.findall(r"VmHWM:\s*(\d+) kB", pathlib.Path(f"/proc/{pid}/status").read_text())[0]) << 10
 
 
 def large(args: argparse.Namespace) -> str:
@@ -48,9 +41,9 @@ def large(args: argparse.Namespace) -> str:
             elif kind == b"C":
                 break
         seconds = time.monotonic() - began
-        expect(dict(kinds), {b"B": 1, b"R": 1, b"U": args.rows, b"C": 1}, "the messages")
-        expect(keys, args.rows * (args.rows + 1) // 2, "the sum of the keys")
-        peak = max(resident_peak_bytes(node.pid) for node in cluster.computes) if cluster else 0
+        expect("the messages", dict(kinds), {b"B": 1, b"R": 1, b"U": args.rows, b"C": 1})
+        expect("the sum of the keys", keys, args.rows * (args.rows + 1) // 2)
+        peak = max(fields(node.pid)["VmHWM"] for node in cluster.computes) if cluster else 0
         require(peak <= RESIDENT_BYTES_MAX, f"a compute node has used {peak >> 20} MiB")
         stage.require_no_errors()
     return f"{args.rows} updates have arrived in {seconds:.0f} s" + (f"; the sender's node has used {peak >> 20} MiB" if cluster else "")
@@ -87,5 +80,5 @@ def lost(args: argparse.Namespace) -> str:
         source.run("SELECT pg_drop_replication_slot('forgotten')")
         source.run(CREATE_SLOT.format("forgotten"))
         source.run("INSERT INTO t VALUES (2)")
-        expect(source.values(PEEK.format("forgotten")), [4], "the messages of a new slot of that name")
+        expect("the messages of a new slot of that name", source.values(PEEK.format("forgotten")), [4])
     return " ".join(said.split())

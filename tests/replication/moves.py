@@ -3,8 +3,8 @@
 import argparse
 
 from compatibility.servers import output
-from harness.servers import Dev, running
-from migrate.stage import Database, expect
+from harness import Dev, expect
+from migrate.stage import Database
 
 from .stage import GUIDE, blocks, publisher
 from .writers import create_and_fill, wait_for_pgbench, whole_tables, writing
@@ -19,9 +19,9 @@ LEFT = "SELECT slot_name FROM pg_replication_slots UNION SELECT pubname FROM pg_
 
 def expect_usable(target: Database) -> None:
     """Checks what the stream does not carry: the owner, the view's rows and the sequence."""
-    expect(target.values("SELECT tableowner FROM pg_tables WHERE tablename = 'ticket'"), ["app"], "the owner")
-    expect(target.values("SELECT title FROM titles ORDER BY 1"), ["first", "second"], "the materialized view")
-    expect(target.values("INSERT INTO ticket (title) VALUES ('third') RETURNING id > 2"), [True], "the sequence goes on")
+    expect("the owner", target.values("SELECT tableowner FROM pg_tables WHERE tablename = 'ticket'"), ["app"])
+    expect("the materialized view", target.values("SELECT title FROM titles ORDER BY 1"), ["first", "second"])
+    expect("the sequence goes on", target.values("INSERT INTO ticket (title) VALUES ('third') RETURNING id > 2"), [True])
 
 
 def migrate(args: argparse.Namespace) -> str:
@@ -29,8 +29,7 @@ def migrate(args: argparse.Namespace) -> str:
         create_and_fill(stage)
         stage.source.run(OWNED)
         quire = Dev(args.quire, args.work / "target", args.logs / "target.log", "--storage-nodes", 1)
-        stage.cleanup.enter_context(running(quire))
-        quire.start()
+        stage.cleanup.enter_context(quire)
         target = Database(quire.url, "shop")
         command = [args.quire, "migrate", stage.source.url, target.url, "--pg-dump", stage.bin / "pg_dump"]
         with writing(stage) as writers:
@@ -45,7 +44,7 @@ def migrate(args: argparse.Namespace) -> str:
         count = stage.require_equal(whole_tables(stage), {"the target": target})
         stage.start("finish", *command, "--finish").ends(0, "the migration is finished")
         expect_usable(target)
-        expect(stage.source.values(LEFT), [], "what is left")
+        expect("what is left", stage.source.values(LEFT), [])
         stage.require_no_errors()
     return f"{count} rows are equal after {writers.committed['rounds']} rounds of changes"
 
@@ -67,11 +66,11 @@ def way_back(args: argparse.Namespace) -> str:
         run("copy", blocks(before, "sh")[1:])
         source.run("UPDATE visit SET page = 'start' WHERE page = 'home'")
         load.kill()
-        expect("error" in load.said(), False, f"{load.last_words()}\npgbench has failed")
+        expect(f"{load.last_words()}\npgbench has failed", "error" in load.said(), False)
         wait_for_pgbench(stage)
         run("switch", blocks(after, "sh"))
         count = stage.require_equal(whole_tables(stage), {"PostgreSQL": target})
         expect_usable(target)
-        expect(source.values(LEFT), [], "what is left")
+        expect("what is left", source.values(LEFT), [])
         stage.require_no_errors()
     return f"{count} rows are equal"

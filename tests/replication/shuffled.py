@@ -5,7 +5,7 @@ import random
 from collections import Counter
 
 import psycopg
-from harness.parts import require
+from harness import require
 
 from .stage import publisher
 from .subscribers import CONFLICTS, NOT_COPIED

@@ -10,18 +10,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 
 import psycopg
-from applications.deployment import logged_errors
 from compatibility.servers import programs
-from contention.load import Failed
 from elastic import stage as elastic
-from harness.parts import require
-from harness.postgres import Postgres
-from harness.servers import STORAGE_NODES, Unfit, running
-from migrate.stage import Database, Run
+from harness import Failed, Postgres, Process, logged_errors, require, running, start_together, wait_until
+from migrate.stage import Database
 
 GUIDE = pathlib.Path(__file__).parents[2] / "docs" / "guide"
 NODES = (0, 1)
-POLL_SECONDS = 0.05
 SETTINGS = {
     "wal_level": "logical",
     "fsync": "off",
@@ -80,34 +75,23 @@ class Stage:
     ) -> None:
         self.args, self.cleanup, self.bin = args, cleanup, programs(args, 15)
         self.servers: dict[str, Database] = {}
-        self.cluster = elastic.Stage(args) if args.on == "quire" else None
+        self.cluster = elastic.Stage(args, storage_flags, len(NODES)) if args.on == "quire" else None
         if self.cluster:
-            # The elastic stage has a third compute node.
-            del self.cluster.computes[len(NODES) :]
             cleanup.enter_context(running(self.cluster))
-            for node, process in zip(STORAGE_NODES, self.cluster.storage, strict=True):
-                process.command = self.cluster.storage_command(node, storage_flags)
-                process.start()
-            self.wait_for_storage(self.cluster)
+            start_together(self.cluster.storage)
             cleanup.enter_context(self.cluster.serving(*NODES, compute_flags=compute_flags))
             # The data is thrown away, so no node needs the seconds of an orderly stop.
-            for process in [*self.cluster.storage, *self.cluster.computes, self.cluster.proxy]:
+            for process in [*self.cluster.nodes, self.cluster.proxy]:
                 process.stop_signal = signal.SIGKILL
             self.source = self.servers["quire"] = Database(self.cluster.proxy_url, "shop")
         else:
             self.source = self.postgres("publisher", 15)
 
-    @staticmethod
-    def wait_for_storage(cluster: elastic.Stage) -> None:
-        for node, process in zip(STORAGE_NODES, cluster.storage, strict=True):
-            process.wait_for(f"http://{cluster.storage_http(node)}/readyz")
-
     def postgres(self, name: str, version: int) -> Database:
         server = Postgres(self.args.work, self.args.logs, name, SETTINGS, bin=programs(self.args, version))
         # This is PostgreSQL's immediate shutdown, which waits for no session and no subscriber.
-        server.process.stop_signal = signal.SIGQUIT
-        self.cleanup.enter_context(running(server))
-        server.start()
+        server.stop_signal = signal.SIGQUIT
+        self.cleanup.enter_context(server)
         self.servers[name] = Database(server.url, "shop")
         return self.servers[name]
 
@@ -119,26 +103,21 @@ class Stage:
             except psycopg.Error as error:
                 yield f"{name}: {error}"
 
-    def start(self, name: str, *command: object, env: Mapping[str, str] | None = None) -> Run:
-        run = Run(name, self.args.logs / f"{name}.log", command, env)
+    def start(self, name: str, *command: object, env: Mapping[str, str] | None = None) -> Process:
+        run = Process(name, self.args.logs / f"{name}.log", command, env)
         run.seconds_max = self.args.timeout
-        self.cleanup.callback(run.stop)
-        run.start()
-        return run
+        return self.cleanup.enter_context(run)
 
     def until(self, what: str, holds: Callable[[], object]) -> None:
         """Waits for a condition, whose queries may fail for a while after a fault."""
-        end, last_error = time.monotonic() + self.args.timeout, ""
-        while time.monotonic() < end:
+
+        def holds_despite_faults() -> object:
             try:
-                if holds():
-                    return
+                return holds()
             except psycopg.Error as error:
-                if not is_fault(error):
-                    raise
-                last_error = f"; last error: {error}"
-            time.sleep(POLL_SECONDS)
-        raise Failed("\n".join([f"not within {self.args.timeout:.0f} s: {what}{last_error}", *self.activity()]))
+                raise ConnectionError(error) if is_fault(error) else error from None
+
+        wait_until(what, holds_despite_faults, self.args.timeout, tolerated=(ConnectionError,), details=lambda: "\n".join(self.activity()))
 
     def kill_senders(self) -> None:
         query = f"SELECT pg_terminate_backend(active_pid) FROM ({SENDERS}) senders"
@@ -152,7 +131,7 @@ class Stage:
         def killed() -> bool:
             names = self.source.values(f"SELECT node FROM quire_sessions WHERE pid IN ({SENDERS})")
             for node in [node for node in NODES if elastic.name(node) in names][:1]:
-                cluster.kill(node)
+                cluster.computes[node].kill()
                 cluster.add(node)
                 return True
             return False
@@ -167,17 +146,14 @@ class Stage:
         def killed() -> bool:
             try:
                 leader = cluster.leader()
-            except Unfit:
+            except Failed:
                 return False  # The metric follows an election with a delay.
-            if leader.child:
-                leader.child.kill()
-                leader.child.wait()
+            leader.kill()
             self.until("another storage node leads", lambda: self.source.values("SELECT count(*) FROM mark"))
             leader.start()
             return True
 
-        self.until("a storage node leads", killed)
-        return self.wait_for_storage(cluster)
+        return self.until("a storage node leads", killed)
 
     def catch_up(self, *targets: Database) -> None:
         """Waits until a row that is written now has arrived, and with it all earlier commits."""

@@ -5,7 +5,7 @@ import random
 import time
 
 from compatibility.servers import require_version
-from harness.parts import require
+from harness import require
 from migrate.stage import Database
 
 from .stage import Stage, publisher

@@ -2,8 +2,7 @@
 
 import argparse
 
-from harness import pgvector_server
-from harness.parts import require
+from harness import require, with_pgvector
 from migrate.stage import Database
 from migrate.vectors import CHANGES, ROWS, TABLES
 
@@ -16,7 +15,7 @@ SCHEMA = f"{TABLES}; CREATE TABLE mark (id bigint)"
 def vectors(args: argparse.Namespace) -> str:
     if args.on != "quire":
         return "left out, because the publishing PostgreSQL has no pgvector"
-    with publisher(args) as stage, pgvector_server.started(args.work, args.logs, SETTINGS) as server:
+    with publisher(args) as stage, with_pgvector(args.work, args.logs, SETTINGS) as server:
         stage.source.run(SCHEMA)
         stage.source.run(ROWS)
         stage.source.run("CREATE PUBLICATION everything FOR ALL TABLES")
@@ -30,7 +29,7 @@ def vectors(args: argparse.Namespace) -> str:
             stage.source.run(changes)
         stage.catch_up(*targets.values())
         count = stage.require_equal({f"TABLE {table}": f"TABLE {table}" for table in ("items", "keyed", "whole")}, targets)
-        log = server.process.log.read_text(errors="replace")
+        log = server.log.read_text(errors="replace")
         require(not any(conflict in log for conflict in CONFLICTS), "PostgreSQL has met a conflict")
         for form, target in targets.items():
             target.run(f"DROP SUBSCRIPTION as_{form}")

@@ -9,8 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 from compatibility.servers import output
-from contention.load import Connection
-from harness.parts import require
+from harness import Connection, require
 from migrate.stage import LARGE, TABLES, Database
 
 from .stage import Stage, is_fault

@@ -20,18 +20,16 @@ How values and rows are written, and the commands \\gdesc, \\notices and \\tag: 
 """
 
 import argparse
+import contextlib
 import glob
 import os
 import re
-import shutil
-import socket
-import subprocess
 import sys
-import tempfile
-import time
 
-import psycopg
 from psycopg import pq
+
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), ".."))
+import harness
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 LABEL = "postgres"
@@ -41,45 +39,20 @@ NUMBERS = {700, 701, 1700}
 OK = (pq.ExecStatus.COMMAND_OK, pq.ExecStatus.TUPLES_OK, pq.ExecStatus.EMPTY_QUERY)
 
 
-class Server:
-    """A PostgreSQL of our own, gone at the end."""
-
-    def __init__(self, programs):
-        bins = sorted(glob.glob("/usr/lib/postgresql/*/bin")) or [os.path.dirname(shutil.which("postgres") or "")]
-        self.bin = programs or bins[-1]
-        self.dir = tempfile.mkdtemp(prefix="quire-slt-")
-        self.run_as = []
-        if os.getuid() == 0:
-            shutil.chown(self.dir, "postgres")
-            self.run_as = ["runuser", "-u", "postgres", "--"]
-        with socket.socket() as s:
-            s.bind(("127.0.0.1", 0))
-            self.port = s.getsockname()[1]
-        data = os.path.join(self.dir, "data")
-        initdb = [f"{self.bin}/initdb", "-D", data, "-U", "quire", "-A", "trust", "--locale=C.UTF-8", "--encoding=UTF8", "--no-sync"]
-        subprocess.run(self.run_as + initdb, check=True, stdout=subprocess.DEVNULL, cwd="/")
-        options = ["-p", str(self.port), "-k", self.dir, "-c", "listen_addresses=127.0.0.1", "-c", "timezone=UTC", "-c", "fsync=off"]
-        options += ["-c", "wal_level=logical"]
-        self.log = open(os.path.join(self.dir, "log"), "w")
-        self.process = subprocess.Popen(self.run_as + [f"{self.bin}/postgres", "-D", data] + options, stderr=self.log, cwd="/")
-        self.url = f"postgres://quire@127.0.0.1:{self.port}/quire"
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-        shutil.rmtree(self.dir, ignore_errors=True)
-
-
 def connect(url):
-    deadline = time.monotonic() + 30
-    while True:
-        conn = pq.PGconn.connect(url.encode())
-        if conn.status == pq.ConnStatus.OK:
-            conn.exec_(b"SET timezone = 'UTC'")
-            return conn
-        if time.monotonic() > deadline:
-            sys.exit(conn.error_message.decode())
-        time.sleep(0.1)
+    conn = pq.PGconn.connect(url.encode())
+    if conn.status != pq.ConnStatus.OK:
+        sys.exit(conn.error_message.decode())
+    conn.exec_(b"SET timezone = 'UTC'")
+    return conn
+
+
+@contextlib.contextmanager
+def own_server(programs):
+    """Gives the URL of a PostgreSQL that is gone at the end."""
+    settings = {"timezone": "UTC", "fsync": "off", "wal_level": "logical"}
+    with harness.folder("slt") as work, harness.Postgres(work, work, settings=settings, bin=programs, user="quire", initdb=["--locale=C.UTF-8"]) as server:
+        yield f"postgres://quire@{harness.HOST}:{server.port}/quire"
 
 
 def needs_pgvector(path: str) -> bool:
@@ -293,16 +266,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true")
     parser.add_argument("--url")
-    parser.add_argument("--bin")
+    parser.add_argument("--bin", type=harness.path)
     parser.add_argument("files", nargs="*")
     args = parser.parse_args()
-    server = None if args.url else Server(args.bin)
-    try:
-        files = fitting(args.files or sorted(glob.glob(os.path.join(HERE, "*.slt"))), args.url or server.url)
-        differences = sum(run(path, args.url or server.url, args.write) for path in files)
-    finally:
-        if server:
-            server.stop()
+    with contextlib.nullcontext(args.url) if args.url else own_server(args.bin) as url:
+        files = fitting(args.files or sorted(glob.glob(os.path.join(HERE, "*.slt"))), url)
+        differences = sum(run(path, url, args.write) for path in files)
     if not args.write:
         print(f"{len(files)} files, {differences} differences")
         sys.exit(1 if differences else 0)

@@ -5,8 +5,6 @@ It fails at a wrong answer or sum, at an ERROR in a node's log, and at any error
 It also fails unless memory is level: in the last third of the run, no node has over 5 % more than the most that a node in its role had
 before. The roles are storage leader, follower, page server, compute node and proxy. One node of each kind is never killed, so that
 restarts hide no leak. Caches, retention and history are set so small that they are full within the first third of 30 minutes.
-
-Each flag can be a variable of the environment, too, as MINUTES=5 is --minutes 5.
 """
 
 import argparse
@@ -20,13 +18,11 @@ from collections.abc import Callable, Iterator
 import harness
 import pgbench
 import psycopg
-from applications.deployment import logged_errors
-from contention.load import Connection, Failed, summary
-from elastic.stage import NODES, Stage, name, wait_until
+from elastic.stage import NODES, Stage, name
 from elastic.traffic import Repeated, repeated
-from harness import parts
-from harness.servers import STORAGE_NODES, Process, running
-from storage.nodes import PageServer
+from harness import Connection, PageServer, Process, parts, running, start_together
+from harness.checks import logged_errors, require, summary, wait_until
+from storage.nodes import page_server
 
 from .clients import PLACES, Analytics, Excuses, Loads, Migrations, Pgbench
 from .levels import Levels
@@ -45,18 +41,6 @@ SAMPLE_SECONDS = 1.0
 DOWN_SECONDS_MAX = 10.0
 
 
-def arguments() -> argparse.Namespace:
-    made = parts.parser("soak", __doc__)
-    harness.option(made, "minutes", 30.0, type=float)
-    harness.option(made, "pause", 120.0, type=float, help="the mean seconds between two kills")
-    harness.option(made, "seed", 1, type=int, help="of the pauses and the order of the kills")
-    harness.option(made, "scale", 0.1, type=float, help="of TPC-H")
-    harness.option(made, "branches", 2, type=int, help="pgbench's scale: 100,000 accounts each")
-    harness.option(made, "rows", 20_000, type=int, help="of each load")
-    made.add_argument("--untimed", action="store_true", help="memory may grow, as it does in a short run")
-    return made.parse_args()
-
-
 class Killer:
     """Kills a storage node, a page server and a compute node in a random order, again and again, and restarts each."""
 
@@ -67,7 +51,7 @@ class Killer:
         self.kills = Counter[str]()
         computes = [stage.computes[node] for node in COMPUTE_NODES]
         self.nodes = [*stage.storage, *servers, *computes, stage.proxy]
-        self.levels = Levels({"followers": stage.storage, "page servers": [*servers], "compute nodes": computes, "proxy": [stage.proxy]})
+        self.levels = Levels({"followers": [*stage.storage], "page servers": [*servers], "compute nodes": [*computes], "proxy": [stage.proxy]})
 
     def leader(self) -> Process:
         """Waits for the end of an election, if there is one."""
@@ -78,39 +62,36 @@ class Killer:
         kinds = [self.kill_storage_node, self.kill_page_server, self.kill_compute_node]
         return itertools.chain.from_iterable(self.dice.sample(kinds, len(kinds)) for _ in itertools.count())
 
-    def restart(self, process: Process, http: str, kind: str) -> None:
-        assert process.child, "the node was started"
-        process.child.kill()
-        process.child.wait()
+    def restart(self, process: Process, kind: str) -> None:
+        process.kill()
         self.kills[kind] += 1
         print(f"{time.strftime('%T', time.gmtime())} UTC: killed {process.name}, one of the {kind}", flush=True)
         # Some come back before the others have missed them.
         time.sleep(self.dice.choice((0, self.dice.uniform(0, min(DOWN_SECONDS_MAX, self.stage.args.pause / 4)))))
         process.start()
-        process.wait_for(f"{http}/readyz")
 
     def kill_storage_node(self) -> None:
         """Kills the leader, or a follower once the spared node leads."""
         stage, leader = self.stage, self.leader()
         follower = self.dice.choice([process for process in stage.storage if process is not self.spared])
         victim, kind = (follower, "followers") if leader is self.spared else (leader, "leaders")
-        self.restart(victim, f"http://{stage.storage_http(STORAGE_NODES[stage.storage.index(victim)])}", kind)
+        self.restart(victim, kind)
 
     def kill_page_server(self) -> None:
-        self.restart(self.servers[0], self.servers[0].http, "page servers")
+        self.restart(self.servers[0], "page servers")
 
     def kill_compute_node(self) -> None:
         node = COMPUTE_NODES[0]
         process = self.stage.computes[node]
         self.excuses.grant(client for [client] in self.observer.execute(PLACES, [name(node)]).fetchall())
-        self.restart(process, self.stage.http(node), "compute nodes")
+        self.restart(process, "compute nodes")
 
     def watch_until(self, end: float, threads: list[Repeated]) -> None:
         while time.monotonic() < end:
             for thread in threads:
                 thread.check()
             for process in self.nodes:
-                parts.require(process.runs(), f"{process.name} has ended by itself:\n{process.last_words()}")
+                process.require_running()
             self.levels.leader_pids.add(self.leader().pid)
             time.sleep(SAMPLE_SECONDS)
 
@@ -148,20 +129,18 @@ def check_balances(stage: Stage, benches: list[Pgbench], before: dict[str, int])
     found, acknowledged = after["rows"] - before["rows"], sum(bench.committed() for bench in benches)
     in_doubt = sum(bench.in_doubt for bench in benches)
     complaint = f"the history has {found} transactions; {acknowledged} were acknowledged, and {in_doubt} in doubt"
-    parts.require(0 < acknowledged <= found <= acknowledged + in_doubt, complaint)
-    parts.require(not (wrong := pgbench.wrong("tpcb-like", found, before, after)), f"the balances are wrong: {'; '.join(wrong)}")
+    require(0 < acknowledged <= found <= acknowledged + in_doubt, complaint)
+    require(not (wrong := pgbench.wrong("tpcb-like", found, before, after)), f"the balances are wrong: {'; '.join(wrong)}")
     return found
 
 
 def soak(args: argparse.Namespace) -> str:
-    harness.bind(args.threads)
     (args.logs / "clients").mkdir(exist_ok=True)
-    stage = Stage(args)
-    servers = [PageServer(stage, f"pages-{n + 1}", args.work / f"pages-{n + 1}", SMALL_CACHE) for n in range(PAGE_SERVERS)]
-    with running(stage, *servers):
-        stage.prepare(*STORAGE_FLAGS, with_tpch=True)
-        for server in servers:
-            server.serve()
+    stage = Stage(args, STORAGE_FLAGS)
+    servers = [page_server(stage, f"pages-{n + 1}", args.work / f"pages-{n + 1}", SMALL_CACHE) for n in range(PAGE_SERVERS)]
+    with stage, running(*servers):
+        stage.prepare(with_tpch=True)
+        start_together(servers)
         with stage.serving(*COMPUTE_NODES, compute_flags=COMPUTE_FLAGS):
             before, excuses = stage.bank.read_sums(), Excuses()
             benches = [Pgbench(stage, f"pgbench-{number + 1}", excuses) for number in range(PGBENCH_CLIENTS)]
@@ -177,9 +156,17 @@ def soak(args: argparse.Namespace) -> str:
         str(killer.levels),
     ]
     faults = logged_errors(args.logs)[:10] + [f"memory grows: {role}" for role in killer.levels.growing() if not args.untimed]
-    parts.require(not faults, "\n".join([*lines, *faults]))
+    require(not faults, "\n".join([*lines, *faults]))
     return "\n".join(lines)
 
 
 if __name__ == "__main__":
-    print(harness.conduct("soak", arguments(), soak, Failed, psycopg.Error, pgbench.Failure))
+    parser = parts.parser("soak", __doc__)
+    harness.option(parser, "minutes", 30.0, type=float)
+    harness.option(parser, "pause", 120.0, type=float, help="the mean seconds between two kills")
+    harness.option(parser, "seed", 1, type=int, help="of the pauses and the order of the kills")
+    harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
+    harness.option(parser, "branches", 2, type=int, help="pgbench's scale: 100,000 accounts each")
+    harness.option(parser, "rows", 20_000, type=int, help="of each load")
+    parser.add_argument("--untimed", action="store_true", help="memory may grow, as it does in a short run")
+    print(harness.conduct("soak", parser.parse_args(), soak))

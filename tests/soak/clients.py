@@ -7,14 +7,12 @@ from collections import Counter
 from collections.abc import Iterable
 
 import psycopg
-from contention.load import Connection, row
 from contention.tools import total
 from distributed import answers
 from elastic.kill import ROLLED_BACK, UNKNOWN
-from elastic.stage import Stage, wait_until
+from elastic.stage import Stage
 from elastic.traffic import BALANCE
-from harness.parts import require
-from harness.servers import Process
+from harness import Connection, Process, require, row, wait_until
 from pages import loads
 from scaling.team import Team
 
@@ -116,7 +114,7 @@ class Analytics(Client):
 
     def __init__(self, stage: Stage, excuses: Excuses) -> None:
         super().__init__(stage, "analytics", excuses)
-        team = Team("default", 0)
+        team = Team([])
         team.connection = self.connection
         self.query = loads.analysis(answers.Stage(stage.args, team, answers.local_answers(team, stage.args.scale)))
 

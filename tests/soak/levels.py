@@ -4,7 +4,7 @@ import itertools
 import pathlib
 from collections import defaultdict
 
-from harness.servers import Process
+from harness import Process
 from steady.level import MIB, Series
 from tpch import memory
 
