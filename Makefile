@@ -3,7 +3,9 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
+ifndef IS_SIDE_BY_SIDE
 .NOTPARALLEL:
+endif
 MAKEFLAGS += --no-print-directory
 
 # A target directory in the user's cache outlives the clone: the libraries take twenty minutes of two cores.
@@ -41,6 +43,11 @@ LOCKED := $(if $(filter true,$(CI)),--locked)
 BUILD := --release --workspace $(LOCKED)
 BIN := $(CARGO_TARGET_DIR)/release/quire
 TIMED := scripts/timed.sh
+SUITE := scripts/suite.sh $(BIN)
+# Makes targets at the same time, and prints the output of each when it ends. Their times overlap, so only the sum is a phase.
+SIDE_BY_SIDE := env -u PHASES $(MAKE) IS_SIDE_BY_SIDE=1 --keep-going --output-sync=target
+# The shell has a variable SECONDS of its own, so this one travels as a flag.
+SECONDS_FLAG := $(if $(SECONDS),--seconds $(SECONDS))
 # `make -n` still runs a line that calls make.
 DRY_RUN := $(findstring n,$(firstword -$(MAKEFLAGS)))
 export PYTHONDONTWRITEBYTECODE := 1
@@ -51,7 +58,8 @@ export PYTHONDONTWRITEBYTECODE := 1
 # Lists the targets that have a description after ##. The others are steps of these, or other names for them.
 help:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
-	@echo; echo "docs/internals/testing.md and docs/benchmarks/README.md list the variables of each target."
+	@echo; echo "The long suites: $(SUITES_KNOWN)." | fold -sw 120
+	@echo "docs/internals/testing.md and docs/benchmarks/README.md list the variables of each target."
 
 ##@ Run
 
@@ -59,10 +67,10 @@ demo: $(if $(QUIRE),,setup release) ## build, load TPC-H (SCALE=1), check the 22
 	@$(or $(QUIRE),$(BIN)) demo --out $(or $(OUT),reports/demo) $(if $(SCALE),--scale $(SCALE)) $(if $(filter 1,$(KEEP)),--keep)
 
 cluster-demo: setup release ## the demo with a process for each node (3 storage, 2 compute) and an S3 server
-	@python3 tests/cluster_demo.py $(BIN)
+	@$(SUITE) cluster_demo
 
 elastic-demo: setup-tests release ## plot a load while compute scales from 1 node to 3, 1, 0 and 1
-	@scripts/elastic.sh $(BIN) elastic.demo $(if $(SECONDS),--seconds $(SECONDS))
+	@$(SUITE) elastic.demo $(SECONDS_FLAG)
 
 dev: setup release ## run a cluster in one process on quire-data/; ARGS= passes flags
 	@$(BIN) dev $(ARGS)
@@ -96,6 +104,9 @@ docs: release ## write the reference pages that the program prints
 		cp $(CARGO_TARGET_DIR)/page.md docs/reference/$$page.md; \
 	done
 
+book: ## build the manual as a site in reports/book, and check its links
+	@$(TIMED) book scripts/book.sh
+
 manifests: ## write the plain Kubernetes manifests from the Helm chart
 	@scripts/chart.sh write
 
@@ -114,14 +125,28 @@ checkout:
 	@scripts/checkout.sh
 
 hot-functions: setup-tests release ## profile small transactions and list their functions for the linker; needs perf
-	@scripts/bench.sh $(BIN) hot_functions
+	@$(SUITE) hot_functions
 	@touch crates/program/quire/src/main.rs
 
 ##@ Check
 
-test: setup-tests fmt python javascript chart workflows deny build warnings packages-slice applications-slice isolation-slice contention-slice elastic-slice distributed-slice migrate-slice replication-slice console tests ## run all checks, as CI does
+test: setup-tests lints build warnings slices tests ## run all checks, as CI does
 
 check: test
+
+lints:
+	@$(TIMED) lints $(SIDE_BY_SIDE) --jobs 3 chart javascript python fmt alerts book workflows deny
+
+# Short parts of the suites, with the program that was built last. They mostly wait, so several run at once, the longest first.
+# A slice has no prerequisite, or make would start it last.
+SLICES := console-slice contention-slice packages-slice elastic-slice migrate-slice replication-slice fuzz-slice files-slice \
+	distributed-slice applications-slice isolation-slice python-tests
+
+slices:
+	@$(TIMED) slices $(SIDE_BY_SIDE) --jobs 3 $(SLICES)
+
+python-tests:
+	@$(TIMED) units $(SUITE) unittest --buffer test_layout $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
 
 clippy: checkout rocksdb ## run the lints alone, while editing
 	@$(TIMED) clippy cargo clippy $(BUILD) --all-targets -- -D warnings
@@ -158,137 +183,143 @@ warnings: checkout rocksdb
 tests: checkout rocksdb
 	@$(TIMED) tests scripts/test.sh $(BUILD)
 
-console: setup-tests
+console: setup-tests console-slice
+
+console-slice:
 	@$(TIMED) console scripts/test-console.sh $(BIN)
 
 alerts:
 	@$(TIMED) alerts scripts/test-alerts.sh
 
-# Uses the program that was built last.
-packages-slice: alerts
+packages-slice:
 	@$(TIMED) packages scripts/test-packages.sh $(BIN)
 
-##@ Long tests
+nightly: setup-tests build ## run every long suite with new seeds, and end in one table; ONLY=, MINUTES=, FROM=
+	@python3 scripts/nightly.py
 
-chaos: setup build ## kill, stop, cut off and replace nodes, and damage their disks, under load
-	@QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-600} cargo test $(BUILD) --test chaos -- --nocapture
+# The long suites are the targets below that have a description after #:.
+SUITES_KNOWN := $(shell sed -n 's/^\([a-z-]*\):.* [\#]: .*/\1/p' Makefile)
 
-failover: setup build ## kill and stop the storage leader under load, and time the pauses; TIMES=30
+suite: ## run the long suite WHAT=, which is also a target; without WHAT, say what each does
+	@$(if $(filter $(WHAT),$(SUITES_KNOWN)),$(MAKE) $(WHAT), \
+		awk -F ':.* #: ' '/^[a-z-]+:.* #: / { printf "  %-16s %s\n", $$1, $$2 }' Makefile $(if $(filter-out file,$(origin WHAT)),; exit 2))
+
+chaos: setup build #: kill, stop, cut off and replace nodes, and damage their disks, under load
+	@$(if $(SEED),QUIRE_SEED=$(SEED)) QUIRE_CHAOS_SECONDS=$${QUIRE_CHAOS_SECONDS:-$(or $(SECONDS),600)} \
+		cargo test $(BUILD) --test chaos -- --nocapture
+
+failover: setup build #: kill and stop the storage leader under load, and time the pauses; TIMES=30
 	@QUIRE_FAILOVERS=$(or $(TIMES),30) cargo test $(BUILD) --test e2e a_failover_fails_nobody -- --nocapture
 
-pauses: setup build ## stop compute nodes under load and let them go on: nothing commits twice; TIMES=100
+pauses: setup build #: stop compute nodes under load and let them go on: nothing commits twice; TIMES=100
+	@echo "pauses: SEED=$(or $(SEED),1)"
 	@QUIRE_PAUSES=$(or $(TIMES),100) QUIRE_SEED=$(SEED) cargo test $(BUILD) --test e2e fencing::load -- --nocapture
 
-sim: checkout rocksdb ## run the storage group in a deterministic simulation; SEEDS= repeats one
+sim: checkout rocksdb #: run the storage group in a deterministic simulation; SEEDS= repeats one
 	@QUIRE_SIM_SEEDS=$(SEEDS) QUIRE_SIM_SECONDS=$(or $(SECONDS),60) \
 		cargo test $(BUILD) --test simulation no_seed_finds_anything -- --nocapture
 
-fuzz: setup-tests release ## send broken input to each parser
-	@cd tests && PYTHONPATH=../benches python3 -m fuzz --quire $(BIN) --out $(CURDIR)/reports/fuzz \
-		--seconds $(or $(SECONDS),400) --seed $(or $(SEED),1) $(if $(CASES),--cases $(CASES)) $(TARGETS)
+fuzz: setup-tests release #: send broken input to each parser
+	@$(SUITE) fuzz $(SECONDS_FLAG) $(TARGETS)
 
-random-queries: setup-tests release ## compare the answers to random statements with those of PostgreSQL
+# A target of each kind, but not `nesting`, which is timed.
+fuzz-slice:
+	@$(TIMED) fuzz $(SUITE) fuzz --cases 50 messages copy-csv dates documents regular-expressions statements load-text storage-scans
+
+random-queries: setup-tests release #: compare the answers to random statements with those of PostgreSQL
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \
 		cargo test $(BUILD) --test random $(FAMILY) -- --nocapture --test-threads=1
 
-contention: setup-tests release ## run contended loads over three compute nodes, without retries
-	@scripts/contention.sh $(BIN) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROWS),--rows $(ROWS))
+contention: setup-tests release #: run contended loads over three compute nodes, without retries
+	@$(SUITE) contention $(SECONDS_FLAG)
 
-# Uses the program that was built last. The parts `faults`, `elections` and `serializable` are left out, because they are timed.
+# The parts `faults`, `elections` and `serializable` are left out, because they are timed.
 contention-slice:
-	@$(TIMED) loads scripts/contention.sh $(BIN) --only pgbench sysbench tpcc queue migrations copy overload large --untimed --seconds 2 --rows 200000 --scale 0.02
+	@$(TIMED) loads $(SUITE) contention --only pgbench sysbench tpcc queue migrations copy overload large --untimed --seconds 2 --rows 200000 --scale 0.02
 
-elastic: setup-tests release ## add, remove and kill compute nodes behind the proxy
-	@scripts/elastic.sh $(BIN) elastic $(if $(SECONDS),--seconds $(SECONDS))
+elastic: setup-tests release #: add, remove and kill compute nodes behind the proxy
+	@$(SUITE) elastic $(SECONDS_FLAG)
 
-# Uses the program that was built last. The other parts are timed.
+# The other parts are timed.
 elastic-slice:
-	@$(TIMED) elastic scripts/elastic.sh $(BIN) elastic --only moves kill queues crowd --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1 \
+	@$(TIMED) elastic $(SUITE) elastic --only moves kill queues crowd --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1 \
 		--queues procrastinate --sessions 60 --max-connections 20
 
-jobs: setup-tests release ## run scheduled jobs while nodes are killed, and while their group sleeps
-	@scripts/elastic.sh $(BIN) jobs $(if $(SECONDS),--seconds $(SECONDS))
+jobs: setup-tests release #: run scheduled jobs while nodes are killed, and while their group sleeps
+	@$(SUITE) jobs $(SECONDS_FLAG)
 
-soak: setup-tests release ## run mixed loads while nodes of each kind are killed; MINUTES=30
-	@scripts/elastic.sh $(BIN) soak
+soak: setup-tests release #: run mixed loads while nodes of each kind are killed; MINUTES=30
+	@$(SUITE) soak
 
-distributed: setup release ## run TPC-H over three compute nodes while workers are killed
-	@scripts/elastic.sh $(BIN) distributed
+distributed: setup release #: run TPC-H over three compute nodes while workers are killed
+	@$(SUITE) distributed
 
-# Uses the program that was built last.
 distributed-slice:
-	@$(TIMED) workers scripts/elastic.sh $(BIN) distributed --only tpch kill --scale 0.01 --kills 3
+	@$(TIMED) workers $(SUITE) distributed --only tpch kill --scale 0.01 --kills 3
 
 distributed-sql: export QUIRE_TEST_WORKERS := 2
-distributed-sql: setup-tests release ## run the SQL tests and random statements as distributed queries
+distributed-sql: setup-tests release #: run the SQL tests and random statements as distributed queries
 	@cargo test $(BUILD) --test slt -- --nocapture
 	@$(MAKE) random-queries SECONDS=$(or $(SECONDS),240)
 
-page-kills: setup-tests release ## kill page servers under TPC-H, pgbench and compaction; KILLS=50
-	@scripts/elastic.sh $(BIN) pages
+page-kills: setup-tests release #: kill page servers under TPC-H, pgbench and compaction; KILLS=50
+	@$(SUITE) pages
 
-branches: setup-tests release ## check the time, size and contents of branches
-	@scripts/elastic.sh $(BIN) branches --packages $(CACHE)/clients
+branches: setup-tests release #: check the time, size and contents of branches
+	@$(SUITE) branches
 
-files: setup release ## load other programs' files, and compare with pandas and DuckDB; ONLY= chooses parts
-	@scripts/suite.sh $(BIN) files
+files: setup release #: load other programs' files, and compare with pandas and DuckDB; ONLY= chooses parts
+	@$(SUITE) files
 
-lake: setup release ## read published tables with PyIceberg, Polars, DuckDB and Spark; check buckets and encryption
-	@scripts/suite.sh $(BIN) lake
+files-slice:
+	@$(TIMED) files $(SUITE) files --only text parquet
 
-migrate: setup-tests release ## migrate from PostgreSQL under pgbench and kills
-	@scripts/elastic.sh $(BIN) migrate
+lake: setup release #: read published tables with PyIceberg, Polars, DuckDB and Spark; check buckets and encryption
+	@$(SUITE) lake
 
-# Uses the program that was built last.
+migrate: setup-tests release #: migrate from PostgreSQL under pgbench and kills
+	@$(SUITE) migrate
+
 migrate-slice:
-	@$(TIMED) migrate scripts/elastic.sh $(BIN) migrate --only kinds missed_deployments kills --scale 1 --kills 5 --rate 100 --pause 0.5
+	@$(TIMED) migrate $(SUITE) migrate --only kinds missed_deployments kills --scale 1 --kills 5 --rate 100 --pause 0.5
 
-REPLICATION := scripts/elastic.sh $(BIN) replication --packages $(CACHE)/clients
+replication: setup-tests release #: stream changes to PostgreSQL, Debezium and another Quire under kills; ONLY= chooses parts
+	@$(SUITE) replication
 
-replication: setup-tests release ## stream changes to PostgreSQL, Debezium and another Quire under kills; ONLY= chooses parts
-	@$(REPLICATION)
-
-# Uses the program that was built last.
 replication-slice:
-	@$(TIMED) stream $(REPLICATION) --only subscribers way_back --subscribers 15 --kills 4 --failovers 1 --pause 0.2 --rate 50 --batch 2000 --timeout 120
+	@$(TIMED) stream $(SUITE) replication --only subscribers way_back --subscribers 15 --kills 4 --failovers 1 --pause 0.2 --rate 50 --batch 2000 --timeout 120
 
-upgrade: setup build ## do a rolling upgrade under load, from the program FROM=path
+upgrade: setup build #: do a rolling upgrade under load, from the program FROM=path
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture
 
-clients: setup-tests release ## run the test suites of PostgreSQL's clients; POSTGRES_VERSION=18
-	@cd tests && PYTHONPATH=../benches python3 -m clients --quire $(BIN) --packages $(CACHE)/clients --out $(CURDIR)/reports/clients \
-		--postgres-version $(or $(POSTGRES_VERSION),15) $(ARGS) $(SUITES)
+clients: setup-tests release #: run the test suites of PostgreSQL's clients; POSTGRES_VERSION=18
+	@$(SUITE) clients --postgres-version $(or $(POSTGRES_VERSION),15) $(ARGS) $(SUITES)
 
-APPLICATIONS := env PYTHONPATH=tests:benches python3 -m applications --quire $(BIN) --packages $(CACHE)/clients --out reports/applications
+applications: setup-tests $(if $(filter postgres,$(ON)),,release) #: run whole applications over two compute nodes; POSTGRES_VERSION=18
+	@$(SUITE) applications --on $(or $(ON),quire) --postgres-version $(or $(POSTGRES_VERSION),15) $(APPS)
 
-applications: setup-tests $(if $(filter postgres,$(ON)),,release) ## run whole applications over two compute nodes; POSTGRES_VERSION=18
-	@$(APPLICATIONS) --on $(or $(ON),quire) --postgres-version $(or $(POSTGRES_VERSION),15) $(APPS)
-
-# Uses the program that was built last. procrastinate calls no other host, so it needs no network namespace, which containers may refuse.
+# procrastinate calls no other host, so it needs no network namespace, which containers may refuse.
 applications-slice:
-	@$(TIMED) apps $(APPLICATIONS) --host-network procrastinate
+	@$(TIMED) apps $(SUITE) applications --host-network procrastinate
 
-ISOLATION := env PYTHONPATH=tests:benches python3 -m isolation --quire $(BIN) --packages $(CACHE)/clients --out reports/isolation
+isolation: setup-tests release #: run PostgreSQL's isolation specs over three compute nodes
+	@$(SUITE) isolation $(ARGS) $(SPECS)
 
-isolation: setup-tests release ## run PostgreSQL's isolation specs over three compute nodes
-	@$(ISOLATION) $(ARGS) $(SPECS)
-
-# Uses the program that was built last. Only Debian 12 and its kin have these packages; CI never skips the specs.
+# Only Debian 12 and its kin have these packages; CI never skips the specs.
 isolation-slice:
 	@if [ "$${CI:-}" = true ] || [ -d /usr/lib/postgresql/15 ]; then \
-		$(TIMED) specs $(ISOLATION) deadlock-simple fk-contention insert-conflict-do-update multiple-cic nowait-3 skip-locked-3 update-conflict-out; \
+		$(TIMED) specs $(SUITE) isolation deadlock-simple fk-contention insert-conflict-do-update multiple-cic nowait-3 skip-locked-3 update-conflict-out; \
 	else echo "== specs: skipped, Debian's PostgreSQL 15 is not installed"; fi
 
-compatibility: setup-tests release ## compare with PostgreSQL 18: its regression files, dumps of Pagila, migrations; ONLY= chooses parts
-	@scripts/elastic.sh $(BIN) compatibility --packages $(CACHE)/clients
+compatibility: setup-tests release #: compare with PostgreSQL 18: its regression files, dumps of Pagila, migrations; ONLY= chooses parts
+	@$(SUITE) compatibility
 
-kubernetes: setup-tests release ## try the Helm chart on a real cluster of one node; needs root. FROM=path upgrades from that program
-	@PYTHONPATH=tests:benches python3 -m kubernetes --quire $(BIN) --packages $(CACHE)/clients --out reports/kubernetes \
-		$(if $(FROM),--before $(abspath $(FROM)))
+kubernetes: setup-tests release #: try the Helm chart on a real cluster of one node; needs root. FROM=path upgrades from that program
+	@$(SUITE) kubernetes $(if $(FROM),--before $(abspath $(FROM)))
 
 ##@ Measure
 
-# `scripts/bench.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
+# `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick cold commits clicks keys links load planning start tpcds tpch-versions views
 BENCHES_WITH_POSTGRESQL := applications catalogs mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions
@@ -304,7 +335,7 @@ BENCH_tpch-versions := tpch_versions --before $(abspath $(FROM))
 BENCH_versions := versions --before $(abspath $(FROM))
 
 bench: bench-name $(if $(filter $(WHAT),$(BENCHES_WITH_POSTGRESQL)),setup-tests,setup) release ## measure beside peers; WHAT=tpch, tpcds, pgbench, versions, … chooses the benchmark
-	@scripts/bench.sh $(BIN) $(or $(BENCH_$(WHAT)),$(WHAT))
+	@$(SUITE) $(or $(BENCH_$(WHAT)),$(WHAT))
 
 bench-name:
 	@$(if $(filter $(WHAT),$(BENCHES) $(BENCHES_WITH_POSTGRESQL)),,$(error WHAT is one of: $(sort $(BENCHES) $(BENCHES_WITH_POSTGRESQL))))
@@ -312,9 +343,3 @@ bench-name:
 # `make bench-tpch` is `make bench WHAT=tpch`.
 $(addprefix bench-,$(BENCHES) $(BENCHES_WITH_POSTGRESQL)):
 	@$(MAKE) bench WHAT=$(@:bench-%=%)
-
-# The unit tests of benches/.
-bench-tpch-tests: export PATH := $(CACHE)/bench-venv/bin:$(PATH)
-bench-tpch-tests:
-	@cd benches && python3 -m unittest -b test_layers
-	@for part in tpch analytics cold mixed statements links steady; do python3 -m unittest discover -b -s benches/$$part -t benches || exit 1; done

@@ -1,12 +1,38 @@
 #!/usr/bin/env bash
-# suite.sh QUIRE NAME [FLAGS]: runs tests/NAME with the Python packages of its requirements.txt. `--help` lists its flags.
+# suite.sh PROGRAM NAME [FLAGS]: runs a suite of tests/ or a benchmark of benches/ against the program, with the Python packages that it
+# needs. `--help` lists its flags; most can be variables of the environment, too, as SCALE=10 is --scale 10. With KEEP=1 the data stays.
+# The NAME unittest runs the unit tests that the flags name.
 set -euo pipefail
 
-quire=$(realpath "${1:?usage: suite.sh QUIRE NAME [FLAGS]}")
-name=${2:?usage: suite.sh QUIRE NAME [FLAGS]}
+usage="usage: suite.sh PROGRAM NAME [FLAGS]"
+program=(--quire "$(realpath -m "${1:?$usage}")")
+name=${2:?$usage}
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-venv=${XDG_CACHE_HOME:-$HOME/.cache}/quire/$name-venv
-[ -x "$venv/bin/python" ] || python3 -m venv "$venv"
-"$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "tests/$name/requirements.txt"
-exec env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "$name" --quire "$quire" "${@:3}"
+# The folder whose requirements.txt applies.
+if [ -f "tests/$name/requirements.txt" ]; then
+    folder=tests/$name
+elif [ -d "tests/${name%%.*}" ] || [ -f "tests/$name.py" ]; then
+    folder=tests/harness
+elif [ -d "benches/$name" ] || [ -f "benches/$name.py" ]; then
+    folder=benches
+elif [ "$name" = unittest ]; then
+    folder=benches
+    program=()
+else
+    echo "suite.sh: neither tests/ nor benches/ has $name" >&2
+    exit 2
+fi
+
+venv=${XDG_CACHE_HOME:-$HOME/.cache}/quire/${folder#tests/}-venv
+mkdir -p "$venv"
+(
+    # Suites that run side by side may need the same environment.
+    flock 9
+    if ! cmp -s "$folder/requirements.txt" "$venv/installed" || [ ! -x "$venv/bin/python" ]; then
+        python3 -m venv "$venv"
+        "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$folder/requirements.txt"
+        cp "$folder/requirements.txt" "$venv/installed"
+    fi
+) 9>"$venv/lock"
+exec env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "$name" "${program[@]}" "${@:3}"
