@@ -7,7 +7,8 @@ import time
 from typing import Any
 
 import harness
-from harness import Cluster, Postgres
+from harness import Cluster, Postgres, psql
+from oltp.common import connect
 
 from . import report
 from .cases import CASES, TABLES, wide_tables
@@ -27,7 +28,7 @@ def arguments() -> argparse.Namespace:
 
 def prepare(system: System) -> None:
     began = time.monotonic()
-    with system.connect() as session:
+    with connect(system.url) as session:
         for text in [*TABLES, *wide_tables()]:
             session.execute(text)
         session.execute("ANALYZE")
@@ -61,8 +62,7 @@ def measured(args: argparse.Namespace) -> dict[str, Any]:
             prepare(system)
         cluster.wait_sealed(SEAL_SECONDS_MAX)
         found = rounds(args, systems)
-        with systems[1].connect() as session:
-            version = session.execute("SELECT version()").fetchone()[0]
+        [version] = psql(cluster.url, "SELECT version()")
     return harness.conditions("statements", args) | {"version": version, "cases": found}
 
 

@@ -11,6 +11,7 @@ from statistics import median
 from typing import Any
 
 import psycopg
+from oltp.common import connect
 
 from .cases import Case
 from .others import Others
@@ -45,9 +46,6 @@ class System:
     # the address of /healthz, where there is one
     health: str = ""
 
-    def connect(self) -> Any:
-        return psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
-
 
 def run_on(session: Any, statements: list[str]) -> Run:
     run, began = Run(0.0, []), time.perf_counter()
@@ -68,7 +66,7 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
     """By all clients at once, each on a connection that is there before the clock starts."""
     if case.restarted:
         system.restart()
-    sessions = [system.connect() for _ in range(case.clients)]
+    sessions = [connect(system.url) for _ in range(case.clients)]
     for session in sessions:
         session.execute(f"SET statement_timeout = '{SECONDS_MAX}s'")
     began = time.perf_counter()
@@ -84,7 +82,7 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
 def end_ms(system: System, statements: list[str], worst: int, after: float, by_time_out: bool) -> float | None:
     """How long the statement of that number goes on after it is to end; None when it was over before."""
     # Closed, not committed: a statement that was over in time leaves no rows to the next case.
-    with closing(system.connect()) as session:
+    with closing(connect(system.url)) as session:
         run_on(session, statements[:worst])
         if by_time_out:
             session.execute(f"SET statement_timeout = {round(1000 * after)}")

@@ -41,9 +41,9 @@ class Server:
     """One that runs."""
 
     port: int
-    guard: Guard | None = None
-    # Of another compute node of the same database, if there is one.
-    second_port: int | None = None
+    guard: Guard | None
+    # Of another compute node of the same database, or the same as `port`.
+    second_port: int
     database: str = NAME
 
     def url(self, scheme: str = "postgresql") -> str:

@@ -238,8 +238,7 @@ def checks(folder: pathlib.Path, command: Sequence[str | pathlib.Path], env: dic
 
     def run(servers: Sequence[Server], out: pathlib.Path) -> Outcomes:
         log = out / "output.log"
-        second = str(servers[0].second_port or servers[0].port)
-        program(log, command, folder, {**servers[0].environment(), "SECOND_PORT": second, **(env or {})}, PROGRAM_SECONDS_MAX)
+        program(log, command, folder, {**servers[0].environment(), "SECOND_PORT": str(servers[0].second_port), **(env or {})}, PROGRAM_SECONDS_MAX)
         return from_lines(log.read_text(errors="replace").splitlines())
 
     return run

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from urllib.parse import quote
 
 import harness
-from harness import Dev, Postgres, Shelf, postgres_15, require
+from harness import Dev, Postgres, Shelf, postgres_15, psql, require
 from harness.packages import POSTGRES_18
 from migrate.stage import Database
 
@@ -36,7 +36,7 @@ def postgres_server(args: argparse.Namespace, version: int = 18) -> Iterator[Pos
 def quire_server(args: argparse.Namespace) -> Iterator[Dev]:
     """It has the superuser postgres too, so that owners have the same name on both servers."""
     with Dev(args.quire, args.work / "quire", args.logs / "quire.log", "--storage-nodes", 1) as quire:
-        output("psql", "-X", "-d", quire.url, "-c", "CREATE ROLE postgres SUPERUSER LOGIN")
+        psql(quire.url, "CREATE ROLE postgres SUPERUSER LOGIN")
         yield quire
 
 
@@ -50,7 +50,7 @@ def with_settings(url: str, settings: dict[str, object]) -> str:
 
 
 def require_version(url: str, version: int) -> None:
-    found = output("psql", "-XAt", "-d", url, "-c", "SHOW server_version_num").strip()
+    [found] = psql(url, "SHOW server_version_num")
     require(int(found) // 10_000 == version, f"{url} reports version {found} instead of {version}")
 
 

@@ -17,7 +17,7 @@ from contextlib import closing, contextmanager, suppress
 from harness import Dev, Failed, Postgres, in_thread
 
 from .mutation import mutated
-from .standalone import Target
+from .standalone import Target, single_node
 from .targets import Case
 from .wire import ANSWER_SECONDS_MAX, HOST, Connection, message
 
@@ -60,8 +60,7 @@ def require(text: bytes, outcome: tuple[bytes, str | None]) -> None:
 @contextmanager
 def servers(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[tuple[Postgres, Dev]]:
     source = Postgres(work, log.parent, settings={"wal_level": "logical", "fsync": "off"})
-    target = Dev(quire, work / "quire", log, "--storage-nodes", 1)
-    with source, target:
+    with source, single_node(quire, work, log) as target:
         yield source, target
 
 

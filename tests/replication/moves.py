@@ -28,8 +28,7 @@ def migrate(args: argparse.Namespace) -> str:
     with publisher(args) as stage:
         create_and_fill(stage)
         stage.source.run(OWNED)
-        quire = Dev(args.quire, args.work / "target", args.logs / "target.log", "--storage-nodes", 1)
-        stage.cleanup.enter_context(quire)
+        quire = stage.cleanup.enter_context(Dev(args.quire, args.work / "target", args.logs / "target.log", "--storage-nodes", 1))
         target = Database(quire.url, "shop")
         command = [args.quire, "migrate", stage.source.url, target.url, "--pg-dump", stage.bin / "pg_dump"]
         with writing(stage) as writers:
