@@ -4,10 +4,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, field
 from statistics import median
 from typing import Any
+
+import psycopg
+from oltp.common import connect
 
 from .cases import Case
 from .others import Others
@@ -42,15 +46,8 @@ class System:
     # the address of /healthz, where there is one
     health: str = ""
 
-    def connect(self) -> Any:
-        import psycopg
-
-        return psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
-
 
 def run_on(session: Any, statements: list[str]) -> Run:
-    import psycopg
-
     run, began = Run(0.0, []), time.perf_counter()
     for text in statements:
         started = time.perf_counter()
@@ -69,16 +66,12 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
     """By all clients at once, each on a connection that is there before the clock starts."""
     if case.restarted:
         system.restart()
-    sessions = [system.connect() for _ in range(case.clients)]
-    runs: list[Run] = []
+    sessions = [connect(system.url) for _ in range(case.clients)]
     for session in sessions:
         session.execute(f"SET statement_timeout = '{SECONDS_MAX}s'")
     began = time.perf_counter()
-    threads = [threading.Thread(target=lambda s=session: runs.append(run_on(s, statements))) for session in sessions]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    with ThreadPoolExecutor(case.clients) as threads:
+        runs = list(threads.map(lambda session: run_on(session, statements), sessions))
     ms = 1000 * (time.perf_counter() - began)
     for session in sessions:
         session.close()
@@ -89,7 +82,7 @@ def run_once(system: System, case: Case, statements: list[str]) -> Run:
 def end_ms(system: System, statements: list[str], worst: int, after: float, by_time_out: bool) -> float | None:
     """How long the statement of that number goes on after it is to end; None when it was over before."""
     # Closed, not committed: a statement that was over in time leaves no rows to the next case.
-    with closing(system.connect()) as session:
+    with closing(connect(system.url)) as session:
         run_on(session, statements[:worst])
         if by_time_out:
             session.execute(f"SET statement_timeout = {round(1000 * after)}")

@@ -5,13 +5,11 @@ import threading
 import urllib.parse
 from typing import Any
 
-from clients.packages import Shelf
-from cluster import free_ports
+from harness import HOST, Shelf, expect, free_ports
 
 from . import debian
 from .api import Api, cookie_opener
-from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client, expect
-from .relay import HOST
+from .deployment import CLIENTS, DATABASE, Application, Deployment, Scenario, each_client
 
 PACKAGES = ["mediawiki", "php-cli", "php-pgsql"]
 EXTENSIONS = ["ctype", "dom", "fileinfo", "iconv", "intl", "mbstring", "pgsql", "posix", "tokenizer", "xml", "xmlreader"]

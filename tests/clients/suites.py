@@ -9,9 +9,10 @@ import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from .packages import Shelf
+from harness import Failed, Shelf, debian_version
+
 from .results import Outcome, Outcomes, from_junit, from_lines
-from .servers import Failed, Postgres, Server
+from .servers import Server
 
 HERE = pathlib.Path(__file__).resolve().parent
 # Of one test. None needs more than a few seconds on PostgreSQL.
@@ -237,8 +238,7 @@ def checks(folder: pathlib.Path, command: Sequence[str | pathlib.Path], env: dic
 
     def run(servers: Sequence[Server], out: pathlib.Path) -> Outcomes:
         log = out / "output.log"
-        second = str(servers[0].second_port or servers[0].port)
-        program(log, command, folder, {**servers[0].environment(), "SECOND_PORT": second, **(env or {})}, PROGRAM_SECONDS_MAX)
+        program(log, command, folder, {**servers[0].environment(), "SECOND_PORT": str(servers[0].second_port), **(env or {})}, PROGRAM_SECONDS_MAX)
         return from_lines(log.read_text(errors="replace").splitlines())
 
     return run
@@ -296,7 +296,7 @@ REGRESS_FILES = """
 def regress(shelf: Shelf) -> Run:
     """PostgreSQL's own files, of the version that runs, statement by statement: the same answer or the same SQLSTATE passes."""
     python = shelf.python("regress", ["psycopg[binary]"])
-    folder = shelf.debian_source("postgresql-15", Postgres().package_version()) / "src" / "test" / "regress"
+    folder = shelf.debian_source("postgresql-15", debian_version()) / "src" / "test" / "regress"
 
     def run(servers: Sequence[Server], out: pathlib.Path) -> Outcomes:
         log = out / "output.log"

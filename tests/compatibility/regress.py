@@ -8,12 +8,9 @@ import pathlib
 import re
 from collections.abc import Sequence
 
-from clients.packages import Shelf
 from clients.regress.script import Script
-from cluster import Dev
+from harness import Dev, Postgres, Shelf, require
 from migrate.stage import Database
-from parts import require
-from postgres import Postgres
 
 from .answers import EXPLAIN, Answers, connected
 from .servers import postgres_server, quire_database, quire_server, require_version, with_settings
@@ -67,7 +64,7 @@ def summary(name: str, found: Sequence[Answers]) -> str:
 
 
 def regress(args: argparse.Namespace) -> str:
-    folder = args.regress or Shelf(args.packages, {}).debian_source(SOURCE_PACKAGE, release=DEBIAN_RELEASE) / "src/test/regress"
+    folder = args.regress or Shelf(args.packages).debian_source(SOURCE_PACKAGE, release=DEBIAN_RELEASE) / "src/test/regress"
     found: dict[str, list[Answers]] = {}
     with postgres_server(args) as postgres, quire_server(args) as quire:
         for name in args.files:

@@ -1,9 +1,9 @@
-"""The parts of `make lake`. Each flag can be a variable of the environment, too, as SCALE=1 is --scale 1."""
+"""The parts of `make lake`."""
 
 import pathlib
 
 import harness
-import parts
+from harness import parts
 
 from .buckets import buckets
 from .catalog import catalog

@@ -8,9 +8,7 @@ import time
 
 import pyarrow
 import pyarrow.parquet
-import s3
-from contention.load import row
-from parts import require
+from harness import require, row, s3
 
 from .server import Lake, serving, upload
 
