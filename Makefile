@@ -147,6 +147,7 @@ slices:
 
 python-tests:
 	@$(TIMED) units $(SUITE) unittest --buffer test_layout $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
+	@cd scripts && python3 -m unittest --buffer test_nightly
 
 clippy: checkout rocksdb ## run the lints alone, while editing
 	@$(TIMED) clippy cargo clippy $(BUILD) --all-targets -- -D warnings
@@ -194,7 +195,7 @@ alerts:
 packages-slice:
 	@$(TIMED) packages scripts/test-packages.sh $(BIN)
 
-nightly: setup-tests build ## run every long suite with new seeds, and end in one table; ONLY=, MINUTES=, FROM=
+nightly: setup-tests build ## run every long suite with new seeds, and end in one table; ONLY= chooses suites, FROM=path upgrades from that program
 	@python3 scripts/nightly.py
 
 # The long suites are the targets below that have a description after #:.

@@ -18,7 +18,7 @@ fails: ; @echo the cause; false
 hangs: ; @echo $$$$ >pid; exec sleep 600
 passes: ; @echo "seed $(SEED), only '$(ONLY)'"
 """
-SUITES = (Suite("fails", 1), Suite("hangs", 0.02), Suite("old", 1, "passes FROM={FROM}"), Suite("passes", 1, "passes SEED={SEED}"))
+SUITES = (Suite("fails", 1), Suite("hangs", 0.05), Suite("old", 1, "passes FROM={FROM}"), Suite("passes", 1, "passes SEED={SEED}"))
 
 
 class Nightly(unittest.TestCase):

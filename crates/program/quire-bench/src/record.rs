@@ -1,4 +1,4 @@
-//! The JSON format of a measurement, which `load` and `run` write and `report` reads. `benches/peers.py` writes the same format.
+//! The JSON format of a measurement, which `load` and `run` write and `report` reads.
 
 use std::fs;
 use std::path::Path;
