@@ -4,5 +4,6 @@ mod dependencies;
 mod documents;
 mod keywords;
 mod modules;
+mod plain_lines;
 mod repository;
 mod source;
