@@ -6,11 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use quire_tests::{Quire, Random};
 
+use crate::Length;
 use crate::compare::{Reading, difference};
 use crate::findings::shown;
+use crate::known::{self, Seen};
+use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
-use crate::{Length, known};
 
 const FORMS: &str = include_str!("awkward_values.sql");
 
@@ -80,9 +82,9 @@ const TYPES: &[(&str, &str)] = &[
     ("pair[]", "{\"(1,a)\"}|{\"(1,)\"}|{\"(10,a)\"}|{\"(9,b)\"}|{NULL}|{}"),
 ];
 
-pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
+pub(crate) async fn run(mut length: Length, postgres: &Postgres, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?, engine).await?;
+    let mut servers = Servers::start(postgres, quire.start().await?, engine).await?;
     servers.on_both(DEFINED).await?;
     let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
     let (mut cases, mut found) = (0, 0);
@@ -104,9 +106,11 @@ pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
             let written = if is_computed { with_casts(form, ty) } else { form.to_string() };
             let sent = Sent { sql: drawn(&written, &values, &mut random), parameters: vec![], simple: true };
             // Not every type has an order, a `min`, or arrays.
-            if let (None, theirs @ Outcome::Answer(_)) = (known::of_awkward(ty, &written), servers.theirs(&sent).await) {
+            if let theirs @ Outcome::Answer(_) = servers.theirs(&sent).await {
                 let ours = servers.ours(&sent).await?;
-                if difference(&theirs, &ours, Reading { ordered: true, errors: true }).is_some() {
+                if let Some(differs) = difference(&theirs, &ours, Reading { ordered: true, errors: true })
+                    && Seen::new(&sent.sql, Some(&differs), &theirs, &ours).find_in(known::OF_TYPES).is_none()
+                {
                     found += 1;
                     println!(
                         "-- FAMILY=awkward_values SEED={seed} COUNT={number}, of {ty}, from {}\n{};",

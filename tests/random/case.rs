@@ -3,7 +3,6 @@
 use anyhow::Result;
 
 use crate::compare::{Difference, Kind, Reading, difference};
-use crate::known;
 use crate::sending::Way;
 use crate::servers::{Outcome, Servers};
 use crate::statements::Statement;
@@ -41,8 +40,7 @@ pub(crate) async fn judge(servers: &mut Servers, case: &Case) -> Result<Option<J
         let ours = servers.ours(&sent).await?;
         let reading = case.reading(statement);
         if let Some(difference) = difference(&theirs, &ours, reading) {
-            let news = known::reason(&difference, &sent.sql).is_none();
-            found = news.then_some(Judgement { difference, statement: number, theirs, ours });
+            found = Some(Judgement { difference, statement: number, theirs, ours });
             break;
         }
         // One of them has gone on and the other has not: what follows would say nothing.
@@ -54,19 +52,20 @@ pub(crate) async fn judge(servers: &mut Servers, case: &Case) -> Result<Option<J
     if unevaluated::explains(servers, case, &found).await? {
         return Ok(None);
     }
-    let certain = found.difference.kind != Kind::WrongRows || is_certain(servers, case, &found).await;
+    let certain = found.difference.kind != Kind::WrongRows || is_certain(servers, case, &found).await?;
     Ok(certain.then_some(found))
 }
 
 /// Whether PostgreSQL returns the same rows with another row order and other plans. If not, the statement has no single right result.
-async fn is_certain(servers: &mut Servers, case: &Case, found: &Judgement) -> bool {
+async fn is_certain(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
+    servers.load_otherwise().await?;
     let mut last = None;
     for statement in &case.statements[..=found.statement] {
         last = Some(servers.otherwise(&case.way.of(statement)).await);
     }
     let reading = case.reading(&case.statements[found.statement]);
     let own = last.and_then(|otherwise| difference(&found.theirs, &otherwise, reading));
-    own.is_none_or(|own| own.kind != Kind::WrongRows)
+    Ok(own.is_none_or(|own| own.kind != Kind::WrongRows))
 }
 
 impl Case {

@@ -5,6 +5,11 @@ use quire_tests::pg::{Answer, Column};
 use crate::servers::Outcome;
 use crate::text::joined;
 
+/// The cause of wrong rows that differ only in the trailing zeros of numerics.
+pub(crate) const SCALE: &str = "the scale of a numeric";
+/// The lowest oid of a user-defined type. Each server gives such a type an oid of its own.
+pub(crate) const FIRST_USER_OID: u32 = 16_384;
+
 /// The kind of a difference between Quire and PostgreSQL, ordered from the most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -19,14 +24,14 @@ pub(crate) enum Kind {
     WrongType,
     /// Quire returned an error where PostgreSQL returns a result.
     Refused,
+    /// Quire returned 0A000, feature not supported, where PostgreSQL returns a result.
+    NotSupported,
     /// Quire returned a result where PostgreSQL returns an error.
     Accepted,
     /// Both servers failed, with different SQLSTATEs.
     WrongCode,
     /// The rows are right, a column's name is not.
     WrongName,
-    /// Quire returned 0A000, feature not supported.
-    NotSupported,
 }
 
 impl Kind {
@@ -38,10 +43,10 @@ impl Kind {
             Kind::Late => "no answer in time",
             Kind::WrongType => "wrong type",
             Kind::Refused => "refused",
+            Kind::NotSupported => "not supported",
             Kind::Accepted => "accepted, PostgreSQL refuses",
             Kind::WrongCode => "another SQLSTATE",
             Kind::WrongName => "another column name",
-            Kind::NotSupported => "not supported",
         }
     }
 }
@@ -54,9 +59,10 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
-    /// Whether two differences seem to have the same cause, judged by their kinds and the beginnings of their errors.
-    pub(crate) fn is_like(&self, other: &Difference) -> bool {
-        self.kind == other.kind && (self.kind == Kind::WrongRows || self.cause == other.cause)
+    /// Whether this difference of a smaller case seems to have the cause of `larger`, judged by their kinds and the beginnings of their
+    /// errors. A wrong value must not shrink to a wrong scale, which may be intended.
+    pub(crate) fn is_like(&self, larger: &Difference) -> bool {
+        self.kind == larger.kind && (self.cause == larger.cause || self.kind == Kind::WrongRows && self.cause != SCALE)
     }
 
     pub(crate) fn new(kind: Kind, cause: impl Into<String>) -> Difference {
@@ -130,27 +136,45 @@ fn answers(theirs: &Answer, ours: &Answer, ordered: bool) -> Option<Difference> 
     if theirs.rows.len() != ours.rows.len() {
         return Some(Difference::new(Kind::WrongRows, ""));
     }
-    let (mut their_rows, mut our_rows): (Vec<_>, Vec<_>) = (theirs.rows.iter().collect(), ours.rows.iter().collect());
-    if !ordered {
-        let key = |row: &&Vec<Option<String>>| row.iter().zip(their_columns).map(|(value, column)| sorted_by(value, column)).collect();
-        their_rows.sort_by_cached_key::<Vec<_>, _>(key);
-        our_rows.sort_by_cached_key::<Vec<_>, _>(key);
-    }
-    let same = |(their_row, our_row): (&&Vec<Option<String>>, &&Vec<Option<String>>)| {
-        their_row.iter().zip(our_row.iter()).zip(their_columns).all(|((theirs, ours), column)| same_value(theirs, ours, column))
-    };
-    if !their_rows.iter().zip(&our_rows).all(same) {
-        return Some(Difference::new(Kind::WrongRows, ""));
+    if !are_same_rows(&theirs.rows, &ours.rows, their_columns, ordered) {
+        let their_values = trim_scales(&theirs.rows, their_columns);
+        let our_values = trim_scales(&ours.rows, their_columns);
+        let cause = if are_same_rows(&their_values, &our_values, their_columns, ordered) { SCALE } else { "" };
+        return Some(Difference::new(Kind::WrongRows, cause));
     }
     if theirs.tag != ours.tag {
         return Some(Difference::new(Kind::WrongRows, "the tag"));
     }
     let mut columns = their_columns.iter().zip(our_columns);
-    if let Some((theirs, ours)) = columns.clone().find(|(theirs, ours)| theirs.oid != ours.oid) {
+    if let Some((theirs, ours)) = columns.clone().find(|(theirs, ours)| theirs.oid.min(FIRST_USER_OID) != ours.oid.min(FIRST_USER_OID)) {
         return Some(Difference::new(Kind::WrongType, format!("{} for {}", ours.oid, theirs.oid)));
     }
     let (theirs, _) = columns.find(|(theirs, ours)| theirs.name != ours.name)?;
     Some(Difference::new(Kind::WrongName, format!("for {}", theirs.name)))
+}
+
+type Row = Vec<Option<String>>;
+
+/// Compares two lists of equally many rows.
+fn are_same_rows(theirs: &[Row], ours: &[Row], columns: &[Column], ordered: bool) -> bool {
+    let mut theirs: Vec<&Row> = theirs.iter().collect();
+    let mut ours: Vec<&Row> = ours.iter().collect();
+    if !ordered {
+        let key = |row: &&Row| row.iter().zip(columns).map(|(value, column)| sorted_by(value, column)).collect();
+        theirs.sort_by_cached_key::<Vec<_>, _>(key);
+        ours.sort_by_cached_key::<Vec<_>, _>(key);
+    }
+    let is_same = |theirs: &Row, ours: &Row| columns.iter().enumerate().all(|(at, column)| same_value(&theirs[at], &ours[at], column));
+    theirs.iter().zip(ours).all(|(theirs, ours)| is_same(theirs, ours))
+}
+
+/// Returns the rows without the trailing zeros of their numerics' fractions.
+fn trim_scales(rows: &[Row], columns: &[Column]) -> Vec<Row> {
+    let trim = |value: &Option<String>, column: &Column| match value {
+        Some(text) if column.oid == NUMERIC && text.contains('.') => Some(text.trim_end_matches('0').trim_end_matches('.').to_string()),
+        _ => value.clone(),
+    };
+    rows.iter().map(|row| row.iter().zip(columns).map(|(value, column)| trim(value, column)).collect()).collect()
 }
 
 const FLOATS: [u32; 2] = [700, 701];
@@ -172,20 +196,16 @@ fn one_spelling(value: &str, column: &Column) -> String {
 fn sorted_by(value: &Option<String>, column: &Column) -> Option<String> {
     let value = value.as_ref()?;
     Some(match value.parse::<f64>() {
-        Ok(number) if FLOATS.contains(&column.oid) || column.oid == NUMERIC => format!("{:.6e}", number + 0.0),
+        Ok(number) if FLOATS.contains(&column.oid) => format!("{:.6e}", number + 0.0),
         _ => one_spelling(value, column),
     })
 }
 
-/// Whether two values have the same text, except for the last digits of fractions; see `docs/guide/coming-from-postgresql.md`, "Digits of
-/// numerics". Sums of floats depend on the order in which they are added.
+/// Whether two values have the same text. Floats may differ in their last digits, because a sum depends on the order of its terms.
 fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -> bool {
     let (Some(theirs), Some(ours)) = (theirs, ours) else { return theirs == ours };
     if one_spelling(theirs, column) == one_spelling(ours, column) {
         return true;
-    }
-    if column.oid == NUMERIC {
-        return same_numeric(theirs, ours);
     }
     match (theirs.parse::<f64>(), ours.parse::<f64>()) {
         (Ok(theirs), Ok(ours)) if FLOATS.contains(&column.oid) => (theirs - ours).abs() <= 1e-9 * theirs.abs().max(ours.abs()).max(1.0),
@@ -193,40 +213,24 @@ fn same_value(theirs: &Option<String>, ours: &Option<String>, column: &Column) -
     }
 }
 
-/// The number of fractional digits that a numeric result always has. If it has more, the last ones may be rounded.
-const DIGITS_MIN: u32 = 9;
-
-fn same_numeric(theirs: &str, ours: &str) -> bool {
-    let parts = |text: &str| {
-        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-        (whole.to_string(), fraction.to_string())
-    };
-    let ((one, one_fraction), (other, other_fraction)) = (parts(theirs), parts(ours));
-    let common = one_fraction.len().min(other_fraction.len());
-    let zeros = |fraction: &str| fraction[common..].bytes().all(|b| b == b'0');
-    let exact = zeros(&one_fraction) && zeros(&other_fraction);
-    let scaled = |whole: &str, fraction: &str| format!("{whole}{}", &fraction[..common]).parse::<i128>();
-    match (scaled(&one, &one_fraction), scaled(&other, &other_fraction)) {
-        (Ok(one), Ok(other)) => {
-            let rounded = 10u128.pow((common as u32).saturating_sub(DIGITS_MIN));
-            one == other && exact || common as u32 >= DIGITS_MIN && one.abs_diff(other) <= rounded
-        }
-        _ => false,
-    }
-}
-
 #[test]
-fn numerics_may_differ_in_their_last_digits_only() {
+fn numerics_have_the_same_scale_and_digits() {
+    let answer = |values: &str| Answer {
+        columns: Some(vec![Column { name: "n".into(), oid: NUMERIC, modifier: -1 }]),
+        rows: values.split(' ').map(|value| vec![Some(value.into())]).collect(),
+        ..Answer::default()
+    };
     let table = [
-        ("1.50", "1.5", true),
-        ("7", "7.000000000", true),
-        ("0.33333333333333333333", "0.3333333333333333", true),
-        ("2", "1.5", false),
-        ("1.5", "-1.5", false),
-        ("0.333", "0.334", false),
+        ("1.50 1.5", "1.5 1.50", None),
+        ("1.50", "1.5", Some(SCALE)),
+        ("70 0", "0.0 70.000", Some(SCALE)),
+        ("70", "7", Some("")),
+        ("0.33333333333333333333", "0.3333333333333333", Some("")),
+        ("0.66666666666666666667", "0.66666666666666666666", Some("")),
     ];
-    for (one, other, same) in table {
-        assert_eq!(same_numeric(one, other), same, "{one} and {other}");
+    for (theirs, ours, cause) in table {
+        let expected = cause.map(|cause| Difference::new(Kind::WrongRows, cause));
+        assert_eq!(answers(&answer(theirs), &answer(ours), false), expected, "{theirs} and {ours}");
     }
 }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use quire_tests::Quire;
 
-use crate::compare::{Kind, Reading, difference};
+use crate::compare::{Reading, difference};
 use crate::findings::shown;
-use crate::known;
+use crate::known::{self, Seen};
+use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
 
@@ -65,25 +66,23 @@ const TYPES: &[(&str, &str, &str)] = &[
 ];
 
 /// Runs statements for each type on both servers, and compares those that PostgreSQL accepts. A short run takes only a sample.
-pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
+pub(crate) async fn run(is_short: bool, postgres: &Postgres, engine: Engine) -> Result<()> {
     // The first statements read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?, engine).await?;
+    let mut servers = Servers::start(postgres, quire.start().await?, engine).await?;
     servers.on_both(DEFINED).await?;
     let forms: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with("--")).collect();
     let (mut compared, mut found) = (0, 0);
     for (at, &(ty, a, b)) in TYPES.iter().enumerate() {
         let table = format!("CREATE TABLE m (id int PRIMARY KEY, v {ty}); INSERT INTO m VALUES (1, '{a}'), (2, '{b}'), (3, NULL)");
         servers.on_both(&table).await?;
-        let stride = if is_short { SHORT_STRIDE } else { 1 };
-        for form in forms.iter().skip(at % stride).step_by(stride) {
+        let sample = engine.take_half(forms.iter().copied().skip(at % SHORT_STRIDE).step_by(SHORT_STRIDE));
+        for form in if is_short { sample.collect() } else { forms.clone() } {
             for sent in ways(form, (ty, a, b)) {
                 let Some((theirs, ours)) = answers(&mut servers, &sent).await? else { continue };
                 compared += 1;
-                let differs = difference(&theirs, &ours, Reading { ordered: false, errors: true });
-                // The numbers of users' types are each server's own.
-                let Some(differs) = differs.filter(|differs| differs.kind != Kind::WrongType) else { continue };
-                if known::of_type(ty, form).is_none() {
+                let Some(differs) = difference(&theirs, &ours, Reading { ordered: false, errors: true }) else { continue };
+                if Seen::new(&sent.sql, Some(&differs), &theirs, &ours).find_in(known::OF_TYPES).is_none() {
                     found += 1;
                     println!(
                         "-- {}, of {ty}\n{};\n-- PostgreSQL: {}\n-- Quire: {}\n",

@@ -7,60 +7,55 @@ use quire_tests::pg::Answer;
 
 use crate::case::{Case, Judgement, judge};
 use crate::compare::Kind;
-use crate::known;
+use crate::known::{self, Seen};
 use crate::reduce::reduce;
+use crate::sending::Way;
 use crate::servers::{Outcome, Servers};
 use crate::tables::Table;
+use crate::text::joined;
 
-/// The least severe kind of difference that fails a test run.
-pub(crate) const BAD: Kind = Kind::Late;
+/// The least severe kind of difference that fails a test run. The lesser kinds concern invalid statements and the names of columns.
+const BAD: Kind = Kind::NotSupported;
 /// The most rows of a result that a report shows.
 const ROWS_SHOWN: usize = 12;
 
 /// The differences between Quire and PostgreSQL that a test run has found. One of each cause is reported in full.
 pub(crate) struct Findings {
     pub(crate) cases: u64,
-    /// The number of statements that were skipped because they would hit known defects.
-    left_out: u64,
-    /// Whether statements that would hit known defects are run anyway.
+    /// Whether known defects count like new ones.
     gaps_too: bool,
-    /// The least severe kind of difference that is reported. Lesser kinds are only counted.
-    told: Kind,
+    /// Whether only the differences that fail the run are reported. The others are then only counted.
+    is_quiet: bool,
     /// The number of differences by kind and cause.
     found: BTreeMap<(Kind, String), u64>,
+    /// The number of differences that `known` lists, by their reason.
+    known: BTreeMap<&'static str, u64>,
 }
 
 impl Findings {
-    pub(crate) fn new(gaps_too: bool, told: Kind) -> Findings {
-        Findings { cases: 0, left_out: 0, gaps_too, told, found: BTreeMap::new() }
+    pub(crate) fn new(gaps_too: bool, is_quiet: bool) -> Findings {
+        Findings { cases: 0, gaps_too, is_quiet, found: BTreeMap::new(), known: BTreeMap::new() }
     }
 
     /// Runs one test case on both servers and records any difference. `seed` tells how to reproduce the case.
     pub(crate) async fn try_one(&mut self, servers: &mut Servers, tables: &[Table], case: &Case, seed: &str) -> Result<()> {
         self.cases += 1;
-        let mut case = case.clone();
-        let all = case.statements.len();
-        case.statements.retain(|statement| self.gaps_too || known::gap(&statement.to_string()).is_none());
-        self.left_out += (all - case.statements.len()) as u64;
-        if case.statements.is_empty() {
-            return Ok(());
-        }
-        let Some(mut judgement) = judge(servers, &case).await? else { return Ok(()) };
+        let Some(mut judgement) = judge(servers, case).await? else { return Ok(()) };
         if judgement.difference.kind == Kind::Late {
             // The machine may have been busy with something else.
             servers.undo_changes().await?;
             servers.keep_batches_whole().await?;
-            let Some(again) = judge(servers, &case).await? else { return Ok(()) };
+            let Some(again) = judge(servers, case).await? else { return Ok(()) };
             judgement = again;
         }
         let difference = judgement.difference.clone();
-        let (gaps_too, how) = (self.gaps_too, format!("{}: {}", difference.kind.label(), difference.cause));
-        let is_known = |sql: &str| !gaps_too && known::gap(&format!("{how} {sql}")).is_some();
-        if is_known("") {
+        let is_bad = difference.kind <= BAD;
+        // A large statement has the words of many known differences, so one that would fail the run is reduced before it is looked up.
+        if !is_bad && self.count_if_known(case, tables, &judgement) {
             return Ok(());
         }
         let known_cause = (difference.kind, difference.cause.clone());
-        let quiet = difference.kind > self.told;
+        let quiet = self.is_quiet && !is_bad;
         // These answers do not tell one cause from another.
         let is_each_told = matches!(difference.kind, Kind::WrongRows | Kind::Late);
         if quiet || !is_each_told && self.found.contains_key(&known_cause) {
@@ -69,12 +64,11 @@ impl Findings {
         }
         // Each step would take the whole time that a statement has.
         let (small, small_tables, judgement) = match difference.kind {
-            Kind::Late => (case, tables.to_vec(), judgement),
-            _ => reduce(servers, tables, &case, judgement).await?,
+            Kind::Late => (case.clone(), tables.to_vec(), judgement),
+            _ => reduce(servers, tables, case, judgement).await?,
         };
         servers.load(tables).await?;
-        // Only now does the statement say what it is about.
-        if is_known(&small.sql()) {
+        if self.count_if_known(&small, &small_tables, &judgement) {
             return Ok(());
         }
         let cause = match difference.kind {
@@ -90,12 +84,28 @@ impl Findings {
         Ok(())
     }
 
+    /// Counts a difference if `known` lists it, and returns whether it does.
+    fn count_if_known(&mut self, case: &Case, tables: &[Table], judgement: &Judgement) -> bool {
+        let seen = Seen {
+            sql: &case.statements[judgement.statement].to_string(),
+            rows: &joined(tables.iter().filter_map(Table::insert), "; "),
+            has_parameters: case.way == Way::Parameters,
+            difference: Some(&judgement.difference),
+            theirs: &judgement.theirs,
+            ours: &judgement.ours,
+        };
+        let defects = if self.gaps_too { &[] } else { known::DEFECTS };
+        let Some(reason) = seen.find_in(known::INTENDED).or_else(|| seen.find_in(defects)) else { return false };
+        *self.known.entry(reason).or_default() += 1;
+        true
+    }
+
     pub(crate) fn summary(&self) -> String {
-        let mut lines =
-            vec![format!("{} cases ({} statements left out), {} causes of differences", self.cases, self.left_out, self.found.len())];
+        let mut lines = vec![format!("{} cases, {} causes of new differences", self.cases, self.found.len())];
         for ((kind, cause), count) in &self.found {
             lines.push(format!("{count:>6}  {}: {cause}", kind.label()));
         }
+        lines.extend(self.known.iter().map(|(reason, count)| format!("{count:>6}  known: {reason}")));
         lines.join("\n")
     }
 

@@ -109,8 +109,8 @@ const PREFIXES: [(&str, &str); 7] =
 const OPERANDS: &str =
     "(SELECT 'ab'::text AS s, 'a'::text AS t, '{\"a\": 1}'::jsonb AS j, '2020-01-01'::timestamp AS m, 'UTC'::text AS z) o";
 
-/// The column names and rows of a result, or the SQLSTATE and message of an error. The message is without the schemas of operators.
-type Outcome = Result<(Vec<String>, Vec<Vec<Option<String>>>), (String, String)>;
+/// The columns' names and types and the rows of a result, or the SQLSTATE and message of an error. The message is without the schemas of operators.
+type Outcome = Result<(Vec<(String, u32)>, Vec<Vec<Option<String>>>), (String, String)>;
 
 /// A session on each server, and the differences that they have shown.
 struct Comparison {
@@ -124,6 +124,7 @@ struct Comparison {
 impl Comparison {
     async fn start() -> Result<Comparison> {
         let postgres = Postgres::start()?;
+        postgres.create_database("quire")?;
         let quire = Quire::builder().start().await?;
         let ours = Session::open_with(quire.address(), "quire", &[("quire.strict_sql", "on")]).await?;
         let theirs = Session::open(&postgres.address).await?;
@@ -156,7 +157,7 @@ impl Comparison {
 
 async fn outcome(session: &mut Session, sql: &str) -> Result<Outcome> {
     match session.run(Protocol::Simple, sql).await {
-        Ok(answer) => Ok(Ok((answer.columns.into_iter().flatten().map(|column| column.name).collect(), answer.rows))),
+        Ok(answer) => Ok(Ok((answer.columns.into_iter().flatten().map(|column| (column.name, column.oid)).collect(), answer.rows))),
         Err(PgError::Server(report)) => Ok(Err((report.code, report.message.replace("pg_catalog.", "")))),
         Err(lost) => Err(lost.into()),
     }

@@ -10,6 +10,7 @@ use quire_tests::pg::{PgError, Protocol, Session};
 use quire_tests::{Quire, Random};
 
 use crate::Length;
+use crate::postgres::Postgres;
 use crate::servers::{Engine, Outcome, Servers};
 use crate::templates::{Grammar, differs, simple};
 
@@ -75,9 +76,9 @@ impl<'a> Round<'a> {
 
 /// Compares queries over indexed expressions with PostgreSQL. PostgreSQL gets only the unique indexes, because its indexes are right only
 /// while the settings stay, and reject rows for which an expression fails.
-pub(crate) async fn against_postgres(mut length: Length, engine: Engine) -> Result<()> {
+pub(crate) async fn against_postgres(mut length: Length, postgres: &Postgres, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(100).seal_age(Duration::from_millis(50)).allow_log("");
-    let (mut servers, grammar) = (Servers::start(quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
+    let (mut servers, grammar) = (Servers::start(postgres, quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
     servers.on_both(&grammar.choices("functions").join("; ")).await?;
     let (mut cases, mut found) = (0, 0);
     'rounds: for seed in length.first_seed.. {

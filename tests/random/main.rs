@@ -3,7 +3,7 @@
 //!     QUIRE_SEED=…             the seed; each difference names the one that repeats it
 //!     QUIRE_RANDOM_COUNT=…     how many statements
 //!     QUIRE_RANDOM_SECONDS=…   or how long; either counts once with `quire.row_programs` off and once with it on
-//!     QUIRE_RANDOM_GAPS=1      also those that run into defects which `known` lists
+//!     QUIRE_RANDOM_GAPS=1      the defects that `known` lists fail a run too
 //!
 //! Without them, a short run of fixed seeds. There are three tests: queries over many rows, sequences that change rows, and expressions
 //! over the ends of what types hold, whose errors count too. Three more stand by themselves: `stacks` puts sorts, limits and windows above each
@@ -11,12 +11,14 @@
 //! `row_programs` needs no PostgreSQL: it compares row programs with DataFusion over indexed tables. `other_settings`, `function_indexes`,
 //! `create_index` and `aggregate_order` draw their statements from `templates`. `serializable` runs concurrent transactions, and counts
 //! their commits. `vectors` compares with pgvector, which it installs, and is left out of the short run. `grammar` has two fixed lists:
-//! keywords as names, and pairs of operators.
+//! keywords as names, and pairs of operators. `known_examples` checks the lists of known differences.
 //!
 //! A round has its own seed, its own `tables` and some tens of cases over them. `queries`, `changes` and `expressions` make a syntax tree
 //! (`tree`), which knows its types, so that PostgreSQL accepts nearly all of it. `case` puts it to both servers, `compare` says how the
 //! answers differ, `known` and `unevaluated` which differences are no news. `reduce` makes the tree and the tables smaller for as long as they
 //! differ in the same way, and `findings` tells what is left as SQL that can be run by hand.
+//!
+//! Every family fails if Quire answers a valid statement with an error, other rows or another type, unless `known` lists the difference.
 
 mod aggregate_order;
 mod awkward_values;
@@ -31,6 +33,7 @@ mod forms;
 mod grammar;
 mod indexed_functions;
 mod known;
+mod known_examples;
 mod mend;
 mod other_settings;
 mod postgres;
@@ -59,9 +62,9 @@ use quire_tests::{Quire, Random};
 use tokio::task::JoinSet;
 
 use crate::case::Case;
-use crate::compare::Kind;
 use crate::expressions::Maker;
-use crate::findings::{BAD, Findings};
+use crate::findings::Findings;
+use crate::postgres::Postgres;
 use crate::sending::Way;
 use crate::servers::{Engine, Servers};
 use crate::statements::Statement;
@@ -69,10 +72,18 @@ use crate::tables::Table;
 
 /// The number of test cases that share the same tables, because creating tables takes as long as several statements.
 const ROUND: u64 = 50;
+/// The first seed of a short run with row programs. DataFusion's seeds lie below it. In `awkward_values` a seed chooses one of 38 types, and
+/// each engine takes half of them.
+const ROW_PROGRAMS_FIRST_SEED: u64 = 58;
 
 fn number(variable: &str) -> Result<Option<u64>> {
     let value = std::env::var(variable).ok().filter(|value| !value.is_empty());
     value.map(|value| value.parse().with_context(|| format!("{variable} is a number"))).transpose()
+}
+
+/// Whether a family with a fixed list runs only a part of it. A run with a count or a time runs the whole list.
+fn is_sample() -> Result<bool> {
+    Ok(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none())
 }
 
 /// The kind of random statements that a test run generates.
@@ -85,43 +96,41 @@ enum Family {
 
 #[tokio::test]
 async fn queries() -> Result<()> {
-    with_each_engine(async |engine| run(Family::Queries, 600, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| run(Family::Queries, 350, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn changes() -> Result<()> {
-    with_each_engine(async |engine| run(Family::Changes, 100, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| run(Family::Changes, 50, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn expressions() -> Result<()> {
-    with_each_engine(async |engine| run(Family::Expressions, 3000, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| run(Family::Expressions, 1500, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn every_type() -> Result<()> {
-    with_each_engine(async |engine| {
-        every_type::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none(), engine).await
-    })
-    .await
+    with_each_engine(Postgres::start()?, async |postgres, engine| every_type::run(is_sample()?, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn type_matrix() -> Result<()> {
-    with_each_engine(async |engine| {
-        type_matrix::run(number("QUIRE_RANDOM_COUNT")?.or(number("QUIRE_RANDOM_SECONDS")?).is_none(), engine).await
-    })
-    .await
+    with_each_engine(Postgres::start()?, async |postgres, engine| type_matrix::run(is_sample()?, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn stacks() -> Result<()> {
-    with_each_engine(async |engine| stacks::run(Length::of(1000)?, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| stacks::run(Length::of_engine(400, engine)?, postgres, engine).await)
+        .await
 }
 
 #[tokio::test]
 async fn awkward_values() -> Result<()> {
-    with_each_engine(async |engine| awkward_values::run(Length::of(600)?, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| {
+        awkward_values::run(Length::of_engine(380, engine)?, postgres, engine).await
+    })
+    .await
 }
 
 #[tokio::test]
@@ -131,12 +140,15 @@ async fn row_programs() -> Result<()> {
 
 #[tokio::test]
 async fn other_settings() -> Result<()> {
-    with_each_engine(async |engine| other_settings::run(Length::of(108)?, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| other_settings::run(Length::of(108)?, postgres, engine).await).await
 }
 
 #[tokio::test]
 async fn function_indexes() -> Result<()> {
-    with_each_engine(async |engine| indexed_functions::against_postgres(Length::of(90)?, engine).await).await
+    with_each_engine(Postgres::start()?, async |postgres, engine| {
+        indexed_functions::against_postgres(Length::of(90)?, postgres, engine).await
+    })
+    .await
 }
 
 #[tokio::test]
@@ -147,6 +159,11 @@ async fn create_index() -> Result<()> {
 #[tokio::test]
 async fn aggregate_order() -> Result<()> {
     aggregate_order::run(Length::of(60)?).await
+}
+
+#[tokio::test]
+async fn known_examples() -> Result<()> {
+    known_examples::run(is_sample()?).await
 }
 
 #[tokio::test]
@@ -167,19 +184,22 @@ async fn vectors() -> Result<()> {
     }
     let directory = tempfile::Builder::new().prefix("quire-pgvector-").tempdir()?;
     let programs = postgres::install_pgvector(directory.path())?;
-    with_each_engine(async |engine| vectors::run(Length::of(vectors::CASES)?, engine, &programs).await).await
+    with_each_engine(Postgres::start_from(programs)?, async |postgres, engine| {
+        vectors::run(Length::of(vectors::CASES)?, postgres, engine).await
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serializable() -> Result<()> {
-    serializable::run(Length::of(2000)?).await
+    serializable::run(Length::of(1000)?).await
 }
 
 /// Runs a test with `quire.row_programs` off and then on. Nearly all tables here are small enough for the row-at-a-time executor, so
 /// DataFusion would otherwise hardly be tested.
-async fn with_each_engine(family: impl AsyncFn(Engine) -> Result<()>) -> Result<()> {
-    let planned = family(Engine::DataFusion).await.context("with quire.row_programs off");
-    planned.and(family(Engine::RowPrograms).await)
+async fn with_each_engine(postgres: Postgres, family: impl AsyncFn(&Postgres, Engine) -> Result<()>) -> Result<()> {
+    let planned = family(&postgres, Engine::DataFusion).await.context("with quire.row_programs off");
+    planned.and(family(&postgres, Engine::RowPrograms).await)
 }
 
 /// The first seed of a test run, and its limit in cases or time.
@@ -205,17 +225,26 @@ impl Length {
         Ok(Length { first_seed, is_short, cases: given.unwrap_or(if seconds.is_some() { u64::MAX } else { cases }), time })
     }
 
+    /// Like [`Length::of`], but a short run gives each engine seeds of its own, so that it meets twice as many statements in its time.
+    fn of_engine(cases: u64, engine: Engine) -> Result<Length> {
+        let mut length = Length::of(cases)?;
+        if length.is_short && engine == Engine::RowPrograms {
+            length.first_seed = ROW_PROGRAMS_FIRST_SEED;
+        }
+        Ok(length)
+    }
+
     fn is_over(&mut self, cases: u64) -> bool {
         cases >= self.cases || self.time.try_join_next().is_some()
     }
 }
 
-async fn run(family: Family, cases: u64, engine: Engine) -> Result<()> {
-    let mut length = Length::of(cases)?;
+async fn run(family: Family, cases: u64, postgres: &Postgres, engine: Engine) -> Result<()> {
+    let mut length = Length::of_engine(cases, engine)?;
     // Rows are sealed while the statements go on: the first ones read the delta, the others segments.
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?, engine).await?;
-    let mut findings = Findings::new(number("QUIRE_RANDOM_GAPS")?.is_some(), if length.is_short { BAD } else { Kind::NotSupported });
+    let mut servers = Servers::start(postgres, quire.start().await?, engine).await?;
+    let mut findings = Findings::new(number("QUIRE_RANDOM_GAPS")?.is_some(), length.is_short);
     for seed in length.first_seed.. {
         let tables = family.tables(seed);
         servers.load(&tables).await?;

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use quire_tests::{Quire, Random};
 
 use crate::Length;
+use crate::postgres::Postgres;
 use crate::servers::{Engine, Servers};
 use crate::templates::{Grammar, differs};
 
@@ -15,9 +16,9 @@ const GRAMMAR: &str = include_str!("other_settings.sql");
 const STATEMENTS: usize = 12;
 const SETTINGS: usize = 3;
 
-pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
+pub(crate) async fn run(mut length: Length, postgres: &Postgres, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let (mut servers, grammar) = (Servers::start(quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
+    let (mut servers, grammar) = (Servers::start(postgres, quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
     let (mut cases, mut found) = (0, 0);
     'rounds: for seed in length.first_seed.. {
         let mut random = Random::new(seed, 0);

@@ -24,7 +24,7 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-    /// Starts a temporary PostgreSQL server with an empty database.
+    /// Starts a temporary PostgreSQL server without a database for tests.
     pub(crate) fn start() -> Result<Postgres> {
         Postgres::start_from(programs()?)
     }
@@ -39,10 +39,15 @@ impl Postgres {
         // Somebody else may take the port between our look and the server's.
         let port = (0..PORTS_TRIED).find_map(|_| postgres.listen().ok()).context("PostgreSQL does not start")?;
         postgres.address = format!("127.0.0.1:{port}");
-        let createdb = ["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "quire", "quire"];
-        let status = command(&postgres.programs.join("createdb"), postgres.dir.path())?.args(createdb).status()?;
-        ensure!(status.success(), "createdb ended with {status}");
         Ok(postgres)
+    }
+
+    /// Creates an empty database.
+    pub(crate) fn create_database(&self, name: &str) -> Result<()> {
+        let maintenance = format!("--maintenance-db=postgresql://quire@{}/postgres", self.address);
+        let status = command(&self.programs.join("createdb"), self.dir.path())?.args([&maintenance, name]).status()?;
+        ensure!(status.success(), "createdb ended with {status}");
+        Ok(())
     }
 
     /// Starts the server on a free port.

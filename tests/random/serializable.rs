@@ -164,6 +164,7 @@ pub(crate) async fn run(mut length: Length) -> Result<()> {
     println!("seed {}: {} of {} transactions have committed", length.first_seed, committed.len(), progress.begun.load(Ordering::Relaxed));
 
     let postgres = Postgres::start()?;
+    postgres.create_database("quire")?;
     let theirs = connect(&postgres.address).await?;
     theirs.batch_execute(TABLES).await?;
     for number in lines(&observer, "SELECT number FROM commits ORDER BY ctid").await? {

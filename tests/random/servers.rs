@@ -10,6 +10,7 @@ use crate::forms;
 use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::tables::Table;
+use crate::text::joined;
 
 /// The timeout of a statement on Quire, in seconds.
 const STATEMENT_SECONDS_MAX: u64 = 10;
@@ -49,15 +50,23 @@ pub(crate) enum Engine {
     RowPrograms,
 }
 
+impl Engine {
+    /// Returns this engine's half of a sample, so that a short run tries each statement once.
+    pub(crate) fn take_half<T>(self, sample: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+        sample.skip(usize::from(self == Engine::RowPrograms)).step_by(2)
+    }
+}
+
 pub(crate) struct Servers {
     engine: Engine,
     quire: Quire,
-    _postgres: Postgres,
     ours: Session,
     theirs: Session,
     /// A second PostgreSQL session, whose tables have their rows in reverse order.
     otherwise: Session,
     tables: Vec<Table>,
+    /// The tables of the second session. Few cases need that session, so [`Servers::load_otherwise`] loads it on demand.
+    otherwise_tables: Vec<Table>,
     /// Quire's current batch size, partition count and join method, taken from [`CUTS`].
     cut: Cut,
     /// Whether statements may have changed the servers' tables since they were loaded.
@@ -69,55 +78,55 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) async fn start(quire: Quire, engine: Engine) -> Result<Servers> {
-        Servers::beside(Postgres::start()?, quire, engine).await
-    }
-
-    /// Opens the sessions on a PostgreSQL that the caller has started, and on Quire.
-    pub(crate) async fn beside(postgres: Postgres, quire: Quire, engine: Engine) -> Result<Servers> {
+    /// Opens the sessions on Quire, and on a new database of PostgreSQL. Both engines share one PostgreSQL, because `initdb` is slow.
+    pub(crate) async fn start(postgres: &Postgres, quire: Quire, engine: Engine) -> Result<Servers> {
         println!("-- {engine:?}");
         let ours = our_session(&quire, engine).await?;
-        let theirs = their_session(&postgres, "").await?;
-        let otherwise = their_session(&postgres, OTHERWISE).await?;
+        let database = format!("{engine:?}");
+        postgres.create_database(&database)?;
+        let theirs = their_session(postgres, &database, "").await?;
+        let otherwise = their_session(postgres, &database, OTHERWISE).await?;
         let mut servers = Servers {
             engine,
             quire,
-            _postgres: postgres,
             ours,
             theirs,
             otherwise,
             tables: vec![],
+            otherwise_tables: vec![],
             cut: CUTS[0],
             changed: false,
             late: 0,
             is_lost: false,
         };
         let functions = forms::functions();
-        servers.everywhere(&functions, &functions).await?;
+        servers.on_both(&functions).await?;
+        run(&mut servers.otherwise, &functions).await?;
         Ok(servers)
     }
 
     /// Replaces the tables on both servers with these tables.
     pub(crate) async fn load(&mut self, tables: &[Table]) -> Result<()> {
         if std::mem::take(&mut self.changed) {
-            for session in [&mut self.theirs, &mut self.otherwise, &mut self.ours] {
-                run(session, "ROLLBACK").await?;
-            }
+            self.on_both("ROLLBACK").await?;
         }
         let old = std::mem::replace(&mut self.tables, tables.to_vec());
-        for sql in old.iter().map(|table| format!("DROP TABLE {}", table.name)) {
-            self.everywhere(&sql, &sql).await?;
-        }
-        for table in tables {
-            let create = table.create();
-            self.everywhere(&create, &create).await?;
-            let reversed = Table { rows: table.rows.iter().rev().cloned().collect(), ..table.clone() };
-            if let Some((insert, reversed)) = table.insert().zip(reversed.insert()) {
-                self.everywhere(&insert, &reversed).await?;
-            }
+        for sql in replace_tables(&old, tables) {
+            self.on_both(&sql).await?;
         }
         if workers::count() > 0 {
             workers::wait_for_seals().await;
+        }
+        Ok(())
+    }
+
+    /// Gives the second PostgreSQL session the tables as they were loaded, with their rows in reverse order.
+    pub(crate) async fn load_otherwise(&mut self) -> Result<()> {
+        run(&mut self.otherwise, "ROLLBACK").await?;
+        let reversed = self.tables.iter().map(|table| Table { rows: table.rows.iter().rev().cloned().collect(), ..table.clone() });
+        let old = std::mem::replace(&mut self.otherwise_tables, reversed.collect());
+        for sql in replace_tables(&old, &self.otherwise_tables) {
+            run(&mut self.otherwise, &sql).await.with_context(|| format!("PostgreSQL: {sql}"))?;
         }
         Ok(())
     }
@@ -156,13 +165,6 @@ impl Servers {
         run(&mut self.ours, sql).await.with_context(|| format!("Quire: {sql}")).map(drop)
     }
 
-    async fn everywhere(&mut self, sql: &str, otherwise: &str) -> Result<()> {
-        run(&mut self.theirs, sql).await.with_context(|| format!("PostgreSQL: {sql}"))?;
-        run(&mut self.otherwise, otherwise).await?;
-        run(&mut self.ours, sql).await.with_context(|| format!("Quire: {sql}"))?;
-        Ok(())
-    }
-
     /// Reloads the tables if statements may have changed them or left a transaction open.
     pub(crate) async fn undo_changes(&mut self) -> Result<()> {
         if !self.changed {
@@ -177,7 +179,8 @@ impl Servers {
         outcome(send(&mut self.theirs, sent).await)
     }
 
-    /// Runs a statement in the second PostgreSQL session, which has another row order and other join methods.
+    /// Runs a statement in the second PostgreSQL session, which has another row order and other join methods. The caller
+    /// has called [`Servers::load_otherwise`].
     pub(crate) async fn otherwise(&mut self, sent: &Sent) -> Outcome {
         outcome(send(&mut self.otherwise, sent).await)
     }
@@ -209,6 +212,12 @@ impl Servers {
     }
 }
 
+/// Returns two transactions: one replaces the `old` tables with empty `new` ones, and the other inserts their rows.
+fn replace_tables(old: &[Table], new: &[Table]) -> [String; 2] {
+    let drops = old.iter().map(|table| format!("DROP TABLE {}", table.name));
+    [joined(drops.chain(new.iter().map(Table::create)), "; "), joined(new.iter().filter_map(Table::insert), "; ")]
+}
+
 async fn our_session(quire: &Quire, engine: Engine) -> Result<Session> {
     let mut session = Session::open_with(quire.address(), "quire", &[("quire.strict_sql", "on")]).await?;
     run(
@@ -219,8 +228,8 @@ async fn our_session(quire: &Quire, engine: Engine) -> Result<Session> {
     Ok(session)
 }
 
-async fn their_session(postgres: &Postgres, settings: &str) -> Result<Session> {
-    let mut session = Session::open(&postgres.address).await?;
+async fn their_session(postgres: &Postgres, database: &str, settings: &str) -> Result<Session> {
+    let mut session = Session::open_in(&postgres.address, database).await?;
     run(&mut session, &format!("SET statement_timeout = '{POSTGRES_SECONDS_MAX}s'; {ZONE}; {settings}")).await?;
     Ok(session)
 }

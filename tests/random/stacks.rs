@@ -11,6 +11,7 @@ use quire_tests::{Quire, Random};
 
 use crate::compare::{Reading, difference};
 use crate::findings::shown;
+use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
 use crate::{Length, ROUND};
@@ -161,9 +162,9 @@ async fn finding(servers: &mut Servers, mut steps: Vec<String>) -> Result<Option
     Ok(Some(format!("{};\n-- PostgreSQL: {}\n-- Quire: {}\n", stacked(&steps), shown(&found.0), shown(&found.1))))
 }
 
-pub(crate) async fn run(mut length: Length, engine: Engine) -> Result<()> {
+pub(crate) async fn run(mut length: Length, postgres: &Postgres, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let mut servers = Servers::start(quire.start().await?, engine).await?;
+    let mut servers = Servers::start(postgres, quire.start().await?, engine).await?;
     let (mut cases, mut found) = (0, 0);
     'rounds: for seed in length.first_seed.. {
         let rows = SIZES[seed as usize % SIZES.len()];

@@ -1,22 +1,18 @@
 //! The type matrix: each pair of types under operators and the constructs that choose a common type, each type under functions and casts,
-//! and each type through two nested queries. Quire has to give PostgreSQL's value and type, or its SQLSTATE.
+//! and each type through two nested queries. Quire has to give PostgreSQL's value and type, or its SQLSTATE, unless `known` lists
+//! the difference.
 
 use anyhow::{Result, ensure};
 use quire_tests::Quire;
 
+use crate::compare::{FIRST_USER_OID, Reading, difference};
+use crate::known::{self, Seen};
+use crate::postgres::Postgres;
 use crate::sending::Sent;
 use crate::servers::{Engine, Outcome, Servers};
 
-/// The share of the statements that PostgreSQL accepts on which Quire must agree. The next constant is the share for those that PostgreSQL
-/// rejects.
-const ANSWERS_MIN: f64 = 0.995;
-const REFUSALS_MIN: f64 = 0.98;
-
 /// A short run takes every seventh statement. No list below has a multiple of seven items, so the run meets all items.
 const SHORT_STEP: usize = 7;
-
-/// The lowest oid of a user-defined type. The two servers give the test's enum different oids, both at or above it.
-const FIRST_USER_OID: u32 = 16_384;
 
 /// The columns of the test table, each with its name, type and value in the only row.
 const COLUMNS: [(&str, &str, &str); 23] = [
@@ -118,33 +114,39 @@ struct Tally {
 }
 
 impl Tally {
-    fn share(&self, what: &str) -> f64 {
+    fn print_share(&self, what: &str) {
         let share = f64::from(self.same) / f64::from(self.all);
         println!("PostgreSQL {what} {} statements, and Quire agrees on {}: {:.2} %", self.all, self.same, 100.0 * share);
-        share
     }
 }
 
-pub(crate) async fn run(is_short: bool, engine: Engine) -> Result<()> {
-    let mut servers = Servers::start(Quire::builder().allow_log("").start().await?, engine).await?;
+pub(crate) async fn run(is_short: bool, postgres: &Postgres, engine: Engine) -> Result<()> {
+    let mut servers = Servers::start(postgres, Quire::builder().allow_log("").start().await?, engine).await?;
     servers.on_both("CREATE TYPE mood AS ENUM ('sad', 'ok')").await?;
     servers.on_both(&format!("CREATE TABLE m ({})", COLUMNS.map(|(name, ty, _)| format!("{name} {ty}")).join(", "))).await?;
     servers.on_both(&format!("INSERT INTO m VALUES ({})", COLUMNS.map(|(.., value)| format!("'{value}'")).join(", "))).await?;
 
     let (mut answers, mut refusals) = (Tally::default(), Tally::default());
-    for sql in statements().into_iter().step_by(if is_short { SHORT_STEP } else { 1 }) {
+    let mut found = 0;
+    let sample = engine.take_half(statements().into_iter().step_by(SHORT_STEP));
+    for sql in if is_short { sample.collect() } else { statements() } {
         let sent = Sent { sql, simple: true, parameters: vec![] };
         let (theirs, ours) = (servers.theirs(&sent).await, servers.ours(&sent).await?);
         let tally = if matches!(theirs, Outcome::Answer(_)) { &mut answers } else { &mut refusals };
         tally.all += 1;
         if compared(&theirs) == compared(&ours) {
             tally.same += 1;
-        } else {
+            continue;
+        }
+        let differs = difference(&theirs, &ours, Reading { ordered: false, errors: true });
+        if Seen::new(&sent.sql, differs.as_ref(), &theirs, &ours).find_in(known::OF_TYPES).is_none() {
+            found += 1;
             let message = if let Outcome::Refused(report) = &ours { report.message.as_str() } else { "" };
             println!("{}: PostgreSQL {}, Quire {} {message}", sent.sql, compared(&theirs), compared(&ours));
         }
     }
-    let (answered, refused) = (answers.share("answers"), refusals.share("refuses"));
-    ensure!(answered >= ANSWERS_MIN && refused >= REFUSALS_MIN, "too many statements differ");
+    answers.print_share("answers");
+    refusals.print_share("refuses");
+    ensure!(found == 0, "{found} answers differ");
     Ok(())
 }

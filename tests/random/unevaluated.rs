@@ -19,7 +19,7 @@ const GUARDS: [&str; 4] = ["CASE", "coalesce(", "{bool} AND ", "{bool} OR "];
 /// part of the query.
 pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgement) -> Result<bool> {
     let statement = &case.statements[found.statement];
-    let Statement::Query(query) = statement else { return Ok(is_of_constant(servers, case.way.of(statement), found).await) };
+    let Statement::Query(query) = statement else { return is_of_constant(servers, case.way.of(statement), found).await };
     let (theirs, ours) = (failure(&found.theirs), failure(&found.ours));
     let is_of_values = |outcome: &Outcome| matches!(outcome, Outcome::Answer(_)) || failure(outcome).is_some();
     if theirs == ours || !is_of_values(&found.theirs) || !is_of_values(&found.ours) {
@@ -41,11 +41,15 @@ pub(crate) async fn explains(servers: &mut Servers, case: &Case, found: &Judgeme
 }
 
 /// Whether PostgreSQL failed already while planning a statement that changes no rows on Quire.
-async fn is_of_constant(servers: &mut Servers, sent: Sent, found: &Judgement) -> bool {
+async fn is_of_constant(servers: &mut Servers, sent: Sent, found: &Judgement) -> Result<bool> {
     let has_no_rows = matches!(&found.ours, Outcome::Answer(answer) if answer.tag.ends_with(" 0"));
+    if !has_no_rows || failure(&found.theirs).is_none() {
+        return Ok(false);
+    }
     let planned = Sent { sql: format!("EXPLAIN {}", sent.sql), ..sent };
     // In the session whose transaction has not failed.
-    has_no_rows && failure(&found.theirs).is_some() && failure(&servers.otherwise(&planned).await) == failure(&found.theirs)
+    servers.load_otherwise().await?;
+    Ok(failure(&servers.otherwise(&planned).await) == failure(&found.theirs))
 }
 
 /// Returns the SQLSTATE of a data exception or a timeout; `None` for any other outcome.

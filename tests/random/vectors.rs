@@ -1,6 +1,5 @@
 //! Values, casts, operators, functions and aggregates of the three vector types, and their errors, compared with pgvector.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -19,10 +18,9 @@ pub(crate) const CASES: u64 = 2000;
 /// The number of statements that share a table.
 const ROUND: u64 = 200;
 
-pub(crate) async fn run(mut length: Length, engine: Engine, programs: &Path) -> Result<()> {
+pub(crate) async fn run(mut length: Length, postgres: &Postgres, engine: Engine) -> Result<()> {
     let quire = Quire::builder().seal_rows(1).seal_age(Duration::from_millis(50)).allow_log("");
-    let postgres = Postgres::start_from(programs.to_path_buf())?;
-    let (mut servers, grammar) = (Servers::beside(postgres, quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
+    let (mut servers, grammar) = (Servers::start(postgres, quire.start().await?, engine).await?, Grammar::of(GRAMMAR));
     servers.on_both("CREATE EXTENSION vector").await?;
     let (mut cases, mut found) = (0, 0);
     'rounds: for seed in length.first_seed.. {

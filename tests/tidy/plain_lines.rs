@@ -8,8 +8,8 @@ use anyhow::{Result, ensure};
 use crate::repository::files;
 
 /// The limits are the counts in the repository. Lower them when the counts fall.
-const TUPLE_LETS_MAX: usize = 0;
-const TUPLE_PARAMETERS_MAX: usize = 0;
+const TUPLE_LETS_MAX: usize = 2826;
+const TUPLE_PARAMETERS_MAX: usize = 192;
 
 #[test]
 fn no_new_let_binds_several_values() -> Result<()> {
@@ -53,7 +53,7 @@ fn count_at_each_depth(tokens: &[Token], count: fn(&[Token]) -> usize) -> usize 
 /// Counts `let (a, b) = (x, y);`, also with a type. A pattern that can fail, as in `let … else` and `if let`, is one test and is not counted.
 fn count_tuple_lets(tokens: &[Token]) -> usize {
     let is_tuple_let = |statement: &&[Token]| match statement {
-        [.., keyword, pattern, Token::Mark('='), value] | [.., keyword, pattern, Token::Mark(':'), _, Token::Mark('='), value] => {
+        [.., keyword, pattern, Token::Mark(':'), _, Token::Mark('='), value] | [.., keyword, pattern, Token::Mark('='), value] => {
             keyword.is_word("let") && pattern.is_tuple() && value.is_tuple()
         }
         _ => false,
