@@ -192,8 +192,9 @@ console-slice:
 alerts:
 	@$(TIMED) alerts scripts/test-alerts.sh
 
+# cargo would look for the job server of make, which only a recursive make inherits.
 packages-slice:
-	@$(TIMED) packages scripts/test-packages.sh $(BIN)
+	@$(TIMED) packages env -u MAKEFLAGS scripts/test-packages.sh $(BIN)
 
 nightly: setup-tests build ## run every long suite with new seeds, and end in one table; ONLY= chooses suites, FROM=path upgrades from that program
 	@python3 scripts/nightly.py
