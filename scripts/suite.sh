@@ -35,4 +35,5 @@ mkdir -p "$venv"
         cp "$folder/requirements.txt" "$venv/installed"
     fi
 ) 9>"$venv/lock"
-exec env PYTHONPATH=tests:benches PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "$name" "${program[@]}" "${@:3}"
+# The paths are absolute: a program that starts in another folder would import from the tests/ that it finds there.
+exec env PYTHONPATH="$PWD/tests:$PWD/benches" PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m "$name" "${program[@]}" "${@:3}"

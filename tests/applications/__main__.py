@@ -107,5 +107,6 @@ def run(args: argparse.Namespace) -> None:
 
 if __name__ == "__main__":
     given = arguments()
+    isolation.hide_our_modules()
     with versions.programs(given.postgres_version) if given.on == "postgres" else contextlib.nullcontext():
         harness.conduct("applications", given, run, is_bound=False)

@@ -104,6 +104,7 @@ def compare_all(args: argparse.Namespace, postgres: OnPostgres, stack: contextli
 
 if __name__ == "__main__":
     args = arguments()
+    isolation.hide_our_modules()
     # Outcomes of one version must not be taken for those of the other.
     args.out = args.out / str(args.postgres_version)
     with versions.programs(args.postgres_version) as programs, contextlib.ExitStack() as stack:

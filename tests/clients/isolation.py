@@ -20,6 +20,11 @@ SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 SOCKETS = pathlib.Path("/run/postgresql")
 
 
+def hide_our_modules() -> None:
+    """Keeps the programs that this process starts from importing a suite or a benchmark in place of a package of the same name."""
+    os.environ.pop("PYTHONPATH", None)
+
+
 def enter() -> None:
     """Takes this process there, and with it all that it starts from now on. There is no way back."""
     user, group = os.geteuid(), os.getegid()
