@@ -199,7 +199,9 @@ fn is_listed(operator: &PhysicalPlanType) -> bool {
             Some(PartitionMethod::Hash(hash)) => is_partition_count(hash.partition_count),
             _ => false,
         },
-        Operator::Projection(_) | Operator::Filter(_) | Operator::Aggregate(_) | Operator::Sort(_) | Operator::LocalLimit(_) => true,
+        // Each grouping set has a flag for each key. DataFusion panics on flags without keys.
+        Operator::Aggregate(aggregate) => aggregate.groups.len().is_multiple_of(aggregate.group_expr.len()),
+        Operator::Projection(_) | Operator::Filter(_) | Operator::Sort(_) | Operator::LocalLimit(_) => true,
         Operator::HashJoin(_) | Operator::NestedLoopJoin(_) | Operator::CrossJoin(_) => true,
         Operator::Merge(_) | Operator::Union(_) | Operator::Interleave(_) | Operator::Extension(_) => true,
         _ => false,
@@ -230,4 +232,18 @@ fn malformed(reason: impl fmt::Display) -> datafusion::common::DataFusionError {
 
 fn unknown(function: &str) -> datafusion::common::DataFusionError {
     internal_datafusion_err!("not every node has the function {function}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_aggregation_has_a_flag_for_each_key_of_each_grouping_set() {
+        for (keys, flags, is_valid) in [(0, 0, true), (2, 2, true), (2, 6, true), (0, 1, false), (2, 3, false)] {
+            let group_expr = vec![PhysicalExprNode::default(); keys];
+            let aggregate = protobuf::AggregateExecNode { group_expr, groups: vec![false; flags], ..Default::default() };
+            assert_eq!(is_listed(&PhysicalPlanType::Aggregate(Box::new(aggregate))), is_valid, "{keys} keys, {flags} flags");
+        }
+    }
 }
