@@ -43,8 +43,11 @@ EDGE_NUMBERS = b"0 -1 60 0.999999999 1048576 1048577 2958466 4294967295 42949672
 FOLDERS = [b"year=2024", b"ield=1.0", b"at=2024-01-31%2010%3A30%3A00", b"name=Jos%C3%A9", b"k=__HIVE_DEFAULT_PARTITION__"]
 # File systems allow 255.
 FOLDER_BYTES_MAX = 200
-# The contents of a nested JSON value are the server's to check.
-WRONG = re.compile(r"internal error|is not a (number|date)|invalid input syntax for type (?!json)|out of range|numeric field overflow")
+# The contents of a nested JSON value are the server's to check. A huge number in place of a JSON object is refused with good reason.
+WRONG = re.compile(
+    r"internal error|is not a (number|date)|invalid input syntax for type (?!json)|numeric field overflow"
+    r"|(?<!is not a JSON object: number )out of range"
+)
 # For loads whose types are not inferred from the values.
 INTERNAL = re.compile(r"internal error")
 
