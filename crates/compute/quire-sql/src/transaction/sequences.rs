@@ -243,6 +243,7 @@ impl ScopeCell {
         let (scope, _locks) = self.locking_scope();
         let (sequence, committed) = scope.lock_sequence(id).await?;
         let is_ordered = sequence.cache == 1 && self.settings().lock().in_force().ordered_sequences;
+        let noted_before = self.own_sequences().lock().values.get(&identity(&sequence)).copied();
         let redrawn = scope.locks.state().and_then(|mut state| state.postponed.draw_again(id, count));
         let values = if let Some(values) = redrawn {
             values
@@ -267,7 +268,11 @@ impl ScopeCell {
         let mut own = self.own_sequences().lock();
         scope.locks.state().into_iter().for_each(|mut state| state.postponed.note_drawn(id, &values, &own));
         own.last = Some(identity(&sequence));
-        own.values.extend(values.last().map(|last| (identity(&sequence), *last)));
+        // Another partition of the statement may have drawn later values, and noted them first.
+        let noted_meanwhile = own.values.get(&identity(&sequence)).filter(|noted| Some(**noted) != noted_before);
+        let candidates = values.last().into_iter().chain(noted_meanwhile).copied();
+        let latest = if sequence.increment > 0 { candidates.max() } else { candidates.min() };
+        own.values.extend(latest.map(|latest| (identity(&sequence), latest)));
         Ok(values)
     }
 
