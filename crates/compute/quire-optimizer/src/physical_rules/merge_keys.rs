@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::physical_expr::LexOrdering;
+use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quire_walk::Walk;
@@ -23,8 +23,18 @@ pub(super) fn completed(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Executio
 fn by_all_keys(node: &dyn ExecutionPlan) -> Option<Arc<dyn ExecutionPlan>> {
     let merge = node.downcast_ref::<SortPreservingMergeExec>()?;
     let known = merge.input().equivalence_properties();
-    let begins_with = |order: &LexOrdering, start: &LexOrdering| known.requirements_compatible(order.clone().into(), start.clone().into());
-    let longer = known.oeq_class().iter().filter(|order| begins_with(order, merge.expr()) && !begins_with(merge.expr(), order));
-    let keys = longer.max_by_key(|order| order.len())?;
-    Some(Arc::new(SortPreservingMergeExec::new(keys.clone(), merge.input().clone()).with_fetch(node.fetch())))
+    // A partition's order may lack the keys that are constant within the partition, as `max(x) OVER ()` is.
+    let varying_keys = |order: &LexOrdering| -> Vec<PhysicalSortExpr> {
+        known.eq_group().normalize_sort_exprs(order.clone()).filter(|key| known.is_expr_constant(&key.expr).is_none()).collect()
+    };
+    let extended_by = |order: &LexOrdering| {
+        let mut keys = merge.expr().clone();
+        keys.extend(order.iter().cloned());
+        keys
+    };
+    let length = |order: &LexOrdering| known.normalize_sort_exprs(order.clone()).map_or(0, |order| order.len());
+    let merged_keys = varying_keys(merge.expr());
+    let extensions = known.oeq_class().iter().filter(|order| varying_keys(order).starts_with(&merged_keys)).map(extended_by);
+    let keys = extensions.max_by_key(length).filter(|keys| length(keys) > length(merge.expr()))?;
+    Some(Arc::new(SortPreservingMergeExec::new(keys, merge.input().clone()).with_fetch(node.fetch())))
 }
