@@ -19,6 +19,8 @@ def elections(load: Load) -> str:
             runs += 1
         return runs
 
+    # TPC-C has tables of these names, and foreign keys to them.
+    load.execute("DROP TABLE IF EXISTS customer, orders CASCADE")
     output(*tpch, "load", url, "--replace", f"--scale={load.scale}")
     # The metric follows the first election with a delay.
     term = max(1, load.cluster.storage_metrics().largest("quire_storage_term"))
