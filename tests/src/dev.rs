@@ -126,7 +126,11 @@ impl QuireBuilder {
         let mut process = Process::new("dev", arguments, &self.environment, http, dir.path());
         self.allowed.iter().for_each(|text| process.allow_log(text));
         process.restart().await?;
-        let workers = if workers::count() > 0 { Some(workers::start(storage, listen, dir.path(), &self.allowed).await?) } else { None };
+        let workers = if workers::count() > 0 {
+            Some(workers::start(storage, listen, self.compute_nodes, dir.path(), &self.allowed).await?)
+        } else {
+            None
+        };
         let addresses = |first, count| (0..count).map(|i| ports::nth(first, i).to_string()).collect();
         let (compute, storage) = (addresses(listen, self.compute_nodes), addresses(storage, self.storage_nodes));
         Ok(Quire { process, workers, compute, storage, dir, _ports: ports })

@@ -24,8 +24,15 @@ pub fn count() -> u16 {
     std::env::var("QUIRE_TEST_WORKERS").map_or(0, |count| count.parse().expect("QUIRE_TEST_WORKERS is a number"))
 }
 
-/// Starts the additional compute processes that `QUIRE_TEST_WORKERS` asks for, and waits until the compute node at `first` lists them.
-pub(crate) async fn start(storage: SocketAddr, first: SocketAddr, dir: &Path, allowed: &[String]) -> Result<(Vec<Process>, Ports)> {
+/// Starts the additional compute processes that `QUIRE_TEST_WORKERS` asks for, and waits until the compute node at `first` lists them
+/// beside the `present` nodes.
+pub(crate) async fn start(
+    storage: SocketAddr,
+    first: SocketAddr,
+    present: u16,
+    dir: &Path,
+    allowed: &[String],
+) -> Result<(Vec<Process>, Ports)> {
     let (mut workers, mut ports) = (vec![], Ports::claim()?);
     for number in 1..=count() {
         let (listen, http) = (ports.take(1)?, ports.take(1)?);
@@ -35,7 +42,7 @@ pub(crate) async fn start(storage: SocketAddr, first: SocketAddr, dir: &Path, al
         worker.restart().await?;
         workers.push(worker);
     }
-    until_lines(&connect(&first.to_string()).await?, "SELECT count(*) FROM quire_nodes", &[&(count() + 1).to_string()]).await?;
+    until_lines(&connect(&first.to_string()).await?, "SELECT count(*) FROM quire_nodes", &[&(present + count()).to_string()]).await?;
     Ok((workers, ports))
 }
 
