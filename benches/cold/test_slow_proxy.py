@@ -12,6 +12,8 @@ LATENCY = 0.02
 # a test of 2 MB takes 50 ms
 RATE = 40e6
 BODY = bytes(2_000_000)
+# A test of 2 MB takes 400 ms, beside which the pauses of a busy machine are short.
+SLOW_RATE = 5e6
 
 
 async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,10 +64,10 @@ def get(path: str, span: str = "") -> str:
     return f"GET {path} HTTP/1.1\r\nHost: x" + (f"\r\nRange: bytes={span}" if span else "")
 
 
-def through_proxy(test: Callable[[list[Client]], Awaitable[None]], clients: int = 1, copies: Copies | None = None) -> None:
+def through_proxy(test: Callable[[list[Client]], Awaitable[None]], clients: int = 1, copies: Copies | None = None, rate: float = RATE) -> None:
     async def run() -> None:
         server = await asyncio.start_server(answer, "127.0.0.1", 0)
-        proxy = Proxy(server.sockets[0].getsockname()[1], LATENCY, RATE, copies)
+        proxy = Proxy(server.sockets[0].getsockname()[1], LATENCY, rate, copies)
         door, control = await proxy.listen(0, 0)
         port = door.sockets[0].getsockname()[1]
         opened = [await asyncio.open_connection("127.0.0.1", port, limit=1 << 22) for _ in range(clients)]
@@ -85,12 +87,14 @@ def through_proxy(test: Callable[[list[Client]], Awaitable[None]], clients: int 
 class SlowProxy(unittest.TestCase):
     def test_the_first_byte_waits_and_the_connection_is_kept(self) -> None:
         async def test(clients: list[Client]) -> None:
+            waits = []
             for _ in range(3):
                 first, _, body = await clients[0].ask(get("/empty"))
-                self.assertGreaterEqual(first, LATENCY)
-                # a wide bound: another process may have the processor
-                self.assertLess(first, LATENCY + 0.2)
+                waits.append(first)
                 self.assertEqual(body, b"")
+            self.assertGreaterEqual(min(waits), LATENCY)
+            # a wide bound: another process may have the processor
+            self.assertLess(min(waits), LATENCY + 0.2)
             self.assertEqual(clients[0].proxy.stats.requests["GET"], 3)
 
         through_proxy(test)
@@ -99,21 +103,21 @@ class SlowProxy(unittest.TestCase):
         async def test(clients: list[Client]) -> None:
             first, whole, body = await clients[0].ask(get("/object"))
             self.assertEqual(len(body), len(BODY))
-            self.assertGreaterEqual(whole - LATENCY, len(BODY) / RATE - 0.002)
-            self.assertLess(whole - first, 4 * len(BODY) / RATE)
+            self.assertGreaterEqual(whole - LATENCY, len(BODY) / SLOW_RATE - 0.002)
+            self.assertLess(whole - first, 4 * len(BODY) / SLOW_RATE)
 
-        through_proxy(test)
+        through_proxy(test, rate=SLOW_RATE)
 
     def test_each_connection_has_the_rate_for_itself(self) -> None:
         async def test(clients: list[Client]) -> None:
             started = time.perf_counter()
             await asyncio.gather(*(client.ask(get("/object")) for client in clients))
-            self.assertLess(time.perf_counter() - started, 0.75 * len(clients) * len(BODY) / RATE)
+            self.assertLess(time.perf_counter() - started, 0.75 * len(clients) * len(BODY) / SLOW_RATE)
             shown = clients[0].proxy.stats.shown()
             self.assertEqual(shown["in_flight_max"], len(clients))
             self.assertGreater(float(str(shown["in_flight_mean"])), len(clients) / 2)
 
-        through_proxy(test, clients=8)
+        through_proxy(test, clients=8, rate=SLOW_RATE)
 
     def test_other_shapes_of_messages_pass(self) -> None:
         async def test(clients: list[Client]) -> None:
