@@ -11,8 +11,9 @@ const WANTED: [u64; 9] = [0, 1023, 1024, 8191, 8192, 77_777, 131_071, 131_072, R
 /// Starts a cluster with the test's tables. `by_text` is loaded out of key order, and `sealed` goes through the log, so that its segment
 /// has a column of row ids.
 async fn loaded() -> Result<Cluster> {
-    let builder = Cluster::builder().storage_nodes(1).compute_nodes(1).storage_flag("--seal-age", "3s");
-    let cluster = builder.start().await?;
+    // Seals by age would make small segments on a busy machine, and lookups read more bytes of those.
+    let builder = Cluster::builder().storage_flag("--seal-age", "1h").storage_flag("--seal-rows", &ROWS.to_string());
+    let cluster = builder.storage_nodes(1).compute_nodes(1).start().await?;
     let client = cluster.connect(0).await?;
     let series = format!("FROM generate_series(0, {ROWS} - 1) AS s(i)");
     client
