@@ -194,7 +194,7 @@ alerts:
 
 # cargo would look for the job server of make, which only a recursive make inherits.
 packages-slice:
-	@$(TIMED) packages env -u MAKEFLAGS scripts/test-packages.sh $(BIN)
+	@$(TIMED) packages env -u MAKEFLAGS -u MFLAGS scripts/test-packages.sh $(BIN)
 
 nightly: setup-tests build ## run every long suite with new seeds, and end in one table; ONLY= chooses suites, FROM=path upgrades from that program
 	@python3 scripts/nightly.py
