@@ -81,6 +81,8 @@ def stop_at_signals() -> None:
 
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, leave)
+    # A script's background job ignores SIGINT. Its children would too, and a node would miss a stop that comes while it starts.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def conduct(name: str, args: argparse.Namespace, work: Callable[[argparse.Namespace], T], is_bound: bool = True) -> T:
