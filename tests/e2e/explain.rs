@@ -139,7 +139,7 @@ async fn verbose_says_whose_operators_run() -> Result<()> {
     // The setting allows Quire's operator, and the query decides.
     client.batch_execute("RESET ALL").await?;
     for (query, expected) in [
-        ("SELECT a.k FROM many a JOIN many b USING (v)", "Hash Join: DataFusion"),
+        ("SELECT a.k FROM many a JOIN many b USING (v)", "Hash Join: Quire"),
         ("SELECT v FROM many ORDER BY v LIMIT 10", "Sort: DataFusion"),
         ("SELECT v FROM many ORDER BY v LIMIT 200000", "Sort: Quire"),
         ("SELECT * FROM (SELECT rank() OVER (PARTITION BY k ORDER BY v) AS r FROM many) s WHERE r < 3", "WindowAgg: Quire, Sort: Quire"),

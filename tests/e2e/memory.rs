@@ -24,27 +24,48 @@ async fn filled(quire: &Quire, rows: i64) -> Result<Client> {
     Ok(client)
 }
 
-async fn run_again(quire: &mut Quire) -> Result<u64> {
+async fn spilled_joins(quire: &mut Quire) -> Result<u64> {
     Ok(program::metric(&quire.process().metrics().await?, "quire_sql_merged_joins_total", &[]))
 }
 
-/// The hash join's build side takes 40 MB, and its hash tables twice 36 MB. Sort-merge joins hold 10 MB for each of four sorts, and spill.
+/// The hash join's build side takes 40 MB, and its hash tables twice 36 MB.
 #[tokio::test]
-async fn a_hash_join_that_does_not_fit_is_run_again_with_joins_that_sort() -> Result<()> {
+async fn a_hash_join_that_does_not_fit_spills() -> Result<()> {
     let mut quire = start("64MiB").await?;
     let rows = 2_500_000;
     let client = filled(&quire, rows).await?;
-    ensure!(run_again(&mut quire).await? == 0, "it was run again before it ran");
+    ensure!(spilled_joins(&mut quire).await? == 0, "it has spilled before it ran");
     let row = client.query_one(JOIN, &[]).await?;
     let (count, sum): (i64, i64) = (row.get(0), row.get(1));
     ensure!((count, sum) == (rows, 3 * rows * (rows + 1) / 2), "{count} rows, sum {sum}");
-    ensure!(run_again(&mut quire).await? == 1, "the hash join fitted: this test shows nothing");
+    ensure!(spilled_joins(&mut quire).await? == 1, "the hash join fitted: this test shows nothing");
     // What the query held is there again: of a part the hash join fits.
     let small = format!("{JOIN} WHERE a.n <= 1000 AND b.n <= 1000");
     let row = client.query_one(small.as_str(), &[]).await?;
     let (count, sum): (i64, i64) = (row.get(0), row.get(1));
     ensure!((count, sum) == (1000, 3 * 1000 * 1001 / 2), "{count} rows, sum {sum}");
-    ensure!(run_again(&mut quire).await? == 1, "a small join is run again");
+    ensure!(spilled_joins(&mut quire).await? == 1, "a small join spills");
+    quire.stop().await
+}
+
+/// Each join's sides are several times the limit. The first branch of the union has sent its row before the join begins.
+#[tokio::test]
+async fn joins_of_all_kinds_and_keys_spill() -> Result<()> {
+    let mut quire = start("32MiB").await?;
+    let client = filled(&quire, 1).await?;
+    let table = "CREATE TABLE t AS SELECT g AS id, md5(g::text) AS k, repeat(md5((-g)::text), 3) AS v FROM generate_series(1, 400000) g";
+    client.batch_execute(table).await?;
+    for (query, expected) in [
+        ("SELECT 0 UNION ALL SELECT count(*) FROM t a JOIN t b ON a.k = b.k AND a.v || 'x' > b.v", &["0", "400000"][..]),
+        ("SELECT count(concat(a.v, b.v)) FROM t a FULL JOIN t b ON a.id = b.id + 1000", &["401000"]),
+        ("SELECT count(v) FROM t WHERE v NOT IN (SELECT nullif(v, '') FROM t WHERE id > 1000)", &["1000"]),
+        ("SELECT count(*) FROM (SELECT k, v FROM t EXCEPT SELECT k, v FROM t WHERE id > 7) q", &["7"]),
+        ("SELECT count(*) FROM (SELECT a.v FROM t a JOIN t b ON a.k = b.k AND a.v >= b.v GROUP BY 1) q", &["400000"]),
+    ] {
+        let before = spilled_joins(&mut quire).await?;
+        assert_eq!(lines(&client, query).await.context(query)?, expected, "{query}");
+        ensure!(spilled_joins(&mut quire).await? > before, "{query} has not spilled");
+    }
     quire.stop().await
 }
 
@@ -67,18 +88,19 @@ async fn a_nested_loop_that_does_not_fit_fails() -> Result<()> {
     quire.stop().await
 }
 
-/// One side of the hash join exceeds the memory limit, and so does the memory of the two sorts of a sort-merge join.
+/// One side of the hash join exceeds the memory limit, and DataFusion's join cannot spill.
 #[tokio::test]
 async fn a_query_that_does_not_fit_at_all_fails_and_the_session_goes_on() -> Result<()> {
     let mut quire = start("16MiB").await?;
     let rows = 1_000_000;
     let client = filled(&quire, rows).await?;
+    client.batch_execute("SET quire.direct_joins = off").await?;
     for _ in 0..2 {
         let error = client.query_one(JOIN, &[]).await.err().context("16 MiB are enough")?;
         ensure!(error.code().is_some_and(|code| code.code() == "53200"), "{error}");
     }
-    ensure!(run_again(&mut quire).await? == 2, "it was not tried with joins that sort");
-    let count: i64 = client.query_one("SELECT count(*) FROM pairs", &[]).await?.get(0);
+    client.batch_execute("RESET quire.direct_joins").await?;
+    let count: i64 = client.query_one(JOIN, &[]).await?.get(0);
     ensure!(count == rows, "{count} rows");
     quire.stop().await
 }
@@ -200,14 +222,8 @@ async fn rows_that_spill_between_partitions_arrive() -> Result<()> {
     let fill = "CREATE TABLE texts AS SELECT md5(i::text) AS t, i::bigint AS n FROM generate_series(1, 1200000) AS i";
     client.batch_execute(&format!("{fill}; SET quire.target_partitions = 2; SET statement_timeout = '60s'")).await?;
     for _ in 0..times {
-        match client
-            .query_one("SELECT count(*) FROM (SELECT t, n FROM texts EXCEPT SELECT t, n FROM texts WHERE n % 7 > 3) AS q", &[])
-            .await
-        {
-            Ok(row) => ensure!(row.get::<_, i64>(0) == 685_715, "{row:?}"),
-            // So little memory may be too little; that is an end as well.
-            Err(error) => ensure!(error.code().is_some_and(|code| code.code() == "53200"), "{error:?}"),
-        }
+        let query = "SELECT count(*) FROM (SELECT t, n FROM texts EXCEPT SELECT t, n FROM texts WHERE n % 7 > 3) AS q";
+        assert_eq!(lines(&client, query).await?, ["685715"]);
     }
     quire.stop().await
 }
@@ -370,7 +386,7 @@ async fn a_hash_join_fits_in_small_batches_too() -> Result<()> {
     client.batch_execute(table).await?;
     client.batch_execute("SET quire.target_partitions = 2; SET quire.batch_rows = 128").await?;
     assert_eq!(lines(&client, "SELECT count(*) FROM texts a JOIN texts b ON a.g = b.g AND a.t >= b.t").await?, ["200000"]);
-    ensure!(run_again(&mut quire).await? == 0, "the hash join did not fit");
+    ensure!(spilled_joins(&mut quire).await? == 0, "the hash join did not fit");
     quire.stop().await
 }
 

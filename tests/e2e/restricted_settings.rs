@@ -50,10 +50,13 @@ const SORT: &str = "SELECT n FROM wide ORDER BY filler OFFSET 49999";
 const WINDOW: &str =
     "SELECT count(*) FROM (SELECT filler, lead(filler) OVER () AS next, count(*) OVER () FROM wide) s WHERE next > filler AND count > 0";
 
-/// A session with a table `wide` of 96 MB.
+/// A session with a table `wide` of 96 MB, which do not compress.
 async fn with_wide_table(quire: &Quire) -> Result<Client> {
     let client = quire.connect().await?;
-    client.batch_execute("CREATE TABLE wide AS SELECT n, repeat(md5(n::text), 60) AS filler FROM generate_series(1, 50000) n").await?;
+    let filler: Vec<String> = (0..60).map(|part| format!("md5((n + {part} * 50000)::text)")).collect();
+    client
+        .batch_execute(&format!("CREATE TABLE wide AS SELECT n, concat({}) AS filler FROM generate_series(1, 50000) n", filler.join(", ")))
+        .await?;
     client.batch_execute("SET quire.target_partitions = 1; SET quire.batch_rows = 512").await?;
     Ok(client)
 }

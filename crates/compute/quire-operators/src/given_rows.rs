@@ -1,4 +1,4 @@
-//! A stream as the input of one of DataFusion's operators, which takes over when memory runs short.
+//! A stream as the input of one of DataFusion's operators, which takes over from one of Quire's.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +34,6 @@ impl PartitionStream for StartedStream {
     }
 
     fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
-        self.rows.lock().take().expect("a sort or an aggregation asks for its input once")
+        self.rows.lock().take().expect("a sort asks for its input once")
     }
 }

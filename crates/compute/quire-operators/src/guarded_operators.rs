@@ -221,17 +221,16 @@ impl ManagedExec {
         Ok(ManagedExec { operator, runs, join: None, direct, keeps, has_few_buffers, has_small_batches: false })
     }
 
-    /// Lets Quire's hash join run in place of the operator, if it supports the operator and nothing else replaces that. Quire's join starts
-    /// all parts of its build side by itself, so it also replaces a join that is wrapped only for that.
+    /// Lets Quire's hash join run in place of the operator, if that is a hash join.
     fn with_direct_join(self) -> Result<ManagedExec> {
-        let is_plain = Arc::ptr_eq(all_partitions::unwrapped(&self.runs), &self.operator);
-        let join = if is_plain { HashJoin::of(self.operator.as_ref())? } else { None };
-        Ok(ManagedExec { join, ..self })
+        Ok(ManagedExec { join: HashJoin::of(self.operator.as_ref())?, ..self })
     }
 
     fn rows(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         if let Some(join) = &self.join {
-            return join.run(partition, context).map(with_pauses);
+            let rows_max = if self.has_small_batches { copied_arrays::JOINED_ROWS } else { usize::MAX };
+            let batch_rows = context.session_config().batch_size().min(rows_max);
+            return join.run(partition, context, batch_rows).map(with_pauses);
         }
         let context = if self.has_small_batches { in_batches_of(copied_arrays::JOINED_ROWS, context) } else { context };
         let rows = with_pauses(self.runs.execute(partition, context)?);

@@ -4,13 +4,15 @@
 //! `grouping`, `join`, `searching_join`, `sort` and `window` are faster replacements for DataFusion's operators. They are chosen when a
 //! plan is finished, on the node that runs it. So optimizer rules, cached plans and the tasks of distributed queries know only DataFusion's
 //! operators. Each operator returns the rows of the one that it replaces, in the same partitions, and a property test compares the two.
-//! Only below a sort with a limit may an aggregation omit groups, which the sort would drop. Each operator accounts for its memory. An
-//! aggregation or sort that is denied memory hands its rows to DataFusion's operator, which spills. A window spills by itself.
+//! Only below a sort with a limit may an aggregation omit groups, which the sort would drop. Each operator holds no more
+//! memory than its `allowance`, and writes its other rows to files (`spill`).
 //!
 //! `guarded_operators` wraps a finished plan's operators, so that they yield, count their memory, end when their statement is cancelled,
 //! and keep PostgreSQL's order of calls and of a union's rows. `task_context` gives a run its limits, the tasks of a run carry their
 //! statement's cancellation and `phases`, and `errors` converts a run's failure to PostgreSQL's error.
 #![forbid(unsafe_code)]
+
+mod allowance;
 
 mod decimals;
 pub use decimals::with_narrow_decimals;
@@ -30,6 +32,7 @@ pub mod framed;
 pub mod join;
 mod searching_join;
 mod sort;
+mod spill;
 mod window;
 
 pub mod fresh_operators;

@@ -1,12 +1,13 @@
-//! An in-memory sort: it encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and gathers each row once. Ties keep
-//! their input order.
+//! A sort that encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and gathers each row once. Ties keep their input
+//! order.
 //!
-//! If memory is denied, DataFusion's `SortExec` gets the buffered rows and the rest, and spills. It returns ties in any order. It also
-//! takes over a sort with a limit once there are many more rows than the limit.
+//! Whenever memory is denied, the buffered rows are sorted and spilled, and these `runs` are merged in the end. DataFusion's `heap` takes
+//! over a sort with a limit once there are many more rows than the limit. It returns ties in any order.
 
+mod heap;
 pub(crate) mod keys;
 mod order;
-mod spilling;
+mod runs;
 
 use std::sync::Arc;
 
@@ -16,10 +17,10 @@ use arrow::datatypes::SchemaRef;
 use datafusion::common::utils::memory::{RecordBatchMemoryCounter, get_record_batch_memory_size};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_expr::LexOrdering;
 use datafusion::physical_plan::execution_plan::EmissionType;
-use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, RecordOutput, SpillMetrics, Time};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, SendableRecordBatchStream};
@@ -28,18 +29,25 @@ use quire_types::{bytes_of_rows, compact};
 
 use keys::{Encoder, Keys};
 use order::{Entry, PIECE_ROWS_MAX, PIECES_MAX, SORTED_AT_ONCE_MAX, Sorter};
+use runs::{RUN_BATCH_BYTES, Runs};
+
+use crate::allowance::allowance;
+use crate::spill::Spill;
 
 /// The least limit at which Quire's sort runs. Below it, DataFusion's heap of the top rows takes negligible time.
 const LIMIT_MIN: usize = 256;
 /// The most rows that are sorted for each row of a limit. A row that enters DataFusion's heap costs as much as sorting about ten, but the
 /// rows that do not enter it cost almost nothing.
 const ROWS_PER_KEPT_MAX: usize = 16;
+/// The size in bytes up to which sorted rows of average width make one batch.
+const BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// Quire's in-memory sort, which runs in place of a `SortExec`.
+/// Quire's sort, which runs in place of a `SortExec`.
 #[derive(Clone, Debug)]
 pub(crate) struct Sort {
     order: LexOrdering,
     limit: Option<usize>,
+    partitions: usize,
 }
 
 impl Sort {
@@ -52,7 +60,12 @@ impl Sort {
         let is_supported = limit.is_none_or(|limit| limit >= LIMIT_MIN && input.pipeline_behavior() == EmissionType::Final)
             && order.iter().all(|key| keys::is_flat(&key.expr, &input.schema()))
             && !input.equivalence_properties().ordering_satisfy(order.clone())?;
-        Ok(is_supported.then(|| Sort { order: order.clone(), limit }))
+        Ok(is_supported.then(|| Sort { order: order.clone(), limit, partitions: operator.properties().partitioning.partition_count() }))
+    }
+
+    /// Creates a sort of all rows of so many partitions, by keys that are neither arrays nor rows.
+    pub(crate) fn by(order: LexOrdering, partitions: usize) -> Sort {
+        Sort { order, limit: None, partitions }
     }
 
     /// Sorts one partition of the operator's input.
@@ -63,113 +76,146 @@ impl Sort {
         context: Arc<TaskContext>,
         metrics: &ExecutionPlanMetricsSet,
     ) -> SendableRecordBatchStream {
-        let held = BufferedRows {
-            schema: input.schema(),
-            encoder: Encoder::new(self.order.to_vec()),
-            rows_allowed: self.limit.map_or(usize::MAX, |limit| limit.saturating_mul(ROWS_PER_KEPT_MAX)),
-            batches: vec![],
-            pieces: vec![],
-            origins: vec![],
-            buffers: RecordBatchMemoryCounter::new(),
-            reserved: MemoryConsumer::new(format!("Sort[{partition}]")).with_can_spill(true).register(context.memory_pool()),
-            headroom: MemoryConsumer::new(format!("SortHeadroom[{partition}]")).register(context.memory_pool()),
-            metrics: BaselineMetrics::new(metrics, partition),
-        };
         let schema = input.schema();
-        let rows = stream::once(sorted(held, input, self.clone(), context, metrics.clone()));
+        let rows = stream::once(self.clone().sorted(input, partition, context, metrics.clone()));
         Box::pin(RecordBatchStreamAdapter::new(schema, rows.try_flatten()))
     }
-}
 
-async fn sorted(
-    mut held: BufferedRows,
-    mut input: SendableRecordBatchStream,
-    sort: Sort,
-    context: Arc<TaskContext>,
-    metrics: ExecutionPlanMetricsSet,
-) -> Result<SendableRecordBatchStream> {
-    while let Some(batch) = input.try_next().await? {
-        if batch.num_rows() > 0 && !held.push(batch, &context)? {
-            let (schema, batches) = (input.schema(), std::mem::take(&mut held.batches));
-            drop(held);
-            let all = RecordBatchStreamAdapter::new(schema, stream::iter(batches).map(Ok).chain(input));
-            return spilling::sorted(Box::pin(all), sort, context, &metrics);
+    async fn sorted(
+        self,
+        mut input: SendableRecordBatchStream,
+        partition: usize,
+        context: Arc<TaskContext>,
+        metrics: ExecutionPlanMetricsSet,
+    ) -> Result<SendableRecordBatchStream> {
+        let schema = input.schema();
+        let baseline = BaselineMetrics::new(&metrics, partition);
+        let batch_rows = context.session_config().batch_size();
+        let reservation = || allowance("Sort", &context, self.partitions);
+        let buffer = || BufferedRows::new(schema.clone(), reservation(), baseline.elapsed_compute().clone());
+        let mut held = buffer();
+        let mut encoder = Encoder::new(self.order.to_vec());
+        let mut runs: Option<Runs> = None;
+        let rows_max = self.limit.map_or(usize::MAX, |limit| limit.saturating_mul(ROWS_PER_KEPT_MAX));
+        while let Some(batch) = input.try_next().await? {
+            if runs.is_none() && held.rows + batch.num_rows() > rows_max {
+                let all = stream::iter(std::mem::take(&mut held.batches)).chain(stream::iter([batch])).map(Ok).chain(input);
+                return heap::sorted(Box::pin(RecordBatchStreamAdapter::new(schema, all)), self, context, &metrics);
+            }
+            let mut rest = vec![batch];
+            while let Some((piece, keys)) = next_piece(&mut rest, &mut encoder, &held.time)? {
+                if held.push(piece, keys) {
+                    continue;
+                }
+                let runs = runs.get_or_insert_with(|| {
+                    let spill = Spill::new(&context, SpillMetrics::new(&metrics, partition));
+                    Runs { sort: self.clone(), schema: schema.clone(), spill, runs: vec![] }
+                });
+                std::mem::replace(&mut held, buffer()).spill(runs, batch_rows).await?;
+            }
         }
+        drop(input);
+        let rows = match runs {
+            None => held.sorted(self.limit, BATCH_BYTES_MAX, batch_rows, true).await?,
+            Some(mut runs) => {
+                held.spill(&mut runs, batch_rows).await?;
+                runs.merged(reservation(), batch_rows).await?
+            }
+        };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows.map_ok(move |batch| batch.record_output(&baseline)))))
     }
-    drop(input);
-    let mut timer = held.metrics.elapsed_compute().timer();
-    let mut sorter = Sorter::new(std::mem::take(&mut held.pieces), SORTED_AT_ONCE_MAX)?;
-    while !sorter.advance()? {
-        timer.stop();
-        tokio::task::yield_now().await;
-        timer.restart();
-    }
-    let mut entries = sorter.into_entries();
-    entries.truncate(sort.limit.unwrap_or(usize::MAX));
-    entries.shrink_to_fit();
-    timer.done();
-    Ok(held.into_rows(entries, context.session_config().batch_size()))
 }
 
-/// The rows that a sort has buffered, with their encoded keys and memory reservations.
+/// Takes as many rows from a stack of batches as make one chunk of sort keys, and encodes these keys.
+fn next_piece(rest: &mut Vec<RecordBatch>, encoder: &mut Encoder, time: &Time) -> Result<Option<(RecordBatch, Keys)>> {
+    let _timer = time.timer();
+    while let Some(batch) = rest.pop() {
+        check_cancelled()?;
+        let rows = batch.num_rows();
+        if rows == 0 {
+            continue;
+        }
+        if rows <= PIECE_ROWS_MAX
+            && let Some(keys) = encoder.encode(&batch)?
+        {
+            return Ok(Some((batch, keys)));
+        }
+        let first = if rows > PIECE_ROWS_MAX { PIECE_ROWS_MAX } else { rows / 2 };
+        rest.extend([batch.slice(first, rows - first), batch.slice(0, first)]);
+    }
+    Ok(None)
+}
+
+/// The rows that a sort has buffered, with their encoded keys and their memory.
 struct BufferedRows {
     schema: SchemaRef,
-    encoder: Encoder,
-    /// How many more rows may be buffered before DataFusion's sort takes over.
-    rows_allowed: usize,
     batches: Vec<RecordBatch>,
-    /// The encoded sort keys of the batches. A long batch has several chunks.
+    /// The encoded sort keys of each batch.
     pieces: Vec<Keys>,
-    /// The batch and row at which each chunk of encoded sort keys begins.
-    origins: Vec<(usize, usize)>,
+    rows: usize,
     buffers: RecordBatchMemoryCounter,
     reserved: MemoryReservation,
-    /// The memory reserved so that DataFusion's spilling sort can take over. If it is not needed, this covers the sorter's scratch space.
-    headroom: MemoryReservation,
-    metrics: BaselineMetrics,
+    time: Time,
 }
 
 impl BufferedRows {
-    /// Buffers a batch, and returns whether the rows can still be sorted in memory.
-    fn push(&mut self, batch: RecordBatch, context: &TaskContext) -> Result<bool> {
-        let _timer = self.metrics.elapsed_compute().timer();
-        self.batches.push(batch.clone());
-        let Some(rows_allowed) = self.rows_allowed.checked_sub(batch.num_rows()) else { return Ok(false) };
-        self.rows_allowed = rows_allowed;
-        let headroom = context.session_config().options().execution.sort_spill_reservation_bytes;
-        // DataFusion counts a batch twice. As much is reserved here, so that its sort can take over all batches at once.
-        // The second half has room for keys and entries.
-        let mut spare = self.buffers.count_batch(&batch);
-        if self.headroom.try_resize(headroom).is_err() || self.reserved.try_grow(2 * spare).is_err() {
-            return Ok(false);
-        }
-        for start in (0..batch.num_rows()).step_by(PIECE_ROWS_MAX) {
-            check_cancelled()?;
-            let rows = PIECE_ROWS_MAX.min(batch.num_rows() - start);
-            let Some(keys) = self.encoder.encode(&batch.slice(start, rows))? else { return Ok(false) };
-            let bytes = keys.size() + rows * size_of::<Entry>();
-            if self.pieces.len() == PIECES_MAX || self.reserved.try_grow(bytes.saturating_sub(spare)).is_err() {
-                return Ok(false);
-            }
-            spare = spare.saturating_sub(bytes);
-            self.pieces.push(keys);
-            self.origins.push((self.batches.len() - 1, start));
-        }
-        Ok(true)
+    fn new(schema: SchemaRef, reserved: MemoryReservation, time: Time) -> BufferedRows {
+        BufferedRows { schema, batches: vec![], pieces: vec![], rows: 0, buffers: RecordBatchMemoryCounter::new(), reserved, time }
     }
 
-    fn into_rows(self, entries: Vec<Entry>, batch_rows: usize) -> SendableRecordBatchStream {
-        self.headroom.free();
+    /// Buffers a batch, and returns whether there is room for more.
+    fn push(&mut self, batch: RecordBatch, keys: Keys) -> bool {
+        // Sorting needs scratch space for up to as many entries.
+        let entries = batch.num_rows() * if self.rows < SORTED_AT_ONCE_MAX { 2 } else { 1 };
+        let bytes = self.buffers.count_batch(&batch) + keys.size() + entries * size_of::<Entry>();
+        self.rows += batch.num_rows();
+        self.batches.push(batch);
+        self.pieces.push(keys);
+        self.reserved.try_grow(bytes).is_ok() && self.pieces.len() < PIECES_MAX
+    }
+
+    /// Writes the rows, if there are any, as a sorted run.
+    async fn spill(self, runs: &mut Runs, batch_rows: usize) -> Result<()> {
+        let mut rows = self.sorted(runs.sort.limit, RUN_BATCH_BYTES, batch_rows, false).await?;
+        let mut run = vec![];
+        while let Some(batch) = rows.try_next().await? {
+            run.push(runs.spill.write(&batch)?);
+            tokio::task::yield_now().await;
+        }
+        runs.runs.extend((!run.is_empty()).then_some(run));
+        Ok(())
+    }
+
+    /// Sorts the rows, and streams the first `limit` of them. With `compacts`, no batch keeps the texts of all rows alive.
+    async fn sorted(
+        mut self,
+        limit: Option<usize>,
+        batch_bytes: usize,
+        batch_rows: usize,
+        compacts: bool,
+    ) -> Result<SendableRecordBatchStream> {
+        let time = self.time.clone();
+        let mut timer = time.timer();
+        let mut sorter = Sorter::new(std::mem::take(&mut self.pieces), SORTED_AT_ONCE_MAX)?;
+        while !sorter.advance()? {
+            timer.stop();
+            tokio::task::yield_now().await;
+            timer.restart();
+        }
+        let mut entries = sorter.into_entries();
+        entries.truncate(limit.unwrap_or(usize::MAX));
+        entries.shrink_to_fit();
         self.reserved.resize(self.buffers.memory_usage() + size_of_val(entries.as_slice()));
+        let row_bytes = self.batches.iter().map(bytes_of_rows).sum::<usize>() / self.rows.max(1);
+        let batch_rows = (batch_bytes / row_bytes.max(1)).clamp(1, batch_rows);
         let schema = self.schema.clone();
         let mut numbers: Vec<Option<usize>> = vec![None; self.batches.len()];
-        let batches = stream::iter((0..entries.len()).step_by(batch_rows)).map(move |start| -> Result<RecordBatch> {
-            let _timer = self.metrics.elapsed_compute().timer();
+        let batches = stream::iter((0..entries.len()).step_by(batch_rows)).map(move |start| {
+            let _timer = self.time.timer();
             let batch = self.gather(&entries[start..entries.len().min(start + batch_rows)], &mut numbers)?;
-            let batch = if entries.len() > batch_rows { unshared(batch)? } else { batch };
-            Ok(batch.record_output(&self.metrics))
+            if compacts && entries.len() > batch_rows { unshared(batch) } else { Ok(batch) }
         });
-        Box::pin(RecordBatchStreamAdapter::new(schema, batches))
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }
 
     /// Copies the rows of some entries into a batch. `numbers` is scratch space with a `None` for each buffered batch, and is left so.
@@ -177,13 +223,12 @@ impl BufferedRows {
         // `interleave` looks at each array that it is given. Were it given all batches, time would grow with the square of their number.
         let (mut rows, mut used) = (Vec::with_capacity(entries.len()), Vec::<usize>::new());
         for entry in entries {
-            let (piece, row) = order::position(*entry);
-            let (batch, start) = self.origins[piece];
+            let (batch, row) = order::position(*entry);
             let number = *numbers[batch].get_or_insert_with(|| {
                 used.push(batch);
                 used.len() - 1
             });
-            rows.push((number, start + row));
+            rows.push((number, row));
         }
         for batch in &used {
             numbers[*batch] = None;

@@ -2,7 +2,7 @@
 //!
 //! Rows are numbered as they come. A batch waits, uncopied, until the frames of its rows are complete (`frames`). Each function (`calls`)
 //! keeps only the batches of its arguments that later frames can reach, and an aggregate carries its state from one batch to the next
-//! (`aggregates`, `growing`). Waiting rows and arguments are in a `backlog`, which goes to files when memory is short (`spill`).
+//! (`aggregates`, `growing`). Waiting rows and arguments are in a `backlog`, which goes to files when memory is short.
 
 mod aggregates;
 mod backlog;
@@ -11,7 +11,6 @@ mod frames;
 mod growing;
 mod partitions;
 mod rankings;
-mod spill;
 mod top;
 mod values;
 
@@ -32,13 +31,13 @@ use futures::{TryStreamExt, stream};
 
 use crate::sort::check_cancelled;
 use crate::sort::keys::is_flat;
+use crate::spill::Spill;
 use aggregates::Accumulator;
 use backlog::Backlog;
 use calls::{Call, Function};
 use frames::Boundaries;
 use growing::GrowingFrame;
 use partitions::ByPartition;
-use spill::Spill;
 pub(crate) use top::TopRowsFilter;
 
 /// The bytes of rows that a window operator keeps in memory whenever the memory pool grants them: a few batches, which is all that short
@@ -101,7 +100,7 @@ impl Window {
             waiting: Backlog::default(),
             emitted: 0,
             reserved: MemoryConsumer::new(format!("Window[{partition}]")).register(context.memory_pool()),
-            spill: Spill::new(context.runtime_env().disk_manager.clone(), SpillMetrics::new(metrics, partition)),
+            spill: Spill::new(&context, SpillMetrics::new(metrics, partition)),
             has_spilled: false,
             context,
             metrics: BaselineMetrics::new(metrics, partition),
@@ -169,9 +168,9 @@ impl WindowRun {
         }
         let _timer = self.metrics.elapsed_compute().timer();
         self.has_spilled = true;
-        self.waiting.spill(&mut self.spill)?;
+        self.waiting.spill(&self.spill)?;
         for state in &mut self.states {
-            state.arguments.spill(&mut self.spill)?;
+            state.arguments.spill(&self.spill)?;
         }
         self.reserved.try_resize(fixed)
     }

@@ -112,7 +112,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Bool,
         "Groups that come one after the other, and groups of dictionary codes or dense integers, need no hash table.",
     ),
-    p("quire.direct_joins", "on", Kind::Bool, "Hash joins on integers, dates and timestamps use Quire's own operator."),
+    p("quire.direct_joins", "on", Kind::Bool, "Hash joins use Quire's own operator, which can spill."),
     p("quire.direct_windows", "on", Kind::Bool, "Windows, the top rows of each group and sorts use Quire's own operators."),
     p("quire.distribute", "auto", Kind::OneOf(&["auto", "off", "always"]), "When a query runs on all compute nodes of its group."),
     p(

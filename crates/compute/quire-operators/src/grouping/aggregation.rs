@@ -7,13 +7,13 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateOutputMode};
-use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, Time};
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, SpillMetrics, Time};
 use datafusion::physical_plan::projection::ProjectionExec;
 use futures::stream::BoxStream;
 use quire_optimizer::is_less_known;
@@ -21,7 +21,9 @@ use quire_optimizer::is_less_known;
 use super::GroupingOptions;
 use super::functions::Functions;
 use super::table::Table;
+use crate::allowance::allowance;
 use crate::expressions::{Expressions, NodeId};
+use crate::spill::Spill;
 
 /// The most input projections that an aggregation absorbs and evaluates itself, since each adds a level of calls on the stack. Further
 /// projections run as separate operators.
@@ -107,7 +109,11 @@ impl Aggregation {
     }
 
     pub(super) fn reservation(&self) -> MemoryReservation {
-        MemoryConsumer::new("GroupingExec").with_can_spill(true).register(self.context.memory_pool())
+        allowance("GroupingExec", &self.context, self.definition.properties().partitioning.partition_count())
+    }
+
+    pub(super) fn spill(&self) -> Spill {
+        Spill::new(&self.context, SpillMetrics::new(&self.metrics, 0))
     }
 }
 

@@ -4,7 +4,7 @@
 mod spill;
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::{ArrayRef, AsArray, UInt32Array};
 use arrow::compute::concat_batches;
@@ -12,7 +12,7 @@ use arrow::record_batch::RecordBatch;
 use async_stream::try_stream;
 use datafusion::common::runtime::JoinSet;
 use datafusion::common::{DataFusionError, Result};
-use datafusion::execution::memory_pool::{MemoryLimit, MemoryReservation};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateOutputMode;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
@@ -22,7 +22,8 @@ use super::aggregation::{Aggregation, Batches, Merger};
 use super::key_columns::compacted;
 use super::partial::{GroupStream, Groups, Reason};
 use crate::sort::check_cancelled;
-use spill::Spill;
+use crate::spill::Spill;
+use crate::spill::parts::Part;
 
 /// The number of hash buckets into which a final aggregation divides its groups, over all partitions. Ten million groups are merged 40,000
 /// at a time.
@@ -80,12 +81,14 @@ struct Buckets {
     step: Arc<Aggregation>,
     partitions: Vec<Mutex<Partition>>,
     per_partition: usize,
+    spill: OnceLock<Spill>,
 }
 
 struct Partition {
     pieces: Vec<Piece>,
     memory: MemoryReservation,
-    spill: Option<Spill>,
+    /// The spilled groups of each bucket. It is empty if the partition has not spilled.
+    spilled: Vec<Part>,
 }
 
 /// The groups that a partial aggregation flushed at once for one output partition, sorted by hash bucket.
@@ -98,17 +101,14 @@ struct Piece {
 
 impl Buckets {
     fn new(step: Arc<Aggregation>, count: usize) -> Buckets {
-        let partitions = (0..count).map(|_| Mutex::new(Partition { pieces: vec![], memory: step.reservation(), spill: None })).collect();
-        Buckets { step, partitions, per_partition: BUCKETS.div_ceil(count) }
+        let partitions =
+            (0..count).map(|_| Mutex::new(Partition { pieces: vec![], memory: step.reservation(), spilled: vec![] })).collect();
+        Buckets { step, partitions, per_partition: BUCKETS.div_ceil(count), spill: OnceLock::new() }
     }
 
     fn add(&self, groups: &Groups) -> Result<()> {
         let _timer = self.step.time.timer();
         let (order, starts) = self.sorted(&groups.hashes);
-        // Leave a quarter of the memory for the tables of both steps, and for the operators above.
-        let pool = self.step.context.memory_pool();
-        let is_short = || matches!(pool.memory_limit(), MemoryLimit::Finite(limit) if pool.reserved() > limit / 4 * 3);
-        let mut spills = groups.reason == Reason::NoMemory;
         for (number, partition) in self.partitions.iter().enumerate() {
             let starts = &starts[number * self.per_partition..][..=self.per_partition];
             let rows = order.slice(starts[0], starts[self.per_partition] - starts[0]);
@@ -121,13 +121,19 @@ impl Buckets {
                 hashes: rows.values().iter().map(|row| groups.hashes[*row as usize]).collect(),
                 starts: starts.iter().map(|start| start - starts[0]).collect(),
             };
-            let mut partition = partition.lock();
             let bytes = piece.batch.get_array_memory_size() + 8 * (piece.hashes.len() + piece.starts.len());
-            spills = spills || partition.spill.is_some() || partition.memory.try_grow(bytes).is_err();
-            partition.pieces.push(piece);
-        }
-        if spills || groups.reason == Reason::FullTable && is_short() {
-            self.partitions.iter().try_for_each(|partition| partition.lock().spill(&self.step, 0))?;
+            let mut held = partition.lock();
+            held.pieces.push(piece);
+            if held.memory.try_grow(bytes).is_ok() {
+                continue;
+            }
+            // Other inputs go on while these groups are written.
+            let mut full = Partition { pieces: std::mem::take(&mut held.pieces), memory: held.memory.take(), spilled: vec![] };
+            drop(held);
+            full.spill(&self.step, self.spill.get_or_init(|| self.step.spill()), 0..self.per_partition)?;
+            let mut held = partition.lock();
+            held.spilled.resize(self.per_partition, vec![]);
+            held.spilled.iter_mut().zip(full.spilled).for_each(|(bucket, more)| bucket.extend(more));
         }
         Ok(())
     }
@@ -156,11 +162,12 @@ impl Buckets {
     /// Takes one partition's buckets and streams their final groups. All groups must have been added.
     fn merged(&self, number: usize) -> Batches {
         let (step, count, mut held) = (self.step.clone(), self.per_partition, self.partitions[number].lock());
-        let mut partition = Partition { pieces: std::mem::take(&mut held.pieces), memory: held.memory.take(), spill: held.spill.take() };
+        let mut partition =
+            Partition { pieces: std::mem::take(&mut held.pieces), memory: held.memory.take(), spilled: std::mem::take(&mut held.spilled) };
         Box::pin(try_stream! {
             let mut merger = step.merger(&Vec::from_iter(0..step.definition.group_expr().num_group_exprs()))?;
             let (memory, mut next) = (step.reservation(), 0);
-            while partition.spill.is_none() && partition.rows(next..count) > 0 {
+            while partition.spilled.is_empty() && partition.rows(next..count) > 0 {
                 if next > 0 {
                     pause().await?;
                 }
@@ -171,13 +178,11 @@ impl Buckets {
             }
             drop((merger, memory));
             if partition.rows(next..count) > 0 {
-                partition.spill(&step, next)?;
+                partition.spill(&step, &step.spill(), next..count)?;
             }
-            if let Some(spill) = partition.spill.take() {
-                let mut batches = spill.merged(&step)?;
-                while let Some(batch) = batches.try_next().await? {
-                    yield RecordBatch::try_new(step.definition.schema(), batch.columns().to_vec())?;
-                }
+            let mut batches = spill::merged(step, partition.spilled);
+            while let Some(batch) = batches.try_next().await? {
+                yield batch;
             }
         })
     }
@@ -215,7 +220,8 @@ impl Partition {
                 merger.add(&concat_batches(&step.states, &parts)?, &hashes)?;
                 parts.clear();
                 hashes.clear();
-                if memory.try_resize(merger.bytes()).is_err() {
+                // Groups are copied when they are taken.
+                if memory.try_resize(2 * merger.bytes()).is_err() {
                     return Ok(None);
                 }
             }
@@ -223,15 +229,23 @@ impl Partition {
         Ok(Some(RecordBatch::try_new(step.definition.schema(), merger.take(AggregateOutputMode::Final)?)?))
     }
 
-    /// Spills the groups from `bucket` on to disk, and frees the partition's memory.
-    fn spill(&mut self, step: &Aggregation, bucket: usize) -> Result<()> {
-        let spill = self.spill.take().map_or_else(|| Spill::new(step), Ok)?;
-        let spill = self.spill.insert(spill);
-        for Piece { batch, starts, .. } in self.pieces.drain(..) {
-            for start in (starts[bucket]..batch.num_rows()).step_by(step.batch_rows) {
-                spill.write(&batch.slice(start, step.batch_rows.min(batch.num_rows() - start)))?;
+    /// Spills the groups of some buckets, up to the last, and frees the partition's memory.
+    fn spill(&mut self, step: &Aggregation, spill: &Spill, buckets: Range<usize>) -> Result<()> {
+        self.spilled.resize(buckets.end, vec![]);
+        for bucket in buckets {
+            let mut parts = vec![];
+            let mut rows = 0;
+            for (number, Piece { batch, starts, .. }) in self.pieces.iter().enumerate() {
+                parts.push(batch.slice(starts[bucket], starts[bucket + 1] - starts[bucket]));
+                rows += starts[bucket + 1] - starts[bucket];
+                if 2 * rows >= step.batch_rows || number + 1 == self.pieces.len() && rows > 0 {
+                    self.spilled[bucket].push(spill.write(&concat_batches(&step.states, &parts)?)?);
+                    parts.clear();
+                    rows = 0;
+                }
             }
         }
+        self.pieces.clear();
         self.memory.free();
         Ok(())
     }

@@ -133,6 +133,27 @@ proptest! {
     }
 }
 
+/// The least memory holds the empty tables of two partitions.
+#[test]
+fn the_groups_are_the_same_with_little_memory() {
+    let mut spills = 0;
+    for (rows, partitions, memory) in crate::sort::tests::cases(24, (rows(), 1..3_usize, 220_000..300_000_usize)) {
+        let small = session(&rows, partitions, 2, memory);
+        let large = session(&rows, partitions, 2, 1 << 30);
+        for query in QUERIES.into_iter().filter(|query| query.contains("GROUP BY") && !query.contains("ORDER BY")) {
+            let (groups, plan) = answer(&small, query, true);
+            assert_eq!(groups, answer(&large, query, false).0, "{query}");
+            spills += count_spills(plan.as_ref());
+        }
+    }
+    assert!(spills > 0);
+}
+
+fn count_spills(plan: &dyn ExecutionPlan) -> usize {
+    let own = if plan.name() == "GroupingExec" { plan.metrics().and_then(|metrics| metrics.spill_count()) } else { None };
+    own.unwrap_or(0) + plan.children().iter().map(|input| count_spills(input.as_ref())).sum::<usize>()
+}
+
 #[test]
 fn the_queries_use_our_operator() {
     let rows: Vec<Row> = (0..9).map(|row| (Some(row), Some(row.to_string()), None)).collect();
@@ -151,8 +172,9 @@ fn the_queries_use_our_operator() {
 fn groups_that_do_not_fit_in_memory_spill() {
     let rows: Vec<Row> = (0..30_000).map(|row| (Some(row % 20_000), Some(format!("{:40}", row % 20_000)), Some(row.into()))).collect();
     let query = "SELECT k, s, sum(v) FROM t GROUP BY k, s";
-    for partitions in [1, 2] {
-        let small = session(&rows, partitions, 256, 3 << 20);
+    // With the least memory, buckets are divided again.
+    for (partitions, memory) in [(1, 3 << 20), (2, 3 << 20), (1, 60_000)] {
+        let small = session(&rows, partitions, 256, memory);
         let (groups, plan) = answer(&small, query, true);
         assert!(groups == answer(&session(&rows, partitions, 256, 1 << 30), query, false).0);
         assert!(plan.metrics().unwrap().spilled_rows() > Some(0));

@@ -33,11 +33,6 @@ pub(super) fn starting_together(operator: Arc<dyn ExecutionPlan>) -> Result<Arc<
     Ok(Arc::new(AllPartitionsExec { input: operator, filter, outputs: Mutex::default() }))
 }
 
-/// Returns the operator that was passed to [`starting_together`].
-pub(super) fn unwrapped(operator: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
-    operator.downcast_ref::<AllPartitionsExec>().map_or(operator, |wrapper| &wrapper.input)
-}
-
 /// Returns the dynamic filter for which the partitions of a hash join wait. They do not wait for one that no operator evaluates.
 fn awaited_filter(operator: &dyn ExecutionPlan) -> Result<Option<Arc<DynamicFilterPhysicalExpr>>> {
     let Some(join) = operator.downcast_ref::<HashJoinExec>().filter(|join| join.properties().partitioning.partition_count() > 1) else {

@@ -6,21 +6,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array};
+use arrow::array::{Array, ArrayRef, BooleanArray, BooleanBufferBuilder, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
-use arrow::compute::kernels::cmp::eq;
 use arrow::compute::{BatchCoalescer, take};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::cast::as_boolean_array;
 use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::joins::utils::ColumnIndex;
-use datafusion::physical_plan::metrics::BaselineMetrics;
+use datafusion::physical_plan::metrics::Time;
 use futures::TryStreamExt;
 use quire_simd::{count, gather, positions};
 
+use super::build::BuildSide;
+use super::keys::{are_equal, evaluated};
 use super::table::{NONE, Table};
-use super::{BuildSide, Join, evaluated};
+use super::{Join, Partition};
 use crate::sort::check_cancelled;
 
 /// An output batch with fewer than the batch size divided by this number of rows is coalesced with others, which copies it once more.
@@ -38,7 +39,39 @@ pub(super) struct Probe {
     batch_rows: usize,
     small: BatchCoalescer,
     ready: VecDeque<RecordBatch>,
-    metrics: BaselineMetrics,
+    earlier: Option<EarlierMatches>,
+    time: Time,
+}
+
+/// What a probe knows if its build side is one of several blocks, which all meet the same probe rows in the same order.
+pub(super) struct EarlierMatches {
+    /// Whether each probe row has had a match so far.
+    matched: BooleanBufferBuilder,
+    /// The number of probe rows that the current block has met.
+    rows: usize,
+    /// Whether the current block is the last. Only then is it known that a probe row has no match.
+    is_last: bool,
+}
+
+impl EarlierMatches {
+    pub(super) fn new(probe_rows: usize) -> EarlierMatches {
+        let mut matched = BooleanBufferBuilder::new(probe_rows);
+        matched.append_n(probe_rows, false);
+        EarlierMatches { matched, rows: 0, is_last: false }
+    }
+
+    pub(super) fn for_block(self, is_last: bool) -> EarlierMatches {
+        EarlierMatches { rows: 0, is_last, ..self }
+    }
+
+    fn of_next(&self, rows: usize) -> Vec<bool> {
+        (self.rows..self.rows + rows).map(|row| self.matched.get_bit(row)).collect()
+    }
+
+    fn advance(&mut self, matched: &[bool]) {
+        matched.iter().zip(self.rows..).for_each(|(is_matched, row)| self.matched.set_bit(row, *is_matched));
+        self.rows += matched.len();
+    }
 }
 
 /// The next piece of work of a join's partition. None produces much more than one batch.
@@ -49,8 +82,8 @@ enum Step {
     LookUp(RecordBatch),
     /// Produces the next pairs of rows that have been looked up. The second batch has the rows that follow them.
     Pair(Box<ProbeRows>, RecordBatch),
-    /// Returns the first of these build rows, without a probe row.
-    ReturnBuildRows(UInt32Array),
+    /// Returns the first of these build rows, without a probe row. A mark join has a mark for each.
+    ReturnBuildRows(UInt32Array, Option<BooleanArray>),
     Done,
 }
 
@@ -64,6 +97,8 @@ struct ProbeRows {
     done: usize,
     /// Whether each row has had a match, if the join's type depends on that.
     matched: Vec<bool>,
+    /// The number of candidates that each row has been tried with, if one match is enough.
+    tried: usize,
 }
 
 /// Pairs of a build row and a probe row, as row numbers. The probe rows are ascending.
@@ -76,15 +111,22 @@ struct Pairs {
 
 impl Probe {
     pub(super) fn new(
-        join: Arc<Join>,
+        partition: &Partition,
         build: Arc<BuildSide>,
         input: SendableRecordBatchStream,
-        batch_rows: usize,
-        metrics: BaselineMetrics,
+        earlier: Option<EarlierMatches>,
     ) -> Probe {
-        let (no_rows, small) = (RecordBatch::new_empty(input.schema()), BatchCoalescer::new(join.schema.clone(), batch_rows));
-        let input = (build.table.distinct() > 0 || join.keeps_unmatched_probe_rows()).then_some(input);
-        Probe { join, build, input, no_rows, step: Step::Read, batch_rows, small, ready: VecDeque::new(), metrics }
+        let Partition { join, batch_rows, time, .. } = partition.clone();
+        let no_rows = RecordBatch::new_empty(input.schema());
+        let small = BatchCoalescer::new(join.schema.clone(), batch_rows);
+        let is_needed = build.table.distinct() > 0 || join.keeps_unmatched_probe_rows() || join.not_in.is_some() || earlier.is_some();
+        let input = is_needed.then_some(input);
+        Probe { join, build, input, no_rows, step: Step::Read, batch_rows, small, ready: VecDeque::new(), earlier, time }
+    }
+
+    /// Returns the matches of this block and the earlier ones, once all output has been taken.
+    pub(super) fn into_matches(self) -> Option<EarlierMatches> {
+        self.earlier
     }
 
     /// Returns the partition's next batch.
@@ -95,14 +137,14 @@ impl Probe {
                 Step::Read => self.read().await?,
                 Step::LookUp(batch) => self.look_up(batch)?,
                 Step::Pair(rows, rest) => self.pair(rows, rest)?,
-                Step::ReturnBuildRows(rows) => self.return_build_rows(&rows)?,
+                Step::ReturnBuildRows(rows, marks) => self.return_build_rows(&rows, marks)?,
                 Step::Done => {
                     self.flush()?;
                     break;
                 }
             };
         }
-        Ok(self.ready.pop_front().inspect(|batch| self.metrics.record_output(batch.num_rows())))
+        Ok(self.ready.pop_front())
     }
 
     async fn read(&mut self) -> Result<Step> {
@@ -114,26 +156,32 @@ impl Probe {
         self.input = None;
         // The last partition to get here sees the matches of all others.
         let is_last = self.build.probing.fetch_sub(1, Ordering::AcqRel) == 1;
-        Ok(if is_last && self.join.ends_with_build_rows() { Step::ReturnBuildRows(self.final_build_rows()) } else { Step::Done })
+        Ok(if is_last && self.join.ends_with_build_rows() { self.final_build_rows() } else { Step::Done })
     }
 
     fn look_up(&self, batch: RecordBatch) -> Result<Step> {
-        let _timer = self.metrics.elapsed_compute().timer();
+        let _timer = self.time.timer();
         let (batch, rest) = match batch.num_rows() {
             0 => return Ok(Step::Read),
             rows if rows <= self.batch_rows => (batch, self.no_rows.clone()),
             rows => (batch.slice(0, self.batch_rows), batch.slice(self.batch_rows, rows - self.batch_rows)),
         };
         let keys = evaluated(&self.join.probe_keys, &batch)?;
-        let (candidates, matched) = (self.build.table.look_up(&keys), vec![false; batch.num_rows()]);
-        Ok(Step::Pair(Box::new(ProbeRows { batch, keys, candidates, done: 0, matched }), rest))
+        self.join.note_probed(&keys);
+        let candidates = self.build.table.look_up(&keys)?;
+        let matched = self.earlier.as_ref().map_or_else(|| vec![false; batch.num_rows()], |earlier| earlier.of_next(batch.num_rows()));
+        Ok(Step::Pair(Box::new(ProbeRows { batch, keys, candidates, done: 0, matched, tried: 0 }), rest))
     }
 
     fn pair(&mut self, mut rows: Box<ProbeRows>, rest: RecordBatch) -> Result<Step> {
-        let time = self.metrics.elapsed_compute().clone();
+        let time = self.time.clone();
         let _timer = time.timer();
         let (is_single, start) = (self.build.table.is_unique() || self.join.needs_first_match_only(), rows.done);
-        let pairs = if is_single { rows.first_pairs() } else { rows.next_pairs(&self.build.table, self.batch_rows) };
+        let pairs = match () {
+            () if is_single => rows.first_pairs(),
+            () if self.join.tests_probe_rows() => rows.next_trials(&self.build.table, self.batch_rows),
+            () => rows.next_pairs(&self.build, self.batch_rows),
+        };
         let (pairs, is_done) = (self.matching(pairs, &rows)?, rows.done == rows.batch.num_rows());
         if self.join.ends_with_build_rows() {
             for row in pairs.build.values().iter() {
@@ -144,32 +192,42 @@ impl Probe {
                 }
             }
         }
+        let is_last = self.earlier.as_ref().is_none_or(|earlier| earlier.is_last);
+        let is_whole = is_single && self.earlier.is_none();
         let output = match self.join.kind {
             JoinType::Inner | JoinType::Left => Some(pairs),
-            JoinType::RightSemi if is_single => Some(pairs),
-            JoinType::Right | JoinType::Full => Some(rows.with_unmatched(&pairs, start, is_single)),
-            JoinType::RightSemi | JoinType::RightAnti => {
+            JoinType::RightSemi if is_whole => Some(pairs),
+            JoinType::Right | JoinType::Full if is_last => Some(rows.with_unmatched(&pairs, start, is_whole)),
+            JoinType::Right | JoinType::Full => {
                 rows.note_matches(&pairs);
-                is_done.then(|| rows.without_partners(self.join.kind == JoinType::RightSemi))
+                Some(pairs)
             }
-            JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark | JoinType::RightMark => None,
+            JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => {
+                rows.note_matches(&pairs);
+                (is_done && is_last).then(|| rows.without_partners(self.join.kind))
+            }
+            JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => None,
         };
         if let Some(pairs) = output.filter(|pairs| !pairs.build.is_empty()) {
-            self.give(pairs.batch(&self.join.schema, &self.join.columns, &self.build.rows, &rows.batch)?)?;
+            let marks = (self.join.kind == JoinType::RightMark).then(|| BooleanArray::from(rows.matched.clone()));
+            self.give(pairs.batch(&self.join.schema, &self.join.columns, &self.build.rows, &rows.batch, marks)?)?;
+        }
+        if is_done && let Some(earlier) = &mut self.earlier {
+            earlier.advance(&rows.matched);
         }
         Ok(if is_done { Step::LookUp(rest) } else { Step::Pair(rows, rest) })
     }
 
     /// Returns the pairs whose keys are equal, not only their codes, and that satisfy the join's filter.
     fn matching(&self, mut pairs: Pairs, rows: &ProbeRows) -> Result<Pairs> {
-        if rows.keys.len() > 1 {
+        if !self.join.has_exact_codes {
             for (build_key, probe_key) in self.build.keys.iter().zip(&rows.keys) {
-                let are_equal = eq(&pairs.of_build(build_key)?, &pairs.of_probe(probe_key)?)?;
-                pairs = pairs.kept(are_equal.values());
+                let equal = are_equal(&pairs.of_build(build_key)?, &pairs.of_probe(probe_key)?)?;
+                pairs = pairs.kept(&equal);
             }
         }
         let Some(filter) = self.join.filter.as_ref().filter(|_| !pairs.build.is_empty()) else { return Ok(pairs) };
-        let batch = pairs.batch(filter.schema(), filter.column_indices(), &self.build.rows, &rows.batch)?;
+        let batch = pairs.batch(filter.schema(), filter.column_indices(), &self.build.rows, &rows.batch, None)?;
         let truths = filter.expression().evaluate(&batch)?.into_array(batch.num_rows())?;
         let truths = as_boolean_array(&truths)?;
         Ok(match truths.nulls() {
@@ -178,9 +236,9 @@ impl Probe {
         })
     }
 
-    /// Returns the build rows that end the join's output: those with a match in a semi join, and otherwise those without.
-    fn final_build_rows(&self) -> UInt32Array {
-        let _timer = self.metrics.elapsed_compute().timer();
+    /// Chooses the build rows that end the output: all in a mark join, those with a match in a semi join, and otherwise those without.
+    fn final_build_rows(&self) -> Step {
+        let _timer = self.time.timer();
         let mut matched: Vec<bool> = self.build.matched.iter().map(|matched| matched.load(Ordering::Relaxed)).collect();
         if self.join.needs_first_match_only() {
             // Only the first row of each key is marked so far. Its chain leads to later rows, so one pass marks them all.
@@ -191,24 +249,39 @@ impl Probe {
                 }
             }
         }
-        rows_with(&matched, self.join.kind == JoinType::LeftSemi)
+        if self.join.kind == JoinType::LeftMark {
+            return Step::ReturnBuildRows(UInt32Array::from_iter_values(0..matched.len() as u32), Some(matched.into()));
+        }
+        // NOT IN is not true if the subquery has a NULL, nor for a NULL if the subquery has a row.
+        match &self.join.not_in {
+            Some(probed) if probed.has_null.load(Ordering::Relaxed) => return Step::Done,
+            Some(probed) if probed.has_rows.load(Ordering::Relaxed) => {
+                if let Some(valid) = self.build.keys[0].logical_nulls() {
+                    (!valid.inner()).set_indices().for_each(|row| matched[row] = true);
+                }
+            }
+            _ => {}
+        }
+        Step::ReturnBuildRows(rows_with(&matched, self.join.kind == JoinType::LeftSemi), None)
     }
 
-    fn return_build_rows(&mut self, rows: &UInt32Array) -> Result<Step> {
+    fn return_build_rows(&mut self, rows: &UInt32Array, marks: Option<BooleanArray>) -> Result<Step> {
         if rows.is_empty() {
             return Ok(Step::Done);
         }
-        let time = self.metrics.elapsed_compute().clone();
+        let time = self.time.clone();
         let _timer = time.timer();
         let now = rows.len().min(self.batch_rows);
         let pairs = Pairs { build: rows.slice(0, now), probe: None };
-        self.give(pairs.batch(&self.join.schema, &self.join.columns, &self.build.rows, &self.no_rows)?)?;
-        Ok(Step::ReturnBuildRows(rows.slice(now, rows.len() - now)))
+        let given = marks.as_ref().map(|marks| marks.slice(0, now));
+        self.give(pairs.batch(&self.join.schema, &self.join.columns, &self.build.rows, &self.no_rows, given)?)?;
+        Ok(Step::ReturnBuildRows(rows.slice(now, rows.len() - now), marks.map(|marks| marks.slice(now, rows.len() - now))))
     }
 
-    /// Queues a batch for output. A small one waits for others, unless it has no columns, which a coalescer cannot hold.
+    /// Queues a batch for output. A small one waits for others, unless a limit may want no more, or it has no columns, which
+    /// a coalescer cannot hold.
     fn give(&mut self, batch: RecordBatch) -> Result<()> {
-        if batch.num_rows() < self.batch_rows / SMALL_BATCH_DIVISOR && batch.num_columns() > 0 {
+        if batch.num_rows() < self.batch_rows / SMALL_BATCH_DIVISOR && batch.num_columns() > 0 && self.join.limit.is_none() {
             self.small.push_batch(batch)?;
             self.ready.extend(self.small.next_completed_batch());
         } else {
@@ -239,21 +312,46 @@ impl ProbeRows {
         }
     }
 
-    /// Pairs the next rows with all their candidates, up to `pairs_max` pairs.
-    fn next_pairs(&mut self, table: &Table, pairs_max: usize) -> Pairs {
+    /// Pairs the next rows with all their candidates that may need a match, up to `pairs_max` pairs.
+    fn next_pairs(&mut self, side: &BuildSide, pairs_max: usize) -> Pairs {
         let (mut build, mut probe) = (Vec::with_capacity(self.candidates.len()), Vec::with_capacity(self.candidates.len()));
         while let Some(rest) = self.candidates.get_mut(self.done) {
-            let mut candidate = *rest;
+            let mut candidate = side.next_wanted(*rest);
             while candidate != NONE && build.len() < pairs_max {
                 build.push(candidate);
                 probe.push(self.done as u32);
-                candidate = table.next(candidate);
+                candidate = side.next_wanted(side.table.next(candidate));
             }
             if candidate != NONE {
                 *rest = candidate;
                 break;
             }
             self.done += 1;
+        }
+        Pairs { build: build.into(), probe: Some(probe.into()) }
+    }
+
+    /// Pairs each row that has no match yet with its next candidates: about as many as it has been tried with, so that a row with an early
+    /// match costs few pairs, and a row without one few rounds.
+    fn next_trials(&mut self, table: &Table, pairs_max: usize) -> Pairs {
+        let is_open = |row: &usize| self.candidates[*row] != NONE && !self.matched[*row];
+        let open: Vec<usize> = (0..self.candidates.len()).filter(is_open).collect();
+        let each = self.tried.min(pairs_max / open.len().max(1)).max(1);
+        self.tried += each;
+        let mut build = Vec::with_capacity(open.len());
+        let mut probe = Vec::with_capacity(open.len());
+        for &row in &open {
+            for _ in 0..each {
+                if self.candidates[row] == NONE {
+                    break;
+                }
+                build.push(self.candidates[row]);
+                probe.push(row as u32);
+                self.candidates[row] = table.next(self.candidates[row]);
+            }
+        }
+        if open.iter().all(|row| self.candidates[*row] == NONE) {
+            self.done = self.candidates.len();
         }
         Pairs { build: build.into(), probe: Some(probe.into()) }
     }
@@ -265,9 +363,12 @@ impl ProbeRows {
         }
     }
 
-    /// Returns the rows that have had a match, or those that have had none, without build rows.
-    fn without_partners(&self, is_matched: bool) -> Pairs {
-        let probe = rows_with(&self.matched, is_matched);
+    /// Returns the rows of a semi, anti or mark join, without build rows.
+    fn without_partners(&self, kind: JoinType) -> Pairs {
+        if kind == JoinType::RightMark {
+            return Pairs { build: UInt32Array::new_null(self.matched.len()), probe: None };
+        }
+        let probe = rows_with(&self.matched, kind == JoinType::RightSemi);
         Pairs { build: UInt32Array::new_null(probe.len()), probe: (probe.len() < self.matched.len()).then_some(probe) }
     }
 
@@ -311,10 +412,18 @@ impl Pairs {
     }
 
     /// Builds a batch with a row for each pair. The columns of an input without rows are NULL.
-    fn batch(&self, schema: &SchemaRef, columns: &[ColumnIndex], build: &RecordBatch, probe: &RecordBatch) -> Result<RecordBatch> {
+    fn batch(
+        &self,
+        schema: &SchemaRef,
+        columns: &[ColumnIndex],
+        build: &RecordBatch,
+        probe: &RecordBatch,
+        marks: Option<BooleanArray>,
+    ) -> Result<RecordBatch> {
         let column = |column: &ColumnIndex| match column.side {
             JoinSide::Left => self.of_build(build.column(column.index)),
-            JoinSide::Right | JoinSide::None => self.of_probe(probe.column(column.index)),
+            JoinSide::Right => self.of_probe(probe.column(column.index)),
+            JoinSide::None => Ok(Arc::new(marks.clone().expect("only a mark join has a column of neither side")) as ArrayRef),
         };
         let columns = columns.iter().map(column).collect::<Result<Vec<_>>>()?;
         Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &RecordBatchOptions::new().with_row_count(Some(self.build.len())))?)

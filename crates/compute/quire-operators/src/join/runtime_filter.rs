@@ -4,21 +4,22 @@
 //! join's table. A partitioned join has a CASE over the hash of the keys, with such a condition for each partition.
 //!
 //! A CASE copies the rows of each branch, and scans can neither list nor cache keys of several columns. So a partitioned join on such keys
-//! has the bounds of all partitions and a lookup in their Bloom filters, unless those are denied memory.
+//! has the bounds of all partitions and a lookup in their Bloom filters, unless those are denied memory. A part that has spilled
+//! has only its bounds.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arrow::array::{ArrayRef, BooleanArray, RecordBatch, UInt32Array};
+use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, ScalarValue, internal_err};
+use datafusion::common::{Result, internal_err};
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{ColumnarValue, Operator};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, DynamicFilterPhysicalExpr, InListExpr, lit};
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, DynamicFilterPhysicalExpr, InListExpr, IsNullExpr, lit};
 use datafusion::physical_expr::utils::conjunction;
 use datafusion::physical_plan::joins::{HashExpr, HashJoinExec};
 use datafusion::physical_plan::repartition::REPARTITION_RANDOM_STATE;
@@ -29,10 +30,12 @@ use parking_lot::Mutex;
 use quire_simd::gather;
 use quire_walk::Walk;
 
+use super::build::BuildSide;
 use super::hash_filter::{HashFilter, may_match};
+use super::keys::{Bounds, are_equal, evaluated};
 use super::probe::present;
-use super::table::{Codes, Table};
-use super::{Join, SharedResult, evaluated};
+use super::table::{NONE, Table};
+use super::{Join, SharedResult};
 
 type Expr = Arc<dyn PhysicalExpr>;
 
@@ -58,9 +61,8 @@ pub(super) struct Report {
 struct PartKeys {
     /// The condition that a probe row of this part meets if it has a match.
     condition: Expr,
-    /// The lowest and the highest value of each key column. It is empty if every key of the part has a NULL.
-    bounds: Vec<(i64, i64)>,
-    hashes: Option<HashFilter>,
+    /// The bounds of the keys with their Bloom filter, if the part has one.
+    hashes: Option<(Bounds, HashFilter)>,
 }
 
 impl RuntimeFilter {
@@ -74,7 +76,9 @@ impl RuntimeFilter {
         }
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..parts).map(|_| oneshot::channel::<PartKeys>()).unzip();
         let (probe_schema, has_hash_filters) = (operator.right().schema(), parts > 1 && join.probe_keys.len() > 1);
-        let publishing = publish(filter, join.probe_keys.clone(), probe_schema.clone(), receivers);
+        // NOT IN has to see a NULL among the probe keys.
+        let passes_null = join.not_in.is_some() && join.probe_keys[0].nullable(&probe_schema)?;
+        let publishing = publish(filter, join.probe_keys.clone(), passes_null, receivers);
         let published = publishing.map(|done| done.map_err(Arc::new)).boxed().shared();
         let senders = Mutex::new(senders.into_iter().map(Some).collect());
         Ok(Some(RuntimeFilter { senders, has_hash_filters, probe_schema, published }))
@@ -94,42 +98,67 @@ impl RuntimeFilter {
 }
 
 impl Report {
-    /// Reports the keys of a part of the build side. A Bloom filter of them is added to `memory`.
-    pub(super) fn send(self, probe_keys: &[Expr], build_keys: &[ArrayRef], table: &Arc<Table>, memory: &MemoryReservation) -> Result<()> {
-        let bounds: Vec<(i64, i64)> = match table.distinct() {
-            0 => vec![],
-            _ => build_keys.iter().map(|key| Codes::of(std::slice::from_ref(key)).bounds().expect("a key has no NULL")).collect(),
-        };
-        let condition = if bounds.is_empty() { lit(false) } else { self.condition(probe_keys, build_keys, &bounds, table)? };
-        let hashes = if self.has_hash_filter { HashFilter::new(build_keys, table.distinct(), memory)? } else { None };
-        // The receiver is gone only if another part was dropped, and then the filter stays as it is.
-        drop(self.sender.send(PartKeys { condition, bounds, hashes }));
+    /// Reports the keys of a part of the build side. A Bloom filter of them is added to the part's memory.
+    pub(super) fn send(self, join: &Join, build: &BuildSide) -> Result<()> {
+        if join.matches_null(&build.keys) {
+            self.send_bounds(join, None);
+            return Ok(());
+        }
+        let bounds = Bounds::of(&build.keys)?;
+        let condition = if build.table.distinct() == 0 { lit(false) } else { self.condition(join, build, &bounds)? };
+        let filter = if self.has_hash_filter { HashFilter::new(&build.keys, build.table.distinct(), &build.memory)? } else { None };
+        self.deliver(PartKeys { condition, hashes: filter.map(|filter| (bounds, filter)) });
         Ok(())
     }
 
-    fn condition(&self, probe_keys: &[Expr], build_keys: &[ArrayRef], bounds: &[(i64, i64)], table: &Arc<Table>) -> Result<Expr> {
-        let mut conditions = within(probe_keys, bounds, &self.probe_schema)?;
-        if let ([key], [values]) = (probe_keys, build_keys)
-            && table.distinct() <= self.listed_max
+    /// Reports only the bounds of a part's keys. Without bounds, every probe row of the part passes.
+    pub(super) fn send_bounds(self, join: &Join, bounds: Option<Bounds>) {
+        let condition = conjunction(bounds.map_or(vec![], |bounds| within(&join.probe_keys, &bounds)));
+        self.deliver(PartKeys { condition, hashes: None });
+    }
+
+    fn deliver(self, keys: PartKeys) {
+        // The receiver is gone only if another part was dropped, and then the filter stays as it is.
+        drop(self.sender.send(keys));
+    }
+
+    fn condition(&self, join: &Join, build: &BuildSide, bounds: &Bounds) -> Result<Expr> {
+        let mut conditions = within(&join.probe_keys, bounds);
+        if let ([key], [values]) = (&join.probe_keys[..], &build.keys[..])
+            && build.table.distinct() <= self.listed_max
+            && is_listed(values.data_type())
+            && (join.has_exact_codes || has_one_key_for_each_code(values, &build.table)?)
         {
-            let list = gather(values.as_ref(), &UInt32Array::from(table.distinct_rows()))?;
+            let list = gather(values.as_ref(), &UInt32Array::from(build.table.distinct_rows()))?;
             conditions.push(Arc::new(InListExpr::try_new_from_array(key.clone(), list, false, &self.probe_schema)?));
         } else {
-            conditions.push(Arc::new(KeyLookup { keys: probe_keys.to_vec(), among: Arc::new(KeySet::Table(table.clone())) }));
+            let among = Arc::new(KeySet::Table(Arc::downgrade(&build.table)));
+            conditions.push(Arc::new(KeyLookup { keys: join.probe_keys.clone(), among }));
         }
         Ok(conjunction(conditions))
     }
 }
 
+/// Whether IN compares the values of a type as the join does.
+fn is_listed(data_type: &DataType) -> bool {
+    !data_type.is_nested() && !data_type.is_floating() && !data_type.is_null()
+}
+
+fn has_one_key_for_each_code(keys: &ArrayRef, table: &Table) -> Result<bool> {
+    let rows = UInt32Array::from_iter_values((0..keys.len() as u32).filter(|row| table.next(*row) != NONE));
+    let nexts: UInt32Array = rows.unary(|row| table.next(row));
+    Ok(are_equal(&gather(keys, &rows)?, &gather(keys, &nexts)?)?.count_set_bits() == rows.len())
+}
+
 /// Returns the conditions that each key lies within its bounds.
-fn within(keys: &[Expr], bounds: &[(i64, i64)], schema: &Schema) -> Result<Vec<Expr>> {
+fn within(keys: &[Expr], bounds: &Bounds) -> Vec<Expr> {
     let mut conditions: Vec<Expr> = vec![];
-    for (key, &(min, max)) in keys.iter().zip(bounds) {
-        let data_type = key.data_type(schema)?;
-        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::GtEq, constant(min, &data_type)?)));
-        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::LtEq, constant(max, &data_type)?)));
+    for (key, bounds) in keys.iter().zip(&bounds.0) {
+        let Some((min, max)) = bounds.clone() else { continue };
+        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::GtEq, lit(min))));
+        conditions.push(Arc::new(BinaryExpr::new(key.clone(), Operator::LtEq, lit(max))));
     }
-    Ok(conditions)
+    conditions
 }
 
 /// Whether an operator of the plan has this runtime filter among its expressions.
@@ -146,7 +175,7 @@ fn uses(plan: &Arc<dyn ExecutionPlan>, filter: &Expr) -> Result<bool> {
 }
 
 /// Waits for the keys of each part of the build side, and sets the filter.
-async fn publish(filter: Expr, probe_keys: Vec<Expr>, probe_schema: SchemaRef, receivers: Vec<Receiver<PartKeys>>) -> Result<()> {
+async fn publish(filter: Expr, probe_keys: Vec<Expr>, passes_null: bool, receivers: Vec<Receiver<PartKeys>>) -> Result<()> {
     let Some(filter) = filter.downcast_ref::<DynamicFilterPhysicalExpr>() else { return internal_err!("{filter} is no runtime filter") };
     let mut parts = vec![];
     for receiver in receivers {
@@ -154,13 +183,15 @@ async fn publish(filter: Expr, probe_keys: Vec<Expr>, probe_schema: SchemaRef, r
         let Ok(part) = receiver.await else { return Ok(()) };
         parts.push(part);
     }
-    filter.update(of_all_parts(parts, probe_keys, &probe_schema)?)?;
+    let is_null = Arc::new(IsNullExpr::new(probe_keys[0].clone()));
+    let condition = of_all_parts(parts, probe_keys)?;
+    filter.update(if passes_null { Arc::new(BinaryExpr::new(is_null, Operator::Or, condition)) } else { condition })?;
     filter.mark_complete();
     Ok(())
 }
 
 /// Returns the condition for the whole build side.
-fn of_all_parts(parts: Vec<PartKeys>, probe_keys: Vec<Expr>, probe_schema: &Schema) -> Result<Expr> {
+fn of_all_parts(parts: Vec<PartKeys>, probe_keys: Vec<Expr>) -> Result<Expr> {
     if let [only] = parts.as_slice() {
         return Ok(only.condition.clone());
     }
@@ -170,31 +201,15 @@ fn of_all_parts(parts: Vec<PartKeys>, probe_keys: Vec<Expr>, probe_schema: &Sche
         let branches = parts.into_iter().enumerate().map(|(at, part)| (lit(at as u64), part.condition)).collect();
         return Ok(Arc::new(CaseExpr::try_new(Some(number), branches, Some(lit(false)))?));
     }
-    if parts.iter().all(|part| part.bounds.is_empty()) {
+    if parts.iter().all(|part| *part.condition == *lit(false)) {
         return Ok(lit(false));
     }
-    let mut bounds = vec![(i64::MAX, i64::MIN); probe_keys.len()];
-    for part in &parts {
-        for (all, &(min, max)) in bounds.iter_mut().zip(&part.bounds) {
-            *all = (all.0.min(min), all.1.max(max));
-        }
-    }
-    let mut conditions = within(&probe_keys, &bounds, probe_schema)?;
-    let among = Arc::new(KeySet::Hashes(parts.into_iter().filter_map(|part| part.hashes).collect()));
-    conditions.push(Arc::new(KeyLookup { keys: probe_keys, among }));
+    let (bounds, filters): (Vec<Bounds>, Vec<HashFilter>) = parts.into_iter().filter_map(|part| part.hashes).unzip();
+    let mut all = Bounds(vec![None; probe_keys.len()]);
+    bounds.iter().for_each(|part| all.add(part));
+    let mut conditions = within(&probe_keys, &all);
+    conditions.push(Arc::new(KeyLookup { keys: probe_keys, among: Arc::new(KeySet::Hashes(filters)) }));
     Ok(conjunction(conditions))
-}
-
-/// Returns a key's value as a constant of the key's type.
-fn constant(value: i64, data_type: &DataType) -> Result<Expr> {
-    Ok(lit(match data_type {
-        DataType::Int16 => ScalarValue::Int16(Some(value as i16)),
-        DataType::Int32 => ScalarValue::Int32(Some(value as i32)),
-        DataType::Int64 => ScalarValue::Int64(Some(value)),
-        DataType::Date32 => ScalarValue::Date32(Some(value as i32)),
-        DataType::Timestamp(_, zone) => ScalarValue::TimestampMicrosecond(Some(value), zone.clone()),
-        other => return internal_err!("a join key of type {other} is no integer"),
-    }))
 }
 
 /// A condition that is true if a join's build side has the keys, and for few other keys.
@@ -205,7 +220,8 @@ pub struct KeyLookup {
 
 /// The keys of a build side, as a [`KeyLookup`] tests them.
 enum KeySet {
-    Table(Arc<Table>),
+    /// The join's table. A plan outlives its run, and must not keep the table in memory; without the table every key passes.
+    Table(Weak<Table>),
     /// The Bloom filter of each part.
     Hashes(Vec<HashFilter>),
 }
@@ -248,7 +264,10 @@ impl PhysicalExpr for KeyLookup {
     fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
         let keys = evaluated(&self.keys, batch)?;
         let found = match self.among.as_ref() {
-            KeySet::Table(table) => present(&table.look_up(&keys)),
+            KeySet::Table(table) => match table.upgrade() {
+                Some(table) => present(&table.look_up(&keys)?),
+                None => BooleanBuffer::new_set(batch.num_rows()),
+            },
             KeySet::Hashes(parts) => may_match(parts, &keys)?,
         };
         Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(found, None))))

@@ -2,16 +2,15 @@
 //!
 //! A key is reduced to one number, its code. Each code has a slot with its first row, and further rows are chained to that one.
 
-use std::borrow::Cow;
 use std::hash::BuildHasher;
 
-use arrow::array::{Array, ArrayRef};
-use arrow::buffer::NullBuffer;
-use datafusion::common::{Result, resources_err};
+use arrow::array::ArrayRef;
+use datafusion::common::{NullEquality, Result, resources_err};
 use datafusion::execution::memory_pool::MemoryReservation;
 use foldhash::quality::RandomState;
-use quire_simd::{Integers, RankedSet};
+use quire_simd::RankedSet;
 
+use super::keys::Codes;
 use crate::sort::check_cancelled;
 
 /// The row number that stands for no row.
@@ -30,10 +29,8 @@ const INSERTED_ROWS: usize = 128;
 const _: () = assert!(CHECKED_ROWS.is_multiple_of(INSERTED_ROWS), "the checks for cancellation fall between blocks of rows");
 /// The number of slots of a hash table that are brought into a core's first cache together, before they are searched.
 const PRELOADED_SLOTS: usize = 64;
-/// The odd factor that combines several key columns into one code. It is 2⁶⁴ divided by the golden ratio, which spreads similar keys.
-pub(super) const MIXER: i64 = 0x9e37_79b9_7f4a_7c15_u64 as i64;
 
-/// An index of a join's build rows by the code of their key. Rows with a NULL in their key are left out. Different keys of several columns
+/// An index of a join's build rows by the code of their key. Rows that match nothing because of a NULL are left out. Different keys
 /// may have the same code, so the caller must compare them.
 pub(super) struct Table {
     slots: Slots,
@@ -42,6 +39,7 @@ pub(super) struct Table {
     /// The next row with the same code for each row, which is a later one, or `NONE`. It is empty if no code occurs twice.
     nexts: Vec<u32>,
     distinct: usize,
+    equality: NullEquality,
 }
 
 /// The mapping from codes to the slots of a [`Table`].
@@ -64,16 +62,10 @@ struct HashedSlots {
     marks: Vec<u8>,
 }
 
-/// The codes of the keys of some rows. The code of a single column is its value.
-pub(super) struct Codes<'a> {
-    values: Cow<'a, [i64]>,
-    nulls: Option<NullBuffer>,
-}
-
 impl Table {
     /// Indexes the rows that have these key columns, and adds the index's size to `memory`.
-    pub(super) fn new(keys: &[ArrayRef], memory: &MemoryReservation) -> Result<Table> {
-        let codes = Codes::of(keys);
+    pub(super) fn new(keys: &[ArrayRef], equality: NullEquality, memory: &MemoryReservation) -> Result<Table> {
+        let codes = Codes::of(keys, equality)?;
         let rows = codes.values.len();
         if rows >= NONE as usize {
             return resources_err!("a hash join cannot hold {rows} rows");
@@ -109,7 +101,7 @@ impl Table {
             }
         }
         memory.shrink((rows - nexts.len()) * size_of::<u32>());
-        Ok(Table { slots, firsts, nexts, distinct })
+        Ok(Table { slots, firsts, nexts, distinct, equality })
     }
 
     /// Returns the number of distinct codes.
@@ -130,8 +122,8 @@ impl Table {
     }
 
     /// Returns, for each row of the key columns, the first build row with the same code, or `NONE`.
-    pub(super) fn look_up(&self, keys: &[ArrayRef]) -> Vec<u32> {
-        let (sought, firsts) = (Codes::of(keys), self.firsts.as_slice());
+    pub(super) fn look_up(&self, keys: &[ArrayRef]) -> Result<Vec<u32>> {
+        let (sought, firsts) = (Codes::of(keys, self.equality)?, self.firsts.as_slice());
         let first = |slot: usize| firsts.get(slot).copied().unwrap_or(NONE);
         let mut found: Vec<u32> = match &self.slots {
             Slots::Direct { base } => sought.values.iter().map(|code| first(distance(*base, *code))).collect(),
@@ -141,7 +133,7 @@ impl Table {
         if let Some(nulls) = &sought.nulls {
             (!nulls.inner()).set_indices().for_each(|row| found[row] = NONE);
         }
-        found
+        Ok(found)
     }
 
     /// Returns the next build row with the same code as `row`, or `NONE`.
@@ -249,42 +241,5 @@ impl HashedSlots {
             }
         }
         found
-    }
-}
-
-impl<'a> Codes<'a> {
-    pub(super) fn of(keys: &'a [ArrayRef]) -> Codes<'a> {
-        let (mut values, mut nulls) = (widened(&keys[0]), keys[0].nulls().cloned());
-        for key in &keys[1..] {
-            for (code, value) in values.to_mut().iter_mut().zip(widened(key).iter()) {
-                *code = code.wrapping_mul(MIXER).wrapping_add(*value);
-            }
-            nulls = NullBuffer::union(nulls.as_ref(), key.nulls());
-        }
-        Codes { values, nulls: nulls.filter(|nulls| nulls.null_count() > 0) }
-    }
-
-    /// Returns the lowest and the highest code, or `None` if every key has a NULL.
-    pub(super) fn bounds(&self) -> Option<(i64, i64)> {
-        let (min, max) = self.valid().fold((i64::MAX, i64::MIN), |(min, max), code| (min.min(code), max.max(code)));
-        (min <= max).then_some((min, max))
-    }
-
-    #[inline]
-    fn is_valid(&self, row: usize) -> bool {
-        self.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row))
-    }
-
-    fn valid(&self) -> impl Iterator<Item = i64> {
-        self.values.iter().enumerate().filter(move |(row, _)| self.is_valid(*row)).map(|(_, code)| *code)
-    }
-}
-
-fn widened(column: &ArrayRef) -> Cow<'_, [i64]> {
-    match Integers::of(column.as_ref()).expect("the join was chosen for integer keys") {
-        Integers::Int8(values) => values.iter().map(|value| i64::from(*value)).collect(),
-        Integers::Int16(values) => values.iter().map(|value| i64::from(*value)).collect(),
-        Integers::Int32(values) => values.iter().map(|value| i64::from(*value)).collect(),
-        Integers::Int64(values) => Cow::Borrowed(values),
     }
 }

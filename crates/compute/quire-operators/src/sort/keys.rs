@@ -30,7 +30,7 @@ impl Encoder {
         Encoder { order, converter: None }
     }
 
-    /// Encodes a batch's sort keys as comparable bytes. Returns `None` if the keys are too long.
+    /// Encodes a batch's sort keys as comparable bytes. Returns `None` if the batch has several rows, and their keys are too long.
     pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<Option<Keys>> {
         if self.order.is_empty() {
             return Ok(Some(Keys { offsets: OffsetBuffer::new_zeroed(batch.num_rows()), bytes: Vec::<u8>::new().into() }));
@@ -41,7 +41,7 @@ impl Encoder {
             fields.push(SortField::new_with_options(column.data_type().clone(), key.options));
             columns.push(column);
         }
-        if columns.iter().map(bytes_of).sum::<usize>() > ENCODED_BYTES_MAX {
+        if batch.num_rows() > 1 && columns.iter().map(bytes_of).sum::<usize>() > ENCODED_BYTES_MAX {
             return Ok(None);
         }
         let converter = match &mut self.converter {

@@ -97,6 +97,16 @@ async fn rows_come_in_datafusions_order_with_ties_in_input_order() {
 }
 
 #[tokio::test]
+async fn the_order_is_the_same_with_any_memory() {
+    let key = (proptest::sample::select(vec!["g", "i", "f", "t", "d"]), any::<bool>(), any::<bool>());
+    let mut spills = 0;
+    for (seeds, keys, memory_bytes) in cases(60, (vec(any::<u64>(), 1..400), vec(key, 1..4), 1..60_000_usize)) {
+        spills += compare(table(&seeds, 20), &keys, context(20, memory_bytes)).await;
+    }
+    assert!(spills > 30, "{spills}");
+}
+
+#[tokio::test]
 async fn a_batch_may_have_several_pieces() {
     assert_eq!(compare(table(&seeds(10_000), 9000), &[("i", true, false)], context(8192, 1 << 30)).await, 0);
 }

@@ -7,7 +7,7 @@ use arrow::array::RecordBatch;
 use datafusion::common::Result;
 use quire_types::bytes_of_rows;
 
-use super::spill::{Spill, SpilledBatch};
+use crate::spill::{Spill, SpilledBatch};
 
 #[derive(Default)]
 pub(super) struct Backlog {
@@ -86,7 +86,7 @@ impl Backlog {
     }
 
     /// Spills all buffered batches to disk.
-    pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<()> {
+    pub(super) fn spill(&mut self, spill: &Spill) -> Result<()> {
         let spilled = self.chunks.partition_point(|chunk| matches!(chunk.stored, BacklogBatch::File(_)));
         for chunk in self.chunks.range_mut(spilled..) {
             if let BacklogBatch::Memory { batch, bytes } = &chunk.stored {

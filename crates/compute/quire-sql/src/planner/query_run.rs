@@ -1,7 +1,6 @@
 //! Executes a physical plan: admits it, limits its share of memory, and retries it if memory runs out.
 //!
-//! A query that runs out of memory before its first rows is retried: alone, if other queries ran beside it, and then with sort-merge joins,
-//! which can spill, if it has hash joins.
+//! A query that runs out of memory beside others, before its first rows, runs once more alone.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -17,7 +16,6 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
@@ -89,7 +87,8 @@ pub(super) fn run(
             Some(attempt) => attempt,
             None => run.start(&physical, &task, Some(run.admission.admit(run.session(), false).await), true)?,
         };
-        run.until_first_rows(attempt, has_hash_join(local_plan(&physical).as_ref())).await
+        drop(physical);
+        run.until_first_rows(attempt).await
     });
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(rows).try_flatten())))
 }
@@ -127,12 +126,8 @@ impl Run {
         Ok(Attempt { rows, ticket, share, presence: self.admission.presence() })
     }
 
-    /// Retries the query after out-of-memory errors until an attempt returns rows, and returns that attempt's stream.
-    async fn until_first_rows(
-        self,
-        mut attempt: Attempt,
-        mut may_sort_joins: bool,
-    ) -> Result<stream::BoxStream<'static, Result<RecordBatch>>> {
+    /// Returns the stream of this attempt, or of a second one if this attempt runs out of memory beside other queries.
+    async fn until_first_rows(self, mut attempt: Attempt) -> Result<stream::BoxStream<'static, Result<RecordBatch>>> {
         let mut is_first = true;
         loop {
             let error = match stream::poll_fn(|context| attempt.poll(context)).next().await {
@@ -143,18 +138,15 @@ impl Run {
                     return Ok(stream::iter(first).chain(stream::iter(rest).flatten()).boxed());
                 }
             };
-            let mut state = self.context.state();
-            if std::mem::take(&mut is_first) && attempt.presence.had_concurrent_query() && self.is_repeatable() {
-                tracing::info!(%error, "a query has run out of memory beside others: it runs again alone");
-                metrics::counter!("quire_sql_queries_alone_total").increment(1);
-            } else if std::mem::take(&mut may_sort_joins) {
-                tracing::info!(%error, "a hash join does not fit in memory: the query runs again with joins that sort");
-                metrics::counter!("quire_sql_merged_joins_total").increment(1);
-                prefer_sorting_joins(state.config_mut().options_mut());
-            } else {
+            if !(std::mem::take(&mut is_first) && attempt.presence.had_concurrent_query() && self.is_repeatable()) {
                 return Err(error);
             }
+            tracing::info!(%error, "a query has run out of memory beside others: it runs again alone");
+            metrics::counter!("quire_sql_queries_alone_total").increment(1);
             drop(attempt);
+            // Some of DataFusion's operators keep their memory in the plan.
+            self.session().iter().for_each(|session| session.costs.lock().plan = None);
+            let state = self.context.state();
             let ticket = self.admission.admit(self.session(), true).await;
             ticket.set_idle(false);
             released(state.runtime_env().memory_pool.as_ref()).await;
@@ -257,10 +249,6 @@ impl MemoryPool for MemoryShare {
     fn memory_limit(&self) -> MemoryLimit {
         self.pool.memory_limit()
     }
-}
-
-fn has_hash_join(plan: &dyn ExecutionPlan) -> bool {
-    plan.downcast_ref::<HashJoinExec>().is_some() || plan.children().into_iter().any(|child| has_hash_join(child.as_ref()))
 }
 
 /// Waits until the memory of a query's abandoned execution is released; its tasks end a moment after its stream. On a busy machine that

@@ -1,47 +1,74 @@
-//! Groups that do not fit in memory: their states are written to a file, which DataFusion's second step merges. That step spills as often as
-//! it must, whatever the number and size of the groups.
+//! Merges the buckets of groups that did not fit in memory, one at a time. A bucket that is too large by itself is divided further.
 
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
+use async_stream::try_stream;
 use datafusion::common::Result;
-use datafusion::execution::{SendableRecordBatchStream, SpillFile};
-use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
-use datafusion::physical_plan::metrics::SpillMetrics;
-use datafusion::physical_plan::{EmptyRecordBatchStream, ExecutionPlan, SpillManager};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateOutputMode;
+use futures::TryStreamExt;
 
-use crate::given_rows::given_rows;
-use crate::grouping::aggregation::Aggregation;
+use crate::grouping::aggregation::{Aggregation, Batches, Merger};
+use crate::grouping::table::hashes;
+use crate::spill::parts::{Part, PartWriter};
+use crate::spill::read_in_order;
 
-pub(super) struct Spill {
-    files: SpillManager,
-    /// Appends a batch, or for `None` closes the file. It is a closure because DataFusion does not export the type of an open file.
-    writer: Box<dyn FnMut(Option<&RecordBatch>) -> Result<Option<Arc<dyn SpillFile>>> + Send>,
+/// How often a bucket is divided at most. A bucket that is still too large then has a large group.
+const LEVELS_MAX: u64 = 4;
+
+/// Streams the final groups of spilled buckets.
+pub(super) fn merged(step: Arc<Aggregation>, buckets: Vec<Part>) -> Batches {
+    Box::pin(try_stream! {
+        let mut pending: Vec<(Part, u64)> = buckets.into_iter().map(|bucket| (bucket, 0)).collect();
+        while let Some((part, level)) = pending.pop() {
+            if part.is_empty() {
+                continue;
+            }
+            match merge(&step, &part, level).await? {
+                Some((groups, _memory)) => yield groups,
+                None => {
+                    let parts = divide(&step, part, level + 1).await?;
+                    pending.extend(parts.into_iter().map(|part| (part, level + 1)));
+                }
+            }
+        }
+    })
 }
 
-impl Spill {
-    pub(super) fn new(step: &Aggregation) -> Result<Spill> {
-        let files = SpillManager::new(step.context.runtime_env(), SpillMetrics::new(&step.metrics, 0), step.states.clone());
-        let mut file = files.create_in_progress_file("GroupingExec")?;
-        let writer = Box::new(move |batch: Option<&RecordBatch>| match batch {
-            Some(batch) => file.append_batch(batch).map(|_| None),
-            None => file.finish(),
-        });
-        Ok(Spill { files, writer })
+/// Merges a part into final groups, which come with their memory. Returns `None` if the part must be divided first.
+async fn merge(step: &Aggregation, part: &Part, level: u64) -> Result<Option<(RecordBatch, MemoryReservation)>> {
+    let mut merger: Merger = step.merger(&Vec::from_iter(0..step.definition.group_expr().num_group_exprs()))?;
+    let mut memory = step.reservation();
+    let mut input = read_in_order(step.states.clone(), part.clone());
+    while let Some(states) = input.try_next().await? {
+        let _timer = step.time.timer();
+        merger.add(&states, &key_hashes(step, &states)?)?;
+        // Groups are copied when they are taken.
+        if memory.try_resize(2 * merger.bytes()).is_ok() {
+            continue;
+        }
+        if merger.len() > 1 && level < LEVELS_MAX {
+            return Ok(None);
+        }
+        // What cannot be divided may take all memory that is left.
+        memory = MemoryConsumer::new("GroupingExec").register(step.context.memory_pool());
+        memory.try_grow(2 * merger.bytes())?;
     }
+    Ok(Some((RecordBatch::try_new(step.definition.schema(), merger.take(AggregateOutputMode::Final)?)?, memory)))
+}
 
-    pub(super) fn write(&mut self, states: &RecordBatch) -> Result<()> {
-        (self.writer)(Some(states)).map(drop)
+async fn divide(step: &Aggregation, part: Part, level: u64) -> Result<Vec<Part>> {
+    let mut parts = PartWriter::new(Arc::new(step.spill()), level, step.reservation());
+    let mut input = read_in_order(step.states.clone(), part);
+    while let Some(states) = input.try_next().await? {
+        let hashes = key_hashes(step, &states)?;
+        parts.push(states, &hashes)?;
     }
+    parts.finish()
+}
 
-    /// Merges the spilled states with DataFusion's final aggregation, and streams the final groups.
-    pub(super) fn merged(mut self, step: &Aggregation) -> Result<SendableRecordBatchStream> {
-        let aggregate = &step.definition;
-        let Some(file) = (self.writer)(None)? else { return Ok(Box::pin(EmptyRecordBatchStream::new(aggregate.schema()))) };
-        let input = given_rows(self.files.read_spill_as_stream_unbuffered(file, None)?)?;
-        let (keys, functions) = (aggregate.group_expr().as_final(), aggregate.aggr_expr().to_vec());
-        let filters = vec![None; functions.len()];
-        AggregateExec::try_new(AggregateMode::Final, keys, functions, filters, input, aggregate.input_schema())?
-            .execute(0, step.context.clone())
-    }
+fn key_hashes(step: &Aggregation, states: &RecordBatch) -> Result<Vec<u64>> {
+    hashes(&states.columns()[..step.definition.group_expr().num_group_exprs()], states.num_rows())
 }

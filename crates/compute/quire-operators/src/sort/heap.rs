@@ -1,4 +1,4 @@
-//! Falls back to DataFusion's spilling sort for a stream that has already started.
+//! Hands a sort with a limit over to DataFusion's heap of the top rows.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 
 use super::Sort;
 
-/// Sorts a stream with DataFusion's sort, which spills or, with a limit, keeps only the top rows. Its metrics are added to `metrics`.
+/// Sorts a stream that has already started with DataFusion's sort. Its metrics are added to `metrics`.
 pub(super) fn sorted(
     rows: SendableRecordBatchStream,
-    Sort { order, limit }: Sort,
+    Sort { order, limit, .. }: Sort,
     context: Arc<TaskContext>,
     metrics: &ExecutionPlanMetricsSet,
 ) -> Result<SendableRecordBatchStream> {
