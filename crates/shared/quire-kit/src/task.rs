@@ -54,7 +54,8 @@ async fn run_blocking(work: Box<dyn FnOnce() -> AnyValue + Send>) -> AnyValue {
         Ok(value) => value,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            Err(cancelled) => panic!("the runtime is shutting down: {cancelled}"),
+            // Only a runtime that shuts down cancels the work. The caller ends too, and no panic is reported for that.
+            Err(cancelled) => std::panic::resume_unwind(Box::new(cancelled)),
         },
     }
 }
