@@ -1,4 +1,4 @@
-//! Corrects the filters and keys of sort-merge joins, which run if a hash join does not fit in memory.
+//! Corrects the filters and keys of sort-merge joins, which run with `quire.hash_joins = off`.
 //!
 //! DataFusion 55.2 (`SortMergeJoinExec`) pushes a projection into the inputs of such a join, while its filter keeps reading the old column
 //! positions. It ignores a filter that reads no column, such as `random() < 0.1` or a subquery's value. In an outer join it passes the
