@@ -63,6 +63,8 @@ class PageServer(Node):
 class Served:
     """What a measurement asks of storage nodes that run."""
 
+    storage_nodes = len(STORAGE_NODES)
+
     def storage_metrics(self) -> Metrics:
         raise NotImplementedError
 
@@ -73,7 +75,7 @@ class Served:
             return self.storage_metrics().values("quire_storage_delta_rows")
 
         time.sleep(GAUGE_SECONDS)
-        sealed = [0] * len(STORAGE_NODES)
+        sealed = [0] * self.storage_nodes
         return GAUGE_SECONDS + wait_until("all rows are in segments", lambda: delta_rows() == sealed, seconds_max, 1, details=delta_rows)
 
 
@@ -90,7 +92,7 @@ class Dev(Node, Served):
 
 
 class Cluster(Service, Served):
-    """Storage nodes 1 to 3 and compute nodes, usually one. `work` holds their data, by default also the object store.
+    """Storage nodes, usually three, and compute nodes, usually one. `work` holds their data, by default also the object store.
 
     The log knows its members by their addresses, so a cluster on earlier data needs the earlier `port`.
     The storage nodes find each other at the three ports from `dialled_port` on, if there are links between them.
@@ -108,13 +110,15 @@ class Cluster(Service, Served):
         compute_flags: Sequence[str] = (),
         port: int = 0,
         dialled_port: int = 0,
+        storage_nodes: int = len(STORAGE_NODES),
     ) -> None:
         self.quire, self.work, self.logs = quire, work, logs
         self.object_store = object_store or (work / "objects").as_uri()
-        self.port = port or free_ports(len(STORAGE_NODES))
-        peers = {node: (dialled_port or self.port) + node - 1 for node in STORAGE_NODES}
+        self.storage_nodes = storage_nodes
+        self.port = port or free_ports(storage_nodes)
+        peers = {node: (dialled_port or self.port) + node - 1 for node in range(1, storage_nodes + 1)}
         self.storage: list[Voter] = []
-        for node in STORAGE_NODES:
+        for node in peers:
             data, log = ["--data-dir", self.data_dir(node), "--object-store", self.object_store], logs / f"storage-{node}.log"
             self.storage.append(Voter(quire, node, peers, log, *data, *storage_flags, port=self.port + node - 1, http_port=free_ports(1)))
         self.storage_addresses = ",".join(voter.address for voter in self.storage)
