@@ -44,4 +44,4 @@ pub mod held_rows;
 pub mod phases;
 pub mod spill_limits;
 pub mod task_context;
-pub mod wide_casts;
+pub mod wide_rows;

@@ -11,7 +11,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::logical_expr::LogicalPlan;
 
 use crate::spill_limits::TempFileLimit;
-use crate::{spill_limits, wide_casts};
+use crate::{spill_limits, wide_rows};
 
 /// Builds the context in which a plan's operators run: settings, the node's memory pool and the session's spill limit. It has no functions,
 /// since the plan already contains them.
@@ -20,10 +20,10 @@ pub fn task_context(state: &dyn PlannerSession) -> Arc<TaskContext> {
     of_parts(state.session_id().to_owned(), runtime, state.config().clone())
 }
 
-/// Builds the [`task_context`] for the operators of `plan`, with the batch size that its [wide casts](wide_casts) need.
+/// Builds the [`task_context`] for the operators of `plan`, with the batch size that its [wide rows](wide_rows) need.
 pub fn task_context_for(plan: &LogicalPlan, state: &dyn PlannerSession) -> Result<Arc<TaskContext>> {
     let task = task_context(state);
-    let Some(config) = wide_casts::config_for(plan, state)? else { return Ok(task) };
+    let Some(config) = wide_rows::config_for(plan, state)? else { return Ok(task) };
     Ok(of_parts(task.session_id(), task.runtime_env(), config))
 }
 

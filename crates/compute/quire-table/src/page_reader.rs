@@ -16,7 +16,8 @@ use quire_operators::phases::{self, Phase};
 use quire_scan::{ScanError, Tier};
 use quire_segment::{Footer, RowDecoder, decode_packed};
 use quire_types::{
-    ColumnDef, ColumnId, Delta, DeltaMeta, Lsn, PageError, PageId, PageRead, SegmentId, SegmentMeta, SqlType, TableDef, TableView,
+    ColumnDef, ColumnId, Delta, DeltaMeta, Lsn, PageError, PageId, PageRead, ScanExtent, SegmentId, SegmentMeta, SqlType, TableDef,
+    TableView,
 };
 
 use crate::access::{TableAccess, TableAccessCache};
@@ -174,11 +175,30 @@ impl PageColumns {
         column: ColumnId,
         ty: SqlType,
     ) -> Result<Option<(ArrayRef, Tier, u64)>, ScanError> {
+        self.page_for(None, segment, row_group, column, ty).await
+    }
+
+    /// Returns a page like [`PageColumns::page`], which a scan's size may keep out of the memory cache.
+    pub(crate) async fn page_for(
+        &self,
+        scan: Option<ScanExtent>,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: ColumnId,
+        ty: SqlType,
+    ) -> Result<Option<(ArrayRef, Tier, u64)>, ScanError> {
         let Some(read) = segment.page_read(row_group, column) else { return Ok(None) };
         let footer = self.footer(segment)?;
         let meta = segment.clone();
         let decode = move |bytes| decode_packed(&footer, &meta, row_group, column, ty, bytes).map_err(|e| e.to_string());
-        let page = match self.decoded(read, decode).await {
+        let page = match scan.filter(|_| !self.cache.is_resident(&read.page)) {
+            Some(scan) => {
+                let _reading = phases::enter(Phase::PageReads);
+                Box::pin(self.cache.scanned(read, scan, decode)).await
+            }
+            None => self.decoded(read, decode).await,
+        };
+        let page = match page {
             Ok(page) => page,
             Err(CacheError::Page(error @ PageError::Missing { .. })) => return Err(self.missing(segment, error).await),
             Err(CacheError::Page(error)) => return Err(ScanError::Page(error)),

@@ -13,7 +13,7 @@ use quire_client::ScanReply;
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
 use quire_scan::{ColumnSource, FilterResponse, IndexSearch, PageUse, ScanCounters, ScanError, SeekTarget, TakenMember, Tier};
 use quire_segment::Member;
-use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, SegmentMeta, SqlType, TableDef};
+use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, ScanExtent, SegmentMeta, SqlType, TableDef};
 
 use crate::indexes::scan_lookup::{self, external};
 use crate::page_reader::{PageColumns, decode_error, missing};
@@ -24,6 +24,26 @@ const FAR: Duration = Duration::from_millis(5);
 /// The most pages that are remembered as filtered by storage, about 12 MB. Beyond that the set is cleared.
 const FILTERED_PAGES_MAX: usize = 500_000;
 
+impl PageColumns {
+    async fn column_for(
+        &self,
+        scan: Option<ScanExtent>,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: &ColumnDef,
+    ) -> Result<(ArrayRef, Tier, u64), ScanError> {
+        match self.page_for(scan, segment, row_group, column.id, column.ty).await? {
+            Some(page) => Ok(page),
+            None => Ok((missing(column, segment.row_groups[row_group].rows as usize)?, Tier::Memory, 0)),
+        }
+    }
+
+    async fn row_ids_for(&self, scan: Option<ScanExtent>, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError> {
+        let page = self.page_for(scan, segment, row_group, ROW_ID_COLUMN, SqlType::Int8).await?;
+        page.map(|(array, _, _)| array).ok_or_else(|| decode_error(format!("segment {:016x}", segment.id.0), "it has no row id column"))
+    }
+}
+
 #[async_trait]
 impl ColumnSource for PageColumns {
     fn resident(&self, segment: &SegmentMeta, row_group: usize, column: &ColumnDef) -> Option<ArrayRef> {
@@ -32,19 +52,35 @@ impl ColumnSource for PageColumns {
 
     fn is_far(&self, segment: &SegmentMeta, row_group: usize, column: &ColumnDef) -> bool {
         // a column that came later than the segment is nowhere
-        self.cache().remote_latency() >= FAR && segment.page_read(row_group, column.id).is_some_and(|read| !self.cache().has(&read.page))
+        self.cache().remote_latency() >= FAR
+            && segment.page_read(row_group, column.id).is_some_and(|read| !self.cache().has_for_scans(&read.page))
     }
 
     async fn column(&self, segment: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError> {
-        match self.page(segment, row_group, column.id, column.ty).await? {
-            Some(page) => Ok(page),
-            None => Ok((missing(column, segment.row_groups[row_group].rows as usize)?, Tier::Memory, 0)),
-        }
+        self.column_for(None, segment, row_group, column).await
+    }
+
+    async fn scanned_column(
+        &self,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: &ColumnDef,
+        scan: ScanExtent,
+    ) -> Result<(ArrayRef, Tier, u64), ScanError> {
+        self.column_for(Some(scan), segment, row_group, column).await
+    }
+
+    async fn scanned_row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, scan: ScanExtent) -> Result<ArrayRef, ScanError> {
+        self.row_ids_for(Some(scan), segment, row_group).await
+    }
+
+    fn read_ahead(&self, page: PageId) -> bool {
+        self.cache().read_ahead(&page)
     }
 
     fn page_use(&self, page: PageId) -> PageUse {
         match () {
-            () if self.cache().has(&page) => PageUse::Cached,
+            () if self.cache().has_for_scans(&page) => PageUse::Cached,
             () if self.filtered.lock().contains(&page) => PageUse::Filtered,
             () => PageUse::New,
         }
@@ -83,8 +119,7 @@ impl ColumnSource for PageColumns {
     }
 
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize) -> Result<ArrayRef, ScanError> {
-        let page = self.page(segment, row_group, ROW_ID_COLUMN, SqlType::Int8).await?;
-        page.map(|(array, _, _)| array).ok_or_else(|| decode_error(format!("segment {:016x}", segment.id.0), "it has no row id column"))
+        self.row_ids_for(None, segment, row_group).await
     }
 
     async fn find(&self, search: IndexSearch<'_>, column: usize, sought: &SeekTarget) -> Result<Option<Vec<u32>>, ScanError> {

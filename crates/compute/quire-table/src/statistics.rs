@@ -10,12 +10,20 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
 use parking_lot::Mutex;
 use quire_scan::{OwnRows, datum_scalar};
-use quire_types::{ColumnDef, ColumnId, Datum, DeltaMeta, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView};
+use quire_types::{
+    ColumnDef, ColumnId, Datum, DeltaMeta, PAGE_BYTES_MAX, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView,
+};
 
 /// The most tables whose column summaries are cached, at some kilobytes each.
 const TABLES_MAX: usize = 10_000;
 /// The fraction of distinct values from which a column is treated like a key, whose new rows bring new values.
 const LIKE_A_KEY: f64 = 0.5;
+
+/// The mean size from which a column's values count as wide. Only such a column's size is reported, which lowers a query's batch size.
+const WIDE_BYTES_MIN: u64 = 128;
+
+/// A row group that has fewer rows and is not its segment's last has ended because its widest page was full.
+const SHORT_ROWS_MAX: u32 = 8192;
 
 /// A cache of column summaries for each table, valid until its manifest changes. Adding up thousands of pages and sketches takes longer
 /// than planning.
@@ -41,6 +49,8 @@ struct CachedSummaries {
 struct Summary {
     distinct: Option<f64>,
     nulls: u64,
+    /// The estimated size of all values.
+    bytes: u64,
     /// Whether every segment has the column, so that none is older than the column.
     complete: bool,
     min: Option<ScalarValue>,
@@ -95,6 +105,9 @@ impl ManifestStatistics {
                 None => Precision::Absent,
             };
             if let Some(summary) = summary {
+                if let wide @ WIDE_BYTES_MIN.. = summary.bytes / known_rows.max(1) {
+                    statistics.byte_size = Precision::Inexact(wide as usize * rows);
+                }
                 let share = summary.nulls as f64 / known_rows as f64;
                 // Bounds of long texts are cut, and a NaN is in no bounds.
                 let exact = segments_only && summary.complete && has_exact_bounds(column.ty);
@@ -162,6 +175,18 @@ impl ManifestStatistics {
     }
 }
 
+/// Estimates the size of a column's values in a segment: their stored size, or more if their width has made the row groups short.
+fn column_bytes(segment: &SegmentMeta, column: ColumnId) -> u64 {
+    let Some(ordinal) = segment.column_ordinal(column) else { return 0 };
+    let stored = segment.row_groups.iter().map(|group| u64::from(group.pages[ordinal].length)).sum();
+    match segment.row_groups.as_slice() {
+        [first, _, ..] if first.rows < SHORT_ROWS_MAX && first.pages.iter().all(|page| page.length <= first.pages[ordinal].length) => {
+            (PAGE_BYTES_MAX as u64 / u64::from(first.rows.max(1)) * segment.rows).max(stored)
+        }
+        _ => stored,
+    }
+}
+
 fn has_exact_bounds(ty: SqlType) -> bool {
     matches!(
         ty,
@@ -182,6 +207,7 @@ impl Summary {
         let mut sketches = vec![];
         for part in parts {
             sketches.push(quire_segment::sketch(part));
+            summary.bytes += quire_segment::logical_bytes(part) as u64;
             summary.nulls += part.null_count() as u64;
             let (min, max) = quire_segment::bounds(part, column.ty);
             let better = |held: &mut Option<ScalarValue>, new: Option<Datum>, keep: std::cmp::Ordering| {
@@ -216,6 +242,7 @@ impl Summary {
             distinct: quire_segment::distinct_estimate(sketches),
             complete: segments.iter().all(|s| s.column_ordinal(column.id).is_some()),
             nulls: pages().map(|page| u64::from(page.nulls)).sum(),
+            bytes: segments.iter().map(|segment| column_bytes(segment, column.id)).sum(),
             min: bound(|page| page.min.as_ref(), std::cmp::Ordering::Less),
             max: bound(|page| page.max.as_ref(), std::cmp::Ordering::Greater),
         }

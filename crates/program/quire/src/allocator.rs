@@ -66,6 +66,12 @@ pub(crate) fn start_purging(bound: ByteSize) {
     }
 }
 
+/// Starts purging for a compute node, whose process has buffers and plans beside the pages and rows that `limit` counts. With a full page
+/// cache, a bound of `limit` itself would purge all the time, and each freed page would be zeroed again.
+pub(crate) fn start_purging_above_limit(limit: ByteSize) {
+    start_purging(limit + ByteSize(limit.as_u64() / 8) + ByteSize::mib(128));
+}
+
 /// The shortest interval between two measurements of resident memory. A thread touches about 50 MB in this time.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 /// Measurements are one interval further apart for each so many bytes by which the process is below its bound, up to ten intervals.

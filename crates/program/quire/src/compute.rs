@@ -37,7 +37,7 @@ pub(crate) enum Role {
 /// Runs `quire compute` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::start_purging(args.memory.limit());
+    allocator::start_purging_above_limit(args.memory.limit());
 
     let events = EventSettings::of(&args.events)?;
     let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64(), events };

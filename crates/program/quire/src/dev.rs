@@ -29,7 +29,7 @@ mod group;
 /// Runs `quire dev` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Dev) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::start_purging(args.memory.limit());
+    allocator::start_purging_above_limit(args.memory.limit());
     allocator::touch(args.memory.touched());
     let storage_side = life::half_runtime("storage")?;
     let result = life::ComputeThreads::start()?.run(serve(args, storage_side.handle()));

@@ -27,8 +27,11 @@ const BLOCK_BYTES_MAX: usize = 1 << 30;
 const _: () = assert!(quire_types::PAGE_BYTES_MAX < BLOCK_BYTES_MIN, "a page fits in a block");
 /// The prefix of foyer's block file names, which the block number follows.
 const BLOCK_FILE: &str = "foyer-storage-direct-fs-";
-/// The capacity of the disk cache's write queue. Pages beyond it are not written, and will be fetched again.
-const WRITE_QUEUE_BYTES: usize = 256 << 20;
+/// The bounds of the capacity of the disk cache's write queue. Pages beyond it are not written, and will be fetched again.
+const WRITE_QUEUE_BYTES_MIN: usize = BLOCK_BYTES_MIN;
+pub(crate) const WRITE_QUEUE_BYTES_MAX: usize = 256 << 20;
+/// The most bytes that are written at once.
+const WRITE_BUFFER_BYTES_MAX: usize = 64 << 20;
 /// The size of foyer's memory cache in front of the disk. It is small: the decoded tier is the real memory cache, queued pages are found
 /// anyway, and retained buffers force the kernel to zero fresh memory.
 const FRONT_BYTES: usize = 4 << 20;
@@ -119,7 +122,7 @@ pub(crate) struct DiskTier {
 }
 
 impl DiskTier {
-    pub(crate) async fn open(dir: &Path, bytes: u64, name: &'static str) -> Result<DiskTier, String> {
+    pub(crate) async fn open(dir: &Path, bytes: u64, queue_bytes: usize, name: &'static str) -> Result<DiskTier, String> {
         let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
         std::fs::create_dir_all(dir).map_err(|e| failed(&e))?;
         // Two processes would write over one another's blocks.
@@ -132,10 +135,11 @@ impl DiskTier {
         let block_bytes = block_bytes(capacity);
         remove_others(dir, capacity / block_bytes, block_bytes as u64).map_err(|e| failed(&e))?;
         let device = FsDeviceBuilder::new(dir).with_capacity(capacity).build().map_err(|e| failed(&e))?;
+        let queue_bytes = queue_bytes.next_multiple_of(1 << 20).clamp(WRITE_QUEUE_BYTES_MIN, WRITE_QUEUE_BYTES_MAX);
         let engine = BlockEngineConfig::new(device)
             .with_block_size(block_bytes)
-            .with_buffer_pool_size(64 << 20)
-            .with_submit_queue_size_threshold(WRITE_QUEUE_BYTES);
+            .with_buffer_pool_size(queue_bytes.min(WRITE_BUFFER_BYTES_MAX))
+            .with_submit_queue_size_threshold(queue_bytes);
         let cache = HybridCacheBuilder::new()
             .with_name(name)
             .with_policy(HybridCachePolicy::WriteOnInsertion)

@@ -9,18 +9,20 @@ use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
-use foyer::{Cache, CacheBuilder, S3FifoConfig};
+use foyer::{Cache, CacheBuilder, FifoConfig, S3FifoConfig};
 use futures::future::BoxFuture;
 use metrics::Counter;
 use parking_lot::Mutex;
 use quire_kit::{clock, task};
 use quire_segment::{KeyFilter, KeyHash};
-use quire_types::{PageError, PageId, PageRead, PageSource, SegmentId, page_checksum};
+use quire_types::{PageError, PageId, PageRead, PageSource, ScanExtent, SegmentId, page_checksum};
 use tokio::sync::Semaphore;
 
-use crate::disk::DiskTier;
+use crate::admission::{Admission, Room};
+use crate::disk::{DiskTier, WRITE_QUEUE_BYTES_MAX};
 use crate::filters::{FilterSlot, Filters};
 use crate::flight::Flights;
+use crate::packed_tier::PackedTier;
 
 /// The encoded size above which a page is decoded off the runtime's threads: about 100 µs of work.
 const INLINE_DECODE_BYTES: usize = 64 << 10;
@@ -30,6 +32,15 @@ const SMALL_DECODE_BYTES: usize = 256 << 10;
 /// Bloom filters may take the memory tier's capacity divided by this number.
 const MEMORY_PER_FILTERS: usize = 3;
 
+/// The packed tier takes the disk's capacity divided by this number.
+const DISK_PER_PACKED: u64 = 3;
+/// The pages that pass the memory tier by take its capacity divided by this number, within bounds, and so does the disk's write queue.
+const MEMORY_PER_BUFFER: usize = 16;
+const PASSING_BYTES_MIN: usize = 8 << 20;
+const PASSING_BYTES_MAX: usize = 64 << 20;
+/// The most shards of the memory tier. It has one for each processor, because a resize starts a thread for each.
+const SHARDS_MAX: usize = 16;
+
 /// The capacity and location of a page cache.
 #[derive(Clone, Debug)]
 pub struct CacheOptions {
@@ -37,8 +48,10 @@ pub struct CacheOptions {
     pub dir: Option<PathBuf>,
     /// The capacity of the memory tier, in decoded bytes.
     pub memory_bytes: u64,
-    /// The capacity of the disk tier, in encoded bytes.
+    /// The capacity on disk, in bytes.
     pub disk_bytes: u64,
+    /// Whether scans read through [`PageCache::scanned`]. Their decoded pages then get a part of the capacity on disk.
+    pub has_scans: bool,
     /// The cache's label in metrics.
     pub name: &'static str,
 }
@@ -48,7 +61,7 @@ pub struct CacheOptions {
 pub enum Tier {
     /// The page was in memory, already decoded.
     Memory,
-    /// The page was in the disk cache, encoded.
+    /// The page was in the disk cache.
     Disk,
     /// The page was in no cache tier, and had to be fetched from the cache's backing source.
     Remote,
@@ -120,7 +133,7 @@ impl Hasher for PageHasher {
 
 type Decode = Box<dyn FnOnce(Bytes) -> Result<ArrayRef, String> + Send>;
 
-/// A two-tier page cache, in memory and on disk, in front of a page source. Cheap to clone.
+/// A page cache, in memory and on disk, in front of a page source. Cheap to clone.
 ///
 /// The methods that reach the disk tier return boxed futures. Each crate that awaits an `async fn` would compile foyer's code again.
 #[derive(Clone)]
@@ -132,9 +145,12 @@ struct Inner {
     name: &'static str,
     memory: Cache<PageId, ArrayRef, PageHashes>,
     memory_bytes_max: u64,
+    /// The latest decoded pages that the memory tier did not admit. A scan finds its prefetched pages here.
+    passing: Cache<PageId, ArrayRef, PageHashes>,
+    admission: Mutex<Admission>,
+    packed: Option<PackedTier>,
     filters: Mutex<Filters>,
-    /// The present capacity of the memory tier, and how much of it the pages get beside the Bloom filters.
-    capacity: Mutex<(usize, usize)>,
+    capacity: Mutex<Capacity>,
     /// The ids of the pages that were put into the memory tier, which cannot list them itself; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
     disk: Option<Arc<DiskTier>>,
@@ -153,6 +169,19 @@ struct Inner {
     pages: [Counter; 3],
 }
 
+/// The present capacity of the memory tier, in bytes.
+struct Capacity {
+    whole: usize,
+    /// The part that the Bloom filters leave to pages.
+    pages: usize,
+    /// The capacity that foyer's cache has. It follows `pages` only when that makes a difference.
+    applied: usize,
+}
+
+fn weight(array: &ArrayRef) -> usize {
+    array.get_array_memory_size() + 128
+}
+
 impl PageCache {
     /// Opens the page cache, reusing the pages that an earlier process left on disk.
     pub fn open(options: CacheOptions, source: Arc<dyn PageSource>) -> BoxFuture<'static, Result<PageCache, CacheError>> {
@@ -160,29 +189,44 @@ impl PageCache {
     }
 
     async fn open_tiers(options: CacheOptions, source: Arc<dyn PageSource>) -> Result<PageCache, CacheError> {
-        let disk = match &options.dir {
-            Some(dir) if options.disk_bytes > 0 => {
-                Some(Arc::new(DiskTier::open(dir, options.disk_bytes, options.name).await.map_err(CacheError::Open)?))
-            }
-            _ => None,
+        let memory_bytes = options.memory_bytes as usize;
+        let dir = options.dir.as_ref().filter(|_| options.disk_bytes > 0);
+        let (packed_bytes, queue_bytes) = match options.has_scans {
+            true => (options.disk_bytes / DISK_PER_PACKED, memory_bytes / MEMORY_PER_BUFFER),
+            false => (0, WRITE_QUEUE_BYTES_MAX),
         };
-        // S3-FIFO: a page must be requested twice to evict pages that were, so one scan larger than memory leaves the working set alone.
-        let memory = CacheBuilder::new(options.memory_bytes as usize)
+        let disk = match dir {
+            Some(dir) => {
+                let opened = DiskTier::open(dir, options.disk_bytes - packed_bytes, queue_bytes, options.name).await;
+                Some(Arc::new(opened.map_err(CacheError::Open)?))
+            }
+            None => None,
+        };
+        let processors = std::thread::available_parallelism().map_or(2, usize::from);
+        let builder = |bytes: usize| {
+            CacheBuilder::new(bytes).with_hash_builder(PageHashes::default()).with_weighter(|_: &PageId, array: &ArrayRef| weight(array))
+        };
+        // S3-FIFO: a page must be requested twice to evict pages that were.
+        let memory = builder(memory_bytes)
             .with_name(options.name)
-            .with_hash_builder(PageHashes::default())
-            .with_shards(if options.memory_bytes == 0 { 1 } else { 16 })
+            .with_shards(if memory_bytes == 0 { 1 } else { processors.min(SHARDS_MAX) })
             .with_eviction_config(S3FifoConfig::default())
-            .with_weighter(|_: &PageId, array: &ArrayRef| array.get_array_memory_size() + 128)
+            .build();
+        let passing = builder((memory_bytes / MEMORY_PER_BUFFER).clamp(PASSING_BYTES_MIN, PASSING_BYTES_MAX))
+            .with_shards(1)
+            .with_eviction_config(FifoConfig::default())
             .build();
         let pages = |tier: &'static str| metrics::counter!("quire_cache_pages_total", "cache" => options.name, "tier" => tier);
-        let processors = std::thread::available_parallelism().map_or(2, usize::from);
         let inner = Inner {
             pages: ["memory", "disk", "remote"].map(pages),
             name: options.name,
             memory,
             memory_bytes_max: options.memory_bytes,
+            passing,
+            admission: Mutex::default(),
+            packed: dir.filter(|_| options.has_scans).map(|dir| PackedTier::new(dir.clone(), packed_bytes)),
             filters: Mutex::default(),
-            capacity: Mutex::new((options.memory_bytes as usize, options.memory_bytes as usize)),
+            capacity: Mutex::new(Capacity { whole: memory_bytes, pages: memory_bytes, applied: memory_bytes }),
             inserted: Mutex::default(),
             disk,
             source,
@@ -198,7 +242,7 @@ impl PageCache {
 
     /// Changes the capacity of the memory tier. Excess pages are evicted, but stay alive while they are being read.
     pub fn resize_memory(&self, bytes: usize) {
-        self.inner.capacity.lock().0 = bytes;
+        self.inner.capacity.lock().whole = bytes;
         // Filters keep more than their share, since most queries soon give their memory back.
         self.inner.filters.lock().shrink_to(bytes / 2);
         self.divide_memory();
@@ -210,12 +254,8 @@ impl PageCache {
         let filters = self.inner.filters.lock().bytes();
         metrics::gauge!("quire_cache_filter_bytes", "cache" => self.inner.name).set(filters as f64);
         // A resize starts a thread for each shard, so it goes in steps.
-        let bytes = capacity.0.saturating_sub(filters.next_multiple_of(1 << 20));
-        if std::mem::replace(&mut capacity.1, bytes) != bytes
-            && let Err(error) = self.inner.memory.resize(bytes)
-        {
-            tracing::warn!(%error, bytes, "the page cache keeps its size");
-        }
+        capacity.pages = capacity.whole.saturating_sub(filters.next_multiple_of(1 << 20));
+        self.inner.apply_capacity(&mut capacity, 0);
     }
 
     /// Returns the place in memory of the Bloom filter that `read` locates.
@@ -259,7 +299,7 @@ impl PageCache {
     }
 
     fn admit(&self, slot: &Arc<FilterSlot>) -> bool {
-        let bytes_max = self.inner.capacity.lock().0 / MEMORY_PER_FILTERS;
+        let bytes_max = self.inner.capacity.lock().whole / MEMORY_PER_FILTERS;
         self.inner.filters.lock().admit(slot, bytes_max, clock::now())
     }
 
@@ -275,7 +315,7 @@ impl PageCache {
 
     /// The decoded page, if it is in memory. Takes under a microsecond and never waits.
     pub fn decoded_if_resident(&self, page: &PageId) -> Option<ArrayRef> {
-        let entry = self.inner.memory.get(page)?;
+        let entry = self.inner.memory.get(page).or_else(|| self.inner.passing.get(page))?;
         self.inner.hit(Tier::Memory, 0);
         Some(entry.value().clone())
     }
@@ -291,8 +331,14 @@ impl PageCache {
         self.inner.memory.contains(page) || self.inner.disk.as_ref().is_some_and(|disk| disk.has(*page))
     }
 
+    /// Whether [`PageCache::scanned`] finds the page without its source, as far as [`PageCache::has`] can tell.
+    pub fn has_for_scans(&self, page: &PageId) -> bool {
+        self.has(page) || self.inner.passing.contains(page) || self.inner.packed.as_ref().is_some_and(|packed| packed.has(page))
+    }
+
     /// Caches in memory a computed page that is in no segment.
     pub fn keep(&self, page: PageId, array: ArrayRef) {
+        self.inner.apply_capacity(&mut self.inner.capacity.lock(), weight(&array));
         self.inner.memory.insert(page, array);
         self.note_inserted(page);
         self.report_memory();
@@ -315,6 +361,7 @@ impl PageCache {
         for page in others.iter().flat_map(|(_, pages)| pages) {
             self.inner.memory.remove(page);
         }
+        self.inner.passing.clear();
         self.inner.filters.lock().retain_segments(segments);
         self.divide_memory();
         self.report_memory();
@@ -332,20 +379,71 @@ impl PageCache {
         if let Some(array) = self.decoded_if_resident(&read.page) {
             return Ok((array, Tier::Memory));
         }
-        self.load(read, Box::new(decode)).await
+        self.load(read, None, Box::new(decode)).await
     }
 
-    /// Fetches, decodes and keeps a page that is not in memory, or waits for the caller that already does.
-    fn load(&self, read: PageRead, decode: Decode) -> BoxFuture<'_, Result<(ArrayRef, Tier), CacheError>> {
+    /// Returns a decoded page like [`PageCache::decoded`] for a scan, whose size decides whether the page stays in memory. The call may
+    /// block on the disk.
+    pub async fn scanned<F>(&self, read: PageRead, scan: ScanExtent, decode: F) -> Result<(ArrayRef, Tier), CacheError>
+    where
+        F: FnOnce(Bytes) -> Result<ArrayRef, String> + Send + 'static,
+    {
+        if let Some(array) = self.decoded_if_resident(&read.page) {
+            return Ok((array, Tier::Memory));
+        }
+        match self.packed(read.page, scan) {
+            Some(array) => Ok((array, Tier::Disk)),
+            None => self.load(read, Some(scan), Box::new(decode)).await,
+        }
+    }
+
+    /// Starts to read a page from the packed tier. Returns whether the page is there, so that a scan need not prefetch it.
+    pub fn read_ahead(&self, page: &PageId) -> bool {
+        self.inner.packed.as_ref().is_some_and(|packed| packed.read_ahead(page))
+    }
+
+    fn packed(&self, page: PageId, scan: ScanExtent) -> Option<ArrayRef> {
+        let array = self.inner.packed.as_ref()?.get(&page).unwrap_or_else(|error| {
+            tracing::warn!(%page, %error, "cannot read a cached page, reading the next tier");
+            self.inner.count_corrupt();
+            None
+        })?;
+        self.inner.hit(Tier::Disk, 0);
+        if self.inner.admits(page, &array, scan) {
+            self.keep(page, array.clone());
+        }
+        Some(array)
+    }
+
+    /// Caches a page that was decoded for a scan. The packed tier gets the page unless the page has found free memory.
+    fn keep_scanned(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) {
+        let is_admitted = self.inner.admits(page, array, scan);
+        if let Some(packed) = self.inner.packed.as_ref().filter(|_| !is_admitted || !self.inner.room().is_free_for(weight(array))) {
+            packed.put(page, array);
+        }
+        if is_admitted {
+            self.keep(page, array.clone());
+        } else {
+            self.inner.passing.insert(page, array.clone());
+        }
+    }
+
+    /// Fetches, decodes and caches a page that is not in memory, or waits for the caller that already does.
+    fn load(&self, read: PageRead, scan: Option<ScanExtent>, decode: Decode) -> BoxFuture<'_, Result<(ArrayRef, Tier), CacheError>> {
         let cache = self.clone();
         let work = move || async move {
-            if let Some(entry) = cache.inner.memory.get(&read.page) {
+            if let Some(entry) = cache.inner.memory.get(&read.page).or_else(|| cache.inner.passing.get(&read.page)) {
                 return Ok((entry.value().clone(), Tier::Memory));
             }
             let (bytes, tier) = cache.encoded(read).await?;
-            let array = cache.inner.decode(bytes, decode).await?;
-            cache.keep(read.page, array.clone());
-            Ok((array, tier))
+            let keeper = cache.clone();
+            let decode_and_keep = move |bytes| {
+                decode(bytes).inspect(|array| match scan {
+                    Some(scan) => keeper.keep_scanned(read.page, array, scan),
+                    None => keeper.keep(read.page, array.clone()),
+                })
+            };
+            Ok((cache.inner.decode(bytes, Box::new(decode_and_keep)).await?, tier))
         };
         Box::pin(async move {
             let flight = self.inner.decoding.join(read.page, work).await;
@@ -392,6 +490,11 @@ impl PageCache {
         self.inner.memory.usage() as u64
     }
 
+    #[cfg(test)]
+    pub(crate) fn packed_tier(&self) -> Option<&PackedTier> {
+        self.inner.packed.as_ref()
+    }
+
     /// Flushes pending writes to the disk tier and closes it.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -403,6 +506,32 @@ impl PageCache {
 }
 
 impl Inner {
+    fn room(&self) -> Room {
+        Room { capacity: self.capacity.lock().pages, used: self.memory.usage() }
+    }
+
+    fn admits(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) -> bool {
+        let room = self.room();
+        self.admission.lock().admits(page, weight(array), scan, room)
+    }
+
+    /// Resizes foyer's cache if the old capacity would hold too much, or would evict a page too early, once `added` more bytes are in it.
+    fn apply_capacity(&self, capacity: &mut Capacity, added: usize) {
+        let is_due = |used: usize| used > capacity.pages || added > 0 && 2 * used > capacity.applied && capacity.applied < capacity.pages;
+        if capacity.applied == capacity.pages || !is_due(self.memory.usage() + added) {
+            return;
+        }
+        capacity.applied = capacity.pages;
+        if let Err(error) = self.memory.resize(capacity.pages) {
+            tracing::warn!(%error, bytes = capacity.pages, "the page cache keeps its size");
+        }
+    }
+
+    fn count_corrupt(&self) {
+        self.counters.corrupt.fetch_add(1, Ordering::Relaxed);
+        metrics::counter!("quire_cache_corrupt_pages_total", "cache" => self.name).increment(1);
+    }
+
     async fn decode(&self, bytes: Bytes, decode: Decode) -> Result<ArrayRef, CacheError> {
         if bytes.len() <= INLINE_DECODE_BYTES {
             return decode(bytes).map_err(CacheError::Decode);
@@ -421,8 +550,7 @@ impl Inner {
                 return Ok((bytes, Tier::Disk));
             }
             tracing::warn!(page = %read.page, cache = self.name, "page checksum mismatch, reading the next tier");
-            self.counters.corrupt.fetch_add(1, Ordering::Relaxed);
-            metrics::counter!("quire_cache_corrupt_pages_total", "cache" => self.name).increment(1);
+            self.count_corrupt();
             disk.remove(read.page);
         }
         let start = clock::now();

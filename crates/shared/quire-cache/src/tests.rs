@@ -9,6 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use quire_types::{ColumnId, PageError, PageId, PageRead, PageSource, SegmentId, TableId, Term, page_checksum};
 
+mod scans;
+
 use crate::disk::DiskTier;
 use crate::{CacheError, CacheOptions, CacheStats, PageCache, Tier};
 
@@ -48,7 +50,7 @@ fn decode(bytes: Bytes) -> Result<ArrayRef, String> {
 }
 
 async fn open(dir: Option<&Path>, memory: u64, source: &Arc<Source>) -> PageCache {
-    let options = CacheOptions { dir: dir.map(Into::into), memory_bytes: memory, disk_bytes: 256 << 20, name: "test" };
+    let options = CacheOptions { dir: dir.map(Into::into), memory_bytes: memory, disk_bytes: 256 << 20, has_scans: false, name: "test" };
     PageCache::open(options, source.clone()).await.unwrap()
 }
 
@@ -103,7 +105,7 @@ async fn the_latency_is_a_mean_of_late_reads() {
         }
     }
     let source = Arc::new(Slow(AtomicU64::new(40)));
-    let options = CacheOptions { dir: None, memory_bytes: 1, disk_bytes: 0, name: "test" };
+    let options = CacheOptions { dir: None, memory_bytes: 1, disk_bytes: 0, has_scans: false, name: "test" };
     let cache = PageCache::open(options, source.clone()).await.unwrap();
     assert!(cache.remote_latency().is_zero());
     cache.encoded(read(0)).await.unwrap();
@@ -166,7 +168,7 @@ async fn pages_that_came_at_the_same_moment_are_all_found_again() {
     const PAGES: u32 = 8000;
     let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
     let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap());
+    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap());
     // Large pages are written at once, and small ones later.
     let bytes = |n: u32| Bytes::from(vec![7; if n.is_multiple_of(17) { 40_000 } else { 4 }]);
     let start = std::sync::Barrier::new(THREADS as usize);
@@ -183,7 +185,7 @@ async fn pages_that_came_at_the_same_moment_are_all_found_again() {
     disk.close().await;
     drop(disk);
 
-    let disk = DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap();
+    let disk = DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap();
     assert_eq!((0..PAGES).filter(|n| !disk.has(page(*n))).count(), 0);
     disk.close().await;
 }
@@ -191,7 +193,8 @@ async fn pages_that_came_at_the_same_moment_are_all_found_again() {
 #[tokio::test]
 async fn an_unusable_directory_is_said_at_once() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let options = CacheOptions { dir: Some(file.path().join("cache")), memory_bytes: 1, disk_bytes: 1 << 30, name: "test" };
+    let options =
+        CacheOptions { dir: Some(file.path().join("cache")), memory_bytes: 1, disk_bytes: 1 << 30, has_scans: false, name: "test" };
     let error = PageCache::open(options, Arc::new(Source::default())).await.err().unwrap();
     assert!(matches!(error, CacheError::Open(_)), "{error}");
 }
@@ -206,7 +209,7 @@ fn blocks(dir: &Path) -> Vec<u64> {
 async fn a_cache_of_another_size_leaves_no_files_and_no_errors() {
     let dir = tempfile::tempdir().unwrap();
     let source = Arc::new(Source::default());
-    let sized = |disk_bytes| CacheOptions { dir: Some(dir.path().into()), memory_bytes: 1, disk_bytes, name: "test" };
+    let sized = |disk_bytes| CacheOptions { dir: Some(dir.path().into()), memory_bytes: 1, disk_bytes, has_scans: false, name: "test" };
     let cache = PageCache::open(sized(1 << 30), source.clone()).await.unwrap();
     for n in 0..20 {
         cache.encoded(read(n)).await.unwrap();
@@ -242,7 +245,7 @@ async fn a_cache_of_another_size_leaves_no_files_and_no_errors() {
 async fn a_small_page_is_found_and_removed_before_it_is_written() {
     let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
     let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, "test").await.unwrap());
+    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap());
     disk.put(page(1), "kept".into());
     disk.put(page(2), "removed".into());
     disk.remove(page(2));

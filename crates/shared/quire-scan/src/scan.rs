@@ -17,7 +17,7 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
-use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, SegmentId, SegmentMeta};
+use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, ScanExtent, SegmentId, SegmentMeta};
 
 use crate::key_ranges::TakenMorsel;
 use crate::mask::{PredicateStatistics, Survivors, select};
@@ -30,6 +30,7 @@ use crate::{ColumnSource, Predicate, RowFinder, ScanCounters, ScanError, ScanSpe
 mod by_index;
 
 mod documents;
+mod extent;
 mod first_rows;
 mod member_bounds;
 mod output;
@@ -75,6 +76,8 @@ pub struct Scan {
     /// The index of the next morsel to hand out, or of the next key range in an ordered scan.
     next: AtomicUsize,
     ahead: PrefetchProgress,
+    /// The size of the scan, which is estimated when a page is first missed.
+    extent: OnceLock<ScanExtent>,
     pushed: Option<PushdownState>,
     /// The pages that this scan has fetched and counted, by segment, row group and column position. A prefetched page must not be counted
     /// again as a memory hit.
@@ -182,6 +185,7 @@ impl Scan {
             morsels,
             next: AtomicUsize::new(0),
             ahead: PrefetchProgress::default(),
+            extent: OnceLock::new(),
             moved: Mutex::default(),
             read_row_groups: AtomicUsize::new(0),
             survived_row_groups: AtomicUsize::new(0),
@@ -214,6 +218,7 @@ impl Scan {
             pending: VecDeque::new(),
             offered,
             coalescer,
+            coalesced_bytes: 0,
             ready: VecDeque::new(),
             done: false,
         };
@@ -305,7 +310,7 @@ impl Scan {
                 None => missing.push(index),
             }
         }
-        let fetched = try_join_all(missing.iter().map(|&index| self.source.column(segment, row_group, self.column(index)))).await?;
+        let fetched = try_join_all(missing.iter().map(|&index| self.page(segment, row_group, self.column(index)))).await?;
         for (index, (array, tier, bytes)) in missing.into_iter().zip(fetched) {
             self.count((segment.id, row_group, index), tier, bytes, &array);
             into.insert(index, array);
@@ -325,7 +330,7 @@ impl Scan {
     async fn all_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, first_row: u64) -> Result<ArrayRef, ScanError> {
         match implicit_first(segment, first_row) {
             Some(first) => Ok(consecutive_ids(first, segment.row_groups[row_group].rows as usize)),
-            None => self.source.row_ids(segment, row_group).await,
+            None => self.stored_ids(segment, row_group).await,
         }
     }
 
@@ -403,6 +408,8 @@ struct Reader {
     /// The pending rows that another stream may take while this one's consumer is busy.
     offered: Arc<Mutex<Option<PendingRows>>>,
     coalescer: BatchCoalescer,
+    /// The estimated size of the rows in the coalescer.
+    coalesced_bytes: usize,
     /// The batches that are ready to be returned. Batches without columns (`count(*)`) come here directly, because a coalescer cannot hold
     /// them.
     ready: VecDeque<RecordBatch>,
@@ -549,7 +556,7 @@ impl Reader {
         let (rows, looked_at) = (segment.row_groups[row_group].rows as usize, wanted.len());
         let (mut ids, mut undeleted) = (None, None);
         if scan.looks_up_deletes_last(segment) {
-            ids = Some(scan.source.row_ids(segment, row_group).await?);
+            ids = Some(scan.stored_ids(segment, row_group).await?);
         } else {
             undeleted = undeleted_rows(segment, row_group, first_row, &wanted, &scan.deleted, scan.source.as_ref()).await?;
         }

@@ -11,7 +11,7 @@ use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
 use quire_segment::Member;
 use quire_types::json::OperatorCoverage;
-use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, SegmentMeta, TableDef};
+use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, ScanExtent, SegmentMeta, TableDef};
 
 use crate::{ScanCounters, SeekTarget};
 
@@ -20,7 +20,7 @@ use crate::{ScanCounters, SeekTarget};
 pub enum Tier {
     /// The page was in memory, already decoded.
     Memory,
-    /// The page was on this node's disk, encoded.
+    /// The page was on this node's disk.
     Disk,
     /// The page was fetched from another node.
     Remote,
@@ -158,6 +158,27 @@ pub trait ColumnSource: Send + Sync + 'static {
     /// Reads a row group's whole column, and returns it with its cache tier and the bytes transferred, which are 0 from memory. A column
     /// that the segment lacks is filled with its `missing` value.
     async fn column(&self, segment: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError>;
+
+    /// Reads a column like [`ColumnSource::column`] for a scan, whose size decides whether the page stays in memory.
+    async fn scanned_column(
+        &self,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: &ColumnDef,
+        _scan: ScanExtent,
+    ) -> Result<(ArrayRef, Tier, u64), ScanError> {
+        self.column(segment, row_group, column).await
+    }
+
+    /// Reads row ids like [`ColumnSource::row_ids`] for a scan.
+    async fn scanned_row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, _scan: ScanExtent) -> Result<ArrayRef, ScanError> {
+        self.row_ids(segment, row_group).await
+    }
+
+    /// Starts to read a page that needs no decoding from this node's disk. Returns `false` if the page is not there in that form.
+    fn read_ahead(&self, _page: PageId) -> bool {
+        false
+    }
 
     /// Returns whether this node has cached a page, received some of its rows, or never used it.
     fn page_use(&self, _page: PageId) -> PageUse {

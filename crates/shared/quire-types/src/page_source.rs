@@ -31,6 +31,15 @@ impl PageRead {
     }
 }
 
+/// What a page cache knows of the scan that asks for a page. The default is a scan of nothing, whose pages are always kept.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ScanExtent {
+    /// A number that no other scan of the process has.
+    pub id: u64,
+    /// The estimated size of all pages that the scan reads, once they are decoded.
+    pub bytes: u64,
+}
+
 /// Why a page could not be read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PageError {

@@ -72,7 +72,7 @@ impl PageStore {
 
     /// Returns the options of a node's page cache, which has up to `disk_bytes` in `dir`.
     pub(crate) fn cache_options(dir: Option<PathBuf>, disk_bytes: u64) -> CacheOptions {
-        CacheOptions { dir, memory_bytes: MEMORY_BYTES, disk_bytes, name: "storage" }
+        CacheOptions { dir, memory_bytes: MEMORY_BYTES, disk_bytes, has_scans: false, name: "storage" }
     }
 
     /// Whether a segment may have a key, by its Bloom filter. A filter that is not in memory excludes nothing.

@@ -97,7 +97,7 @@ impl Scan {
         let (number, column) = numbered(&member);
         let page = match self.source.resident(segment, row_group, &column) {
             Some(page) => (page, Tier::Memory, 0),
-            None => self.source.column(segment, row_group, &column).await?,
+            None => self.page(segment, row_group, &column).await?,
         };
         let (page, tier, bytes) = page;
         self.count((segment.id, row_group, number), tier, bytes, &page);

@@ -9,7 +9,7 @@ use arrow::compute::{FilterBuilder, FilterPredicate};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use quire_segment::unpack;
+use quire_segment::{logical_bytes, unpack};
 use quire_simd::gather;
 
 use super::Reader;
@@ -21,6 +21,8 @@ const SMALL_BATCH_DIVISOR: usize = 4;
 /// A batch that will be merged with out-of-order rows leaves room for them: the batch size divided by this number. A merged batch that
 /// exceeds the batch size is cut in two.
 const STRAYS_ROOM_DIVISOR: usize = 32;
+/// The size beyond which a batch gets no more rows.
+const BATCH_BYTES_MAX: usize = 8 << 20;
 
 /// The representation in which a scan returns its columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub(super) struct PendingRows {
     selection: Form,
     /// The number of rows that passed the scan's predicates.
     survivors: usize,
+    /// The estimated size of a row.
+    row_bytes: usize,
     /// The part of the selection that is still to be output: a range of its positions if it has them, and otherwise of the columns' rows.
     rest: Range<usize>,
 }
@@ -89,10 +93,11 @@ impl Reader {
     pub(super) fn give(&mut self, survivors: Survivors, mut columns: HashMap<usize, ArrayRef>) {
         let (count, range) = (survivors.count(), survivors.range.clone());
         if count > 0 {
+            let row_bytes = columns.values().map(value_bytes).sum::<usize>().max(1);
             columns.values_mut().for_each(|column| *column = rows_of(column, &range));
             let selection = if self.scan.spec.projection.is_empty() { Form::All } else { survivors.for_copying() };
             let end = if matches!(selection, Form::Mask(_)) { range.len() } else { count };
-            self.pending.push_back(PendingRows { columns, selection, survivors: count, rest: 0..end });
+            self.pending.push_back(PendingRows { columns, selection, survivors: count, row_bytes, rest: 0..end });
         }
     }
 
@@ -100,8 +105,12 @@ impl Reader {
     pub(super) fn emit_batch(&mut self, mut pending: PendingRows) -> Result<(), ScanError> {
         let batch_rows = self.scan.spec.batch_rows;
         let is_merged = self.strays.as_ref().is_some_and(|strays| strays.len() > 0);
-        let rows = pending.take(if is_merged { batch_rows - batch_rows / STRAYS_ROOM_DIVISOR } else { batch_rows });
-        let is_small = rows.count() < batch_rows / SMALL_BATCH_DIVISOR && !self.scan.spec.projection.is_empty();
+        let rows_max = if is_merged { batch_rows - batch_rows / STRAYS_ROOM_DIVISOR } else { batch_rows };
+        let rows = pending.take(rows_max.min(BATCH_BYTES_MAX.div_ceil(pending.row_bytes)));
+        let bytes = rows.count() * pending.row_bytes;
+        let is_small = rows.count() < batch_rows / SMALL_BATCH_DIVISOR
+            && bytes < BATCH_BYTES_MAX / SMALL_BATCH_DIVISOR
+            && !self.scan.spec.projection.is_empty();
         let batch = self.batch(&pending, &rows, if is_small || self.at_strays { Output::Unpacked } else { self.output })?;
         if !pending.rest.is_empty() {
             self.pending.push_front(pending);
@@ -113,7 +122,12 @@ impl Reader {
             return strays.push(&batch);
         }
         if is_small {
-            return Ok(self.coalescer.push_batch(batch)?);
+            self.coalesced_bytes = if self.coalescer.is_empty() { bytes } else { self.coalesced_bytes + bytes };
+            self.coalescer.push_batch(batch)?;
+            if self.coalesced_bytes >= BATCH_BYTES_MAX {
+                self.coalescer.finish_buffered_batch()?;
+            }
+            return Ok(());
         }
         self.coalescer.finish_buffered_batch()?;
         self.collect()?;
@@ -136,6 +150,15 @@ impl Reader {
         }
         let schema = if output == Output::Packed { packed_schema(&columns) } else { schema.clone() };
         Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows.count())))?)
+    }
+}
+
+/// Estimates the mean size of a column's values. The buffers tell that at once, unless they are large: a slice shares those of other rows.
+fn value_bytes(column: &ArrayRef) -> usize {
+    const SMALL_VALUE_BYTES: usize = 256;
+    match column.get_buffer_memory_size() / column.len().max(1) {
+        small @ ..=SMALL_VALUE_BYTES => small,
+        _ => logical_bytes(column) / column.len().max(1),
     }
 }
 

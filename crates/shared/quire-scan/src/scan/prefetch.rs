@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use quire_types::{ColumnDef, Datum, ROW_GROUP_ROWS};
+use quire_types::{ColumnDef, Datum, PageId, ROW_GROUP_ROWS};
 
 use super::Scan;
 use crate::morsel::Morsel;
@@ -222,6 +222,9 @@ impl Scan {
             return Ok(());
         }
         for (index, column) in missing {
+            if self.source.read_ahead(PageId { segment: segment.id, row_group: *row_group as u32, column: column.id }) {
+                continue;
+            }
             let under_way = InFlightBytes::new(self.clone(), bytes_of(&column) as usize);
             let (segment, row_group) = (segment.clone(), *row_group);
             quire_kit::task::spawn("prefetch", async move {
@@ -230,7 +233,7 @@ impl Scan {
                     return;
                 }
                 // The read that follows finds the page in memory, or meets the same error and reports it.
-                match scan.source.column(&segment, row_group, &column).await {
+                match scan.page(&segment, row_group, &column).await {
                     Ok((_, Tier::Memory, _)) => return,
                     Ok((page, tier, bytes)) => scan.count((segment.id, row_group, index), tier, bytes, &page),
                     Err(error) => return tracing::debug!(%error, "prefetch failed"),

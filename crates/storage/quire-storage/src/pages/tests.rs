@@ -14,7 +14,8 @@ fn objects() -> (tempfile::TempDir, Objects) {
 }
 
 async fn store(dir: &tempfile::TempDir, objects: &Objects) -> PageStore {
-    let cache = CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, name: "test" };
+    let cache =
+        CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, has_scans: false, name: "test" };
     PageStore::open(objects.clone(), cache).await.unwrap()
 }
 

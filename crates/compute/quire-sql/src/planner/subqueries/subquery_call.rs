@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_operators::task_context::task_context;
-use quire_operators::wide_casts;
+use quire_operators::wide_rows;
 use quire_types::{concatenated, with_few_buffers};
 
 use crate::SqlError;
@@ -236,7 +236,7 @@ impl Apply {
         if many_runs::rows_of_tables(&self.plan)?.is_some_and(|rows| rows < SHARED_ROWS_MIN) {
             session.config_mut().options_mut().execution.target_partitions = 1;
         }
-        if let Some(config) = wide_casts::config_for(&self.plan, &session)? {
+        if let Some(config) = wide_rows::config_for(&self.plan, &session)? {
             *session.config_mut() = config;
         }
         let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;

@@ -29,7 +29,7 @@ use quire_operators::errors::datafusion_error;
 use quire_operators::guarded_operators::GuardOperators;
 use quire_operators::held_rows::HeldRows;
 use quire_operators::spill_limits::with_node_limit;
-use quire_operators::wide_casts;
+use quire_operators::wide_rows;
 use quire_optimizer::OptimizerOptions;
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
@@ -65,6 +65,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
             dir: options.cache_dir.clone(),
             memory_bytes: options.cache_memory_bytes,
             disk_bytes: options.cache_disk_bytes,
+            has_scans: true,
             name: "compute",
         };
         // The disk tier runs on the threads that open it, and a lookup by key waits for the disk tier.
@@ -229,9 +230,9 @@ fn physical_plan<'a>(
     .boxed()
 }
 
-/// Returns a copy of the session with a lower batch size, if a plan's [wide casts](wide_casts) need one.
+/// Returns a copy of the session with a lower batch size, if a plan's [wide rows](wide_rows) need one.
 fn with_smaller_batches(plan: &LogicalPlan, session: &dyn PlannerSession) -> Result<Option<Box<SessionState>>, DataFusionError> {
-    let Some(config) = wide_casts::config_for(plan, session)? else { return Ok(None) };
+    let Some(config) = wide_rows::config_for(plan, session)? else { return Ok(None) };
     let mut state = Box::new(session.as_any().downcast_ref::<SessionState>().expect("every query is planned in a SessionState").clone());
     *state.config_mut() = config;
     Ok(Some(state))

@@ -13,7 +13,8 @@ use super::*;
 async fn serve() -> (tempfile::TempDir, PagesClient<Channel>) {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::open(&format!("file://{}/objects", dir.path().display())).unwrap();
-    let cache = CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, name: "test" };
+    let cache =
+        CacheOptions { dir: Some(dir.path().join("cache")), memory_bytes: 1 << 20, disk_bytes: 64 << 20, has_scans: false, name: "test" };
     let store = PageStore::open(objects, cache).await.unwrap();
     let scans = Scans::new(Arc::new(crate::rpc::known_segments::KnownSegments::new(None)), None);
     let service = PageService::new(Arc::new(store), Arc::new(|| Some(("log".into(), Term(7)))), scans);

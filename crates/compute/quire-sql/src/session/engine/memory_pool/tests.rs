@@ -56,7 +56,7 @@ struct Shared {
 }
 
 async fn shared(pages_max: usize) -> Shared {
-    let options = CacheOptions { dir: None, memory_bytes: pages_max as u64, disk_bytes: 0, name: "test" };
+    let options = CacheOptions { dir: None, memory_bytes: pages_max as u64, disk_bytes: 0, has_scans: false, name: "test" };
     let cache = PageCache::open(options, Arc::new(Source)).await.unwrap();
     let budget = Arc::new(Budget::new(LIMIT, pages_max, 2, cache.clone()));
     Shared { pool: budget.clone(), budget, cache }
