@@ -12,18 +12,20 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use quire_types::{LockMode, LockName, RowSet, TableId};
+use quire_types::{LockMode, LockName, TableId};
 
 mod deadlock;
 mod delegation;
 mod queue;
 mod reclaim;
+mod row_sets;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use delegation::ALL_KEYS;
 use queue::{Hold, Lock, Wait};
 pub(crate) use reclaim::Claim;
+use row_sets::LockedSet;
 
 /// The maximum number of advisory locks per session, which take some megabytes of the leader's memory. A request for more is refused.
 const ADVISORY_LOCKS_MAX: usize = 10_000;
@@ -116,8 +118,8 @@ pub(crate) struct LockTable {
     owners: BTreeMap<OwnerId, Owner>,
     /// The lock owner through which each waiting session waits, by session id.
     waiting: BTreeMap<u64, OwnerId>,
-    /// The rows of each [`LockName::RowSet`], and the mode in which they are locked.
-    sets: BTreeMap<(TableId, u64), (LockMode, RowSet)>,
+    /// The rows of each [`LockName::RowSet`].
+    sets: BTreeMap<(TableId, u64), LockedSet>,
     /// A counter that orders lock grants and waits, and gives ids to locks on bitmaps of rows.
     clock: u64,
     events: Vec<Event>,
@@ -167,6 +169,11 @@ impl LockTable {
     /// Whether an owner has its locks, and has them for another reason than its commits in flight.
     pub(crate) fn keeps_its_locks(&self, owner: OwnerId) -> bool {
         self.owners.get(&owner).is_some_and(|owner| !owner.has_lost_locks && !owner.has_ended)
+    }
+
+    /// Whether an owner holds a lock, in whatever mode.
+    pub(crate) fn holds(&self, owner: OwnerId, name: LockName) -> bool {
+        self.locks.get(&name).is_some_and(|lock| lock.modes_of(owner).next().is_some())
     }
 
     pub(crate) fn waits(&self, owner: OwnerId) -> bool {
@@ -491,51 +498,6 @@ impl LockTable {
             self.hold(name, Hold { owner, mode, mark, since, is_revoked: false });
         }
         self.release(client.itself(), name, LockMode::Cached);
-    }
-}
-
-/// Row locks that cover many rows at once, given as bitmaps of row ids.
-impl LockTable {
-    /// Finds another owner's lock on a set of rows that conflicts with the mode and whose rows satisfy `has`. Such a lock does not block a
-    /// key that `owner` already holds, because the set's owner was told of that key and waits for it.
-    pub(crate) fn conflicting_set(
-        &self,
-        owner: OwnerId,
-        (name, mode): (LockName, LockMode),
-        has: impl Fn(&RowSet) -> bool,
-    ) -> Option<LockName> {
-        let table = name.table()?;
-        let is_told = |set: LockMode| self.locks.get(&name).is_some_and(|key| key.modes_of(owner).any(|held| set.waits_for(held)));
-        let sets = self.sets.range((table, 0)..=(table, u64::MAX));
-        let sets = sets.filter(|(_, (set, rows))| mode.waits_for(*set) && has(rows) && !is_told(*set));
-        sets.map(|((_, number), _)| LockName::RowSet(table, *number)).find(|name| !self.holds(owner, *name))
-    }
-
-    /// Whether an owner holds a lock, in whatever mode.
-    pub(crate) fn holds(&self, owner: OwnerId, name: LockName) -> bool {
-        self.locks.get(&name).is_some_and(|lock| lock.modes_of(owner).next().is_some())
-    }
-
-    /// Locks a set of rows that no other set contains. Returns the hashes of the table's keys that others hold or await in a conflicting
-    /// mode; only the caller can tell which belong to its rows.
-    pub(crate) fn add_set(&mut self, asked: RequestKey, table: TableId, mode: LockMode, rows: &RowSet) -> Vec<u64> {
-        let is_own = |number: u64| {
-            let held = (asked.mark, LockName::RowSet(table, number), LockMode::Exclusive);
-            self.owners.get(&asked.owner).is_some_and(|owner| owner.holds.contains(&held))
-        };
-        let own = self.sets.range((table, 0)..=(table, u64::MAX)).find(|((_, number), (held, _))| *held == mode && is_own(*number));
-        let number = own.map_or(self.clock + 1, |((_, number), _)| *number);
-        assert!(own.is_some() || !self.sets.contains_key(&(table, number)), "a new set of rows has a number of its own");
-        self.sets.entry((table, number)).or_insert_with(|| (mode, RowSet::default())).1.add(rows);
-        self.grant(LockName::RowSet(table, number), &Wait { asked, mode: LockMode::Exclusive, policy: Policy::Wait, since: self.clock });
-        let keys = self.locks.range(LockName::Key(table, 0)..=LockName::Key(table, u64::MAX));
-        let is_contended = |lock: &Lock| {
-            let mut all =
-                lock.holds.iter().map(|hold| (hold.owner, hold.mode)).chain(lock.waits.iter().map(|wait| (wait.asked.owner, wait.mode)));
-            all.any(|(owner, held)| owner != asked.owner && mode.waits_for(held))
-        };
-        let hash = |(name, _): (&LockName, &Lock)| if let LockName::Key(_, hash) = name { Some(*hash) } else { None };
-        keys.filter(|(_, lock)| is_contended(lock)).filter_map(hash).collect()
     }
 }
 

@@ -10,10 +10,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
-use quire_proto::v1;
 use quire_proto::v1::lock_operation::{Held, Operation, Surrender};
 use quire_proto::v1::take_locks::Policy;
-use quire_types::{LockMode, LockName, Lsn, TableId, TxnId};
+use quire_proto::{encode_rows, v1};
+use quire_types::{LockMode, LockName, Lsn, RowSet, TableId, TxnId};
 use tokio::sync::{Notify, oneshot};
 
 use crate::lock_state::delegated_keys::Delegation;
@@ -120,8 +120,8 @@ pub(crate) struct Owner {
     pub(crate) has_unknown_keys: bool,
     /// Whether the leader locks the transaction's keys when it receives the commit.
     pub(crate) locks_keys_at_commit: bool,
-    /// The rows that the transaction has locked by their ids.
-    pub(crate) sets: Vec<v1::reclaim::RowSet>,
+    /// The rows that the transaction has locked by their ids, by savepoint number, table and mode.
+    pub(crate) sets: BTreeMap<(u64, TableId, LockMode), RowSet>,
     /// The id of the transaction's last commit.
     pub(crate) commit: Option<TxnId>,
     /// Whether this node does not know the outcome of that commit.
@@ -183,7 +183,7 @@ impl Owner {
             asking: vec![],
             has_unknown_keys: false,
             locks_keys_at_commit: false,
-            sets: vec![],
+            sets: BTreeMap::new(),
             commit: None,
             is_committing: false,
         }
@@ -238,10 +238,15 @@ impl Owner {
         for (lock, grant) in &self.held {
             by_mark.entry(grant.mark).or_default().push((*lock).into());
         }
+        let sets = self.sets.iter().map(|((mark, table, mode), rows)| v1::reclaim::RowSet {
+            lock: Some((LockName::RowSet(*table, 0), *mode).into()),
+            mark: *mark,
+            rows: encode_rows(rows),
+        });
         v1::reclaim::Claim {
             owner: Some(self.wire),
             held: by_mark.into_iter().map(|(mark, locks)| Held { owner: None, mark, locks }).collect(),
-            sets: self.sets.clone(),
+            sets: sets.collect(),
             txn_id: self.commit.map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes())).unwrap_or_default(),
         }
     }

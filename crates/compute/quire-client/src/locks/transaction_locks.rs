@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use quire_kit::clock;
 use quire_proto::v1::lock_answer::Status;
 use quire_proto::v1::lock_operation::{Held, Operation};
@@ -41,6 +40,20 @@ impl WantedLock {
     /// Creates a lock request without a known row id.
     pub fn new(name: LockName, mode: LockMode) -> WantedLock {
         WantedLock { name, mode, row: None }
+    }
+}
+
+/// The rows of a request that locks them by their ids, and the names of their keys if the caller has given them.
+#[derive(Clone, Copy)]
+struct WantedRows<'a> {
+    ids: &'a RowSet,
+    keys: &'a [LockName],
+}
+
+impl WantedRows<'_> {
+    fn add_to(self, take: &mut v1::TakeLocks) {
+        take.rows = encode_rows(self.ids);
+        take.keys = self.keys.iter().filter_map(|name| if let LockName::Key(_, hash) = name { Some(*hash) } else { None }).collect();
     }
 }
 
@@ -247,7 +260,7 @@ impl TransactionLocks {
 
     /// Acquires locks in the given order. After an error, or if the future is dropped, some of them may be held.
     pub async fn take(&self, wanted: &[WantedLock], patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
-        self.take_all(wanted, Bytes::new(), patience).await
+        self.take_all(wanted, None, patience).await
     }
 
     /// Queues a request for those key locks that are free, under the savepoint `mark`, to go with the node's next request. The answer is
@@ -274,17 +287,24 @@ impl TransactionLocks {
     }
 
     /// Locks rows of a table by their ids. Other transactions may hold some of the rows by key: see [`AcquiredLocks::contended`].
+    /// `keys` has the names of all the rows, which spares the leader a look at the table's other keys, or is empty.
     pub async fn take_rows(
         &self,
         table: TableId,
         rows: &RowSet,
+        keys: &[LockName],
         mode: LockMode,
         patience: LockWaitOptions<'_>,
     ) -> Result<AcquiredLocks, LockError> {
-        self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], encode_rows(rows), patience).await
+        self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], Some(WantedRows { ids: rows, keys }), patience).await
     }
 
-    async fn take_all(&self, wanted: &[WantedLock], rows: Bytes, mut patience: LockWaitOptions<'_>) -> Result<AcquiredLocks, LockError> {
+    async fn take_all(
+        &self,
+        wanted: &[WantedLock],
+        rows: Option<WantedRows<'_>>,
+        mut patience: LockWaitOptions<'_>,
+    ) -> Result<AcquiredLocks, LockError> {
         let _asking = self.asking.lock().await;
         let (mut unanswered, mut is_repeated) = (0, false);
         while unanswered < CONNECTIONS_MAX {
@@ -296,7 +316,7 @@ impl TransactionLocks {
                 return Ok(AcquiredLocks { done, ..AcquiredLocks::default() });
             }
             let mut waited = None;
-            if let Some(taken) = self.take_on_one_connection(wanted, &rows, patience, &mut waited).await? {
+            if let Some(taken) = self.take_on_one_connection(wanted, rows, patience, &mut waited).await? {
                 // An earlier attempt may have left the transaction with a key that this node granted, but without a view that goes with it.
                 return Ok(AcquiredLocks { has_waited: taken.has_waited || is_repeated && !taken.has_asked, ..taken });
             }
@@ -332,7 +352,7 @@ impl TransactionLocks {
     async fn take_on_one_connection(
         &self,
         wanted: &[WantedLock],
-        rows: &Bytes,
+        rows: Option<WantedRows<'_>>,
         patience: LockWaitOptions<'_>,
         waited: &mut Option<Duration>,
     ) -> Result<Option<AcquiredLocks>, LockError> {
@@ -355,7 +375,10 @@ impl TransactionLocks {
                 let is_local = !places.is_empty() && {
                     let asked = || places.iter().map(|place| &wanted[*place]);
                     let locks = asked().map(wire_lock).collect();
-                    let take = v1::TakeLocks { request, locks, rows: rows.clone(), ..self.request(patience, enough) };
+                    let mut take = v1::TakeLocks { request, locks, ..self.request(patience, enough) };
+                    if let Some(rows) = rows {
+                        rows.add_to(&mut take);
+                    }
                     connection.events.insert(request, ended);
                     self.submit(connection, take, asked().map(|lock| (lock.name, lock.mode)).collect(), answered)
                 };
@@ -483,7 +506,7 @@ impl TransactionLocks {
     fn note_answer(
         &self,
         attachment: Attachment,
-        (wanted, rows, if_locked): (&[WantedLock], &Bytes, IfLocked),
+        (wanted, rows, if_locked): (&[WantedLock], Option<WantedRows<'_>>, IfLocked),
         (places, answer): (&[usize], &v1::LockAnswer),
         taken: &mut AcquiredLocks,
     ) -> bool {
@@ -495,9 +518,11 @@ impl TransactionLocks {
                 return false;
             }
             let (owner, mark) = (self.owner(connection), self.mark.load(Ordering::Relaxed));
-            if let LockName::RowSet(table, _) = wanted[*last].name {
+            if let LockName::RowSet(table, _) = wanted[*last].name
+                && let Some(rows) = rows
+            {
                 taken.contended = answer.contended.iter().map(|hash| LockName::Key(table, *hash)).collect();
-                owner.sets.push(v1::reclaim::RowSet { lock: Some(wire_lock(&wanted[*last])), mark, rows: rows.clone() });
+                owner.sets.entry((mark, table, wanted[*last].mode)).or_default().add(rows.ids);
             } else if if_locked != IfLocked::Outwait {
                 let granted = places.iter().filter(|place| taken.skipped.binary_search(place).is_err()).map(|place| &wanted[*place]);
                 granted.for_each(|lock| owner.add(lock.name, lock.mode, Grant { mark, is_local: false }));
@@ -552,7 +577,9 @@ impl TransactionLocks {
         let is_due = self.with(|connection| {
             let owner = connection.owners.get_mut(&self.wire.number)?;
             owner.reserved.forget_since(mark);
-            owner.sets.retain(|set| set.mark < mark);
+            while let Some(set) = owner.sets.last_entry().filter(|set| set.key().0 >= mark) {
+                set.remove();
+            }
             while let Some((taken_at, name, mode)) = owner.order.pop_if(|(taken_at, ..)| *taken_at >= mark) {
                 if owner.held.get(&(name, mode)).is_some_and(|grant| grant.mark == taken_at) {
                     owner.held.remove(&(name, mode));

@@ -1,7 +1,8 @@
 use Answer::{Busy, Deadlock, Full, Granted, Waits};
 use LockMode::*;
-use quire_types::{DatabaseId, RowId};
+use quire_types::{DatabaseId, RowId, RowSet};
 
+use super::row_sets::SETS_MAX;
 use super::*;
 
 mod random_requests;
@@ -193,8 +194,9 @@ fn a_wait_whose_time_is_over_is_refused() {
 fn a_set_of_rows_is_told_of_contended_keys_and_is_waited_for() {
     let (mut locks, table) = (Locks::new(), TableId(1));
     assert_eq!([locks.take(1, row(5), Update), locks.take(1, row(6), ForKeyShare)], [Granted, Granted]);
-    assert_eq!(locks.0.add_set(asked(2), table, Update, &(0..10).map(RowId).collect()), [5]);
-    assert_eq!(locks.0.add_set(asked(2), table, Update, &(10..20).map(RowId).collect()), [5]);
+    locks.0.add_set(asked(2), table, Update, &(0..10).map(RowId).collect());
+    locks.0.add_set(asked(2), table, Update, &(10..20).map(RowId).collect());
+    assert_eq!(locks.0.contended_keys(owner(2), table, Update, &[]), [5]);
     let in_the_way =
         |locks: &Locks, number, mode, id| locks.0.conflicting_set(owner(number), (row(id), mode), |rows| rows.contains(RowId(id)));
     assert_eq!([in_the_way(&locks, 2, Update, 3), in_the_way(&locks, 3, ForKeyShare, 3), in_the_way(&locks, 3, Update, 20)], [None; 3]);
@@ -205,6 +207,42 @@ fn a_set_of_rows_is_told_of_contended_keys_and_is_waited_for() {
     assert_eq!(locks.0.ask(asked(3), set, Exclusive, Policy::Outwait), Waits);
     assert_eq!(locks.end(2), "granted 3");
     assert!(locks.0.sets.is_empty());
+}
+
+#[test]
+fn a_set_of_rows_examines_neither_its_owners_keys_nor_more_than_it_names() {
+    let mut locks = Locks::new();
+    let table = TableId(1);
+    assert!((0..1000).all(|hash| locks.take(1, row(hash), Update) == Granted));
+    for mark in [0, 3, 4] {
+        for name in [row(2000 + mark), LockName::Key(TableId(2), mark)] {
+            assert_eq!(locks.0.ask(RequestKey { mark, ..asked(2) }, name, Update, Policy::Wait), Granted);
+        }
+    }
+    assert_eq!(locks.take(3, row(7), Update), Waits);
+    assert_eq!(locks.0.examined_keys(owner(1), table, &[]).len(), 4);
+    assert_eq!(locks.0.contended_keys(owner(1), table, Update, &[]), [7, 2000, 2003, 2004]);
+    assert_eq!(locks.0.examined_keys(owner(2), table, &[5, 2000, 5000]).len(), 3);
+    assert_eq!(locks.0.contended_keys(owner(2), table, Update, &[5, 2000, 5000]), [5]);
+}
+
+#[test]
+fn rows_under_many_savepoints_take_few_sets_and_none_is_freed_too_soon() {
+    let mut locks = Locks::new();
+    let set_of = |locks: &Locks, id: u64| locks.0.conflicting_set(owner(2), (row(id), Update), |rows| rows.contains(RowId(id)));
+    for mark in 0..1000 {
+        locks.0.add_set(RequestKey { mark, ..asked(1) }, TableId(1), Update, &RowSet::from_iter([RowId(mark)]));
+        assert!(locks.0.sets.len() <= SETS_MAX);
+        if mark == 100 {
+            let set = set_of(&locks, mark).expect("the row is locked");
+            assert_eq!(locks.0.ask(asked(2), set, Exclusive, Policy::Outwait), Waits);
+        }
+    }
+    assert_eq!(locks.events(), "granted 2", "the waiter for a merged set asks again");
+    for (mark, locked) in [(990, 990), (500, 984), (10, 10)] {
+        locks.0.release_since(owner(1), mark);
+        assert!((0..1000).all(|id| set_of(&locks, id).is_some() == (id < locked)), "after the rollback to {mark}");
+    }
 }
 
 #[test]
@@ -267,7 +305,7 @@ impl Locks {
 fn keys_are_not_delegated_while_another_node_holds_rows_waits_or_commits() {
     let obstacles: [fn(&mut LockTable); 4] = [
         |table| assert_eq!(table.ask(STRANGER, row(7), ForKeyShare, Policy::Wait), Granted),
-        |table| assert!(table.add_set(STRANGER, TableId(2), Update, &RowSet::from_iter([RowId(1)])).is_empty()),
+        |table| table.add_set(STRANGER, TableId(2), Update, &RowSet::from_iter([RowId(1)])),
         |table| assert_eq!(table.ask(STRANGER, T, AccessExclusive, Policy::Wait), Waits),
         |table| table.begin_commit(STRANGER.owner),
     ];

@@ -53,7 +53,7 @@ impl Held {
         let taken = match kind {
             Kind::Key => locks.take(&[WantedLock::new(LockName::Key(table, 1), LockMode::Update)], compute::waiting()).await,
             Kind::Table => locks.take(&[WantedLock::new(LockName::Table(table), LockMode::AccessExclusive)], compute::waiting()).await,
-            Kind::Rows => locks.take_rows(table, &RowSet::from_iter([RowId(1), RowId(2)]), LockMode::Update, compute::waiting()).await,
+            Kind::Rows => locks.take_rows(table, &RowSet::from_iter([RowId(1), RowId(2)]), &[], LockMode::Update, compute::waiting()).await,
             Kind::Advisory => {
                 let mut locks = client.session_locks(session).await.ok()?;
                 let lock = AdvisoryLock { key: 1, is_pair: false, is_shared: false, database: FIRST_DATABASE.0 };

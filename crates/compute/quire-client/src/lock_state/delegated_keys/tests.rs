@@ -2,7 +2,7 @@
 
 use LockMode::{Delete, ForKeyShare, ForShare, Insert, Update};
 use Policy::{NoWait, Skip, Wait};
-use quire_types::{Lsn, TableId};
+use quire_types::{Lsn, RowSet, TableId};
 use tokio::sync::oneshot;
 
 use super::*;
@@ -147,7 +147,7 @@ fn a_request_stops_or_skips_at_a_held_key() {
 fn the_leader_decides_what_the_node_cannot_know() {
     let doubts: [fn(&mut Owner); 4] = [
         |owner| owner.has_unknown_keys = true,
-        |owner| owner.sets.push(v1::reclaim::RowSet::default()),
+        |owner| _ = owner.sets.insert((0, TableId(1), Update), RowSet::default()),
         |owner| owner.asking = vec![(LockName::RowSet(TableId(1), 0), Update)],
         |owner| owner.reserved.add(key(7, Insert), 0),
     ];

@@ -152,7 +152,7 @@ impl Scope {
                     wanted.into_iter().for_each(|lock| locks.postpone(lock, &self.view, None));
                     return Ok(vec![]);
                 }
-            } else if let Some(contended) = Box::pin(self.lock_set(table, &rows, mode, if_locked)).await? {
+            } else if let Some(contended) = Box::pin(self.lock_set(found, &rows, mode, if_locked)).await? {
                 wanted.extend(found.wanted(mode)?.into_iter().flatten().filter(|lock| contended.contains(&lock.name)));
             }
             locks.take(&wanted, if_locked, self.view.lsn).await?;
@@ -198,12 +198,18 @@ impl Scope {
     /// Locks rows by a bitmap of their ids. Returns the names of the table's keys that other transactions have locked, if any.
     async fn lock_set(
         &self,
-        table: TableId,
+        found: &FoundRows<'_>,
         rows: &[RowId],
         mode: LockMode,
         if_locked: IfLocked,
     ) -> Result<Option<HashSet<LockName>>, SqlError> {
-        let contended = self.locks.take_set(table, &rows.iter().copied().collect::<RowSet>(), mode, if_locked).await?.contended;
+        let mut keys: Vec<LockName> = vec![];
+        if rows.len() <= NAMES_MAX {
+            // Without these the leader would report every key of the table that others hold, for each request.
+            keys.extend(found.wanted(mode)?.into_iter().flatten().map(|lock| lock.name));
+        }
+        let rows: RowSet = rows.iter().copied().collect();
+        let contended = self.locks.take_set(found.table.id, &rows, &keys, mode, if_locked).await?.contended;
         Ok((!contended.is_empty()).then(|| contended.into_iter().collect()))
     }
 
@@ -317,11 +323,11 @@ impl Scope {
         }
         let found_at = self.view.lsn;
         let locked_at = self.locks.newest(found_at).map_or(found_at, |newest| newest.lsn);
-        let Some(table) = self.view.catalog.tables.get(&table) else { return };
+        let Some(version) = self.view.catalog.tables.get(&table).map(|def| def.version) else { return };
         if self
             .locks
             .state()
-            .is_some_and(|mut state| state.rows.add(LockedRowGroup { table, rows, mode, is_set, mark, found_at, locked_at }))
+            .is_some_and(|mut state| state.rows.add(LockedRowGroup { table, version, rows, mode, is_set, mark, found_at, locked_at }))
         {
             self.locks.need_at_commit();
         }

@@ -162,7 +162,7 @@ impl Drop for ShownWait {
 /// The subject of a lock request: named locks, or a bitmap of a table's rows.
 enum Request<'a> {
     Named(&'a [WantedLock]),
-    Rows(TableId, &'a RowSet, LockMode),
+    Rows(TableId, &'a RowSet, &'a [LockName], LockMode),
 }
 
 impl LockSet {
@@ -177,7 +177,7 @@ impl LockSet {
             LockWaitOptions { if_locked, timeout, deadlock_timeout: set.deadlock_timeout, on_wait: &|name| self.locker.show_wait(name) };
         let taken = match request {
             Request::Named(wanted) => self.owner.take(wanted, patience).await,
-            Request::Rows(table, rows, mode) => self.owner.take_rows(table, rows, mode, patience).await,
+            Request::Rows(table, rows, keys, mode) => self.owner.take_rows(table, rows, keys, mode, patience).await,
         };
         taken.map_err(|error| self.refusal(error, if_locked))
     }
@@ -371,17 +371,18 @@ impl Locks {
         Box::pin(held.ask_with_view(Request::Named(wanted), IfLocked::Wait, Some(timeout))).await
     }
 
-    /// Takes row locks on all of `rows` in one request, which sends the row ids as a bitmap.
+    /// Takes row locks on all of `rows` in one request, which sends the row ids as a bitmap. `keys` names all the rows, or none.
     pub(super) async fn take_set(
         &self,
         table: TableId,
         rows: &RowSet,
+        keys: &[LockName],
         mode: LockMode,
         if_locked: IfLocked,
     ) -> Result<AcquiredLocks, SqlError> {
         let Some(held) = &self.0 else { return Ok(AcquiredLocks::default()) };
         self.take_postponed().await?;
-        Box::pin(held.ask_with_view(Request::Rows(table, rows, mode), if_locked, None)).await
+        Box::pin(held.ask_with_view(Request::Rows(table, rows, keys, mode), if_locked, None)).await
     }
 
     /// Releases locks that have turned out to be unnecessary.

@@ -76,7 +76,7 @@ fn take_step(table: &mut LockTable, step: &Step) {
     match operation {
         Operation::Ask(policy) => _ = table.ask(asked, name, mode, policy),
         Operation::Inherit => _ = table.inherit(asked, name, mode, step.session),
-        Operation::AddSet => _ = table.add_set(asked, TABLE, mode, &rows),
+        Operation::AddSet => table.add_set(asked, TABLE, mode, &rows),
         Operation::OutwaitSet => {
             let set = table.conflicting_set(owner, (row(1), mode), |_| true);
             table.ask(asked, set.unwrap_or(ALL_KEYS), Exclusive, Policy::Outwait);

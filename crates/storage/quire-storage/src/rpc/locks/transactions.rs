@@ -283,7 +283,11 @@ fn take_set(table: &mut LockTable, asked: RequestKey, take: &v1::TakeLocks) -> R
             set,
             if take.policy() == WirePolicy::NoWait { Policy::NoWait } else { Policy::Wait },
         )),
-        None => (answer.done, answer.contended) = (1, table.add_set(asked, of, mode, &rows)),
+        None => {
+            table.add_set(asked, of, mode, &rows);
+            answer.done = 1;
+            answer.contended = table.contended_keys(asked.owner, of, mode, &take.keys);
+        }
     }
     Ok(answer)
 }
