@@ -96,6 +96,9 @@ pub use ordered_bytes::ordered_bytes;
 mod ordered_sources;
 pub use ordered_sources::is_ordered_source;
 
+mod wide_unions;
+pub use wide_unions::with_narrow_unions;
+
 mod marker;
 pub use marker::Marker;
 

@@ -74,6 +74,7 @@ pub(crate) fn after_optimizer(plan: LogicalPlan, config: &ConfigOptions) -> Resu
         .and_then(long_literals::apply)
         .and_then(quire_optimizer::short_circuit_plan)
         .and_then(|plan| with_fences(plan, Rules::Physical))
+        .and_then(quire_optimizer::with_narrow_unions)
 }
 
 /// Fails if DataFusion's type coercion would change a plan. Runs only if the environment has `QUIRE_CHECK_PLANS`, as in tests.
