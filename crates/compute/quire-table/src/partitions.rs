@@ -1,7 +1,7 @@
 //! A table's partition bounds: finds the partition of a key, and checks new bounds for overlaps.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, new_null_array};
@@ -20,8 +20,9 @@ use quire_values::keys::{canonical_array, canonical_values};
 /// The seed of PostgreSQL's hash of a partition key.
 const HASH_SEED: u64 = 0x7A5B_2236_7996_DCFD;
 
-/// The most tables whose parsed partition bounds are cached. A full cache is cleared.
-const KNOWN_MAX: usize = 1024;
+/// The most tables whose parsed partition bounds are cached. A full cache is cleared, so it must hold thousands of partitions that are
+/// partitioned themselves.
+const KNOWN_MAX: usize = 16_384;
 
 /// A cache of parsed partition bounds, by table definition. A table gets a new definition whenever a partition is added or removed.
 #[derive(Default)]
@@ -50,13 +51,17 @@ pub struct Partitions {
     converters: Vec<RowConverter>,
     bounds: Bounds,
     default: Option<TableId>,
+    /// The position of each range partition in `bounds`.
+    range_places: HashMap<TableId, usize>,
+    /// The values of each list partition, without NULL.
+    listed: HashMap<TableId, Vec<OwnedRow>>,
 }
 
 enum Bounds {
     /// Range bounds, sorted by their lower ends.
     Ranges(Vec<Range>),
     Values(HashMap<OwnedRow, TableId>),
-    /// Hash bounds: the modulus and remainder of each partition.
+    /// Hash bounds: the modulus and remainder of each partition, ascending.
     Hashes(Vec<(u32, u32, TableId)>),
 }
 
@@ -98,11 +103,22 @@ impl Partitions {
             PartitionStrategy::List => Bounds::Values(HashMap::new()),
             PartitionStrategy::Hash => Bounds::Hashes(vec![]),
         };
-        let mut partitions = Partitions { key, types, converters: converters.map_err(arrow_error)?, bounds, default: None };
+        let mut partitions = Partitions {
+            key,
+            types,
+            converters: converters.map_err(arrow_error)?,
+            bounds,
+            default: None,
+            range_places: HashMap::new(),
+            listed: HashMap::new(),
+        };
         for child in catalog.children(table) {
             if let Some(bound) = &child.inheritance.bound {
                 partitions.add(bound, child.id)?;
             }
+        }
+        if let Bounds::Ranges(ranges) = &partitions.bounds {
+            partitions.range_places = ranges.iter().enumerate().map(|(place, range)| (range.child, place)).collect();
         }
         Ok(partitions)
     }
@@ -154,13 +170,19 @@ impl Partitions {
                 ranges.insert(place, range);
             }
             (PartitionBound::In(values), _) => {
-                for value in values {
-                    let value = self.value(0, value.as_ref())?;
+                for datum in values {
+                    let value = self.value(0, datum.as_ref())?;
+                    if datum.is_some() {
+                        self.listed.entry(child).or_default().push(value.clone());
+                    }
                     let Bounds::Values(all) = &mut self.bounds else { return Err(inconsistent()) };
                     all.insert(value, child);
                 }
             }
-            (PartitionBound::Hash { modulus, remainder }, Bounds::Hashes(all)) => all.push((*modulus, *remainder, child)),
+            (PartitionBound::Hash { modulus, remainder }, Bounds::Hashes(all)) => {
+                let bound = (*modulus, *remainder, child);
+                all.insert(all.partition_point(|other| *other < bound), bound);
+            }
             (PartitionBound::Hash { .. }, _) => return Err(inconsistent()),
         }
         Ok(())
@@ -207,6 +229,32 @@ impl Partitions {
         Ok((0..rows).map(|row| find(row).or(self.default)).collect())
     }
 
+    /// Returns the partitions that may have rows whose first key part equals the one value in `value`. `None` means all.
+    pub fn with_value(&self, value: &ArrayRef) -> Result<Option<Vec<TableId>>, SqlError> {
+        if self.types.len() > 1 {
+            return self.between(Some(value), Some(value));
+        }
+        Ok(Some(self.find(std::slice::from_ref(value))?.into_iter().flatten().collect()))
+    }
+
+    /// Returns the partitions that may have rows whose first key part lies between two values, both included. `None` means all. Texts are
+    /// compared by their bytes.
+    pub fn between(&self, low: Option<&ArrayRef>, high: Option<&ArrayRef>) -> Result<Option<Vec<TableId>>, SqlError> {
+        let Bounds::Ranges(ranges) = &self.bounds else { return Ok(None) };
+        if self.rules(0).is_some() {
+            return Ok(None);
+        }
+        let end = |value: Option<&ArrayRef>, open: End| match value {
+            Some(value) => self.compared(0, value).map(|rows| End::Value(rows.row(0).owned())),
+            None => Ok(open),
+        };
+        let low = end(low, End::Min)?;
+        let high = end(high, End::Max)?;
+        let from = ranges.partition_point(|range| range.to[0] < low);
+        let within = ranges[from..].iter().take_while(|range| range.from[0] <= high);
+        Ok(Some(within.map(|range| range.child).chain(self.default).collect()))
+    }
+
     /// Returns an existing partition whose bound overlaps a new bound.
     pub fn overlapping_partition(&self, bound: &PartitionBound) -> Result<Option<TableId>, SqlError> {
         Ok(match (bound, &self.bounds) {
@@ -250,8 +298,9 @@ impl Partitions {
     /// The partitions in the order of their bounds, the default one last.
     pub fn in_order(&self) -> Vec<TableId> {
         let mut found: Vec<TableId> = vec![];
+        let mut seen = HashSet::new();
         let mut add = |child: TableId| {
-            if !found.contains(&child) {
+            if seen.insert(child) {
                 found.push(child);
             }
         };
@@ -265,11 +314,7 @@ impl Partitions {
                 values.sort();
                 values.into_iter().for_each(|(.., child)| add(child));
             }
-            Bounds::Hashes(all) => {
-                let mut all = all.clone();
-                all.sort_unstable();
-                all.into_iter().for_each(|(.., child)| add(child));
-            }
+            Bounds::Hashes(all) => all.iter().for_each(|(.., child)| add(*child)),
         }
         self.default.into_iter().for_each(add);
         found
@@ -282,7 +327,8 @@ impl Partitions {
         }
         let value = self.compared(0, value)?.row(0).owned();
         Ok(match &self.bounds {
-            Bounds::Ranges(ranges) => ranges.iter().filter(|range| range.child == child).any(|range| {
+            Bounds::Ranges(ranges) => self.range_places.get(&child).is_some_and(|place| {
+                let range = &ranges[*place];
                 let (Some(first), Some(last)) = (range.from.first(), range.to.first()) else { return true };
                 let value = End::Value(value.clone());
                 // The end itself has rows where more parts of the key follow.
@@ -295,16 +341,13 @@ impl Partitions {
                     Comparison::Greater => *last > value,
                 }
             }),
-            Bounds::Values(all) => {
-                let null = self.value(0, None)?;
-                all.iter().filter(|(other, of)| **of == child && **other != null).any(|(other, _)| match comparison {
-                    Comparison::Less => *other < value,
-                    Comparison::AtMost => *other <= value,
-                    Comparison::Equal => *other == value,
-                    Comparison::AtLeast => *other >= value,
-                    Comparison::Greater => *other > value,
-                })
-            }
+            Bounds::Values(_) => self.listed.get(&child).into_iter().flatten().any(|other| match comparison {
+                Comparison::Less => *other < value,
+                Comparison::AtMost => *other <= value,
+                Comparison::Equal => *other == value,
+                Comparison::AtLeast => *other >= value,
+                Comparison::Greater => *other > value,
+            }),
             Bounds::Hashes(_) => true,
         })
     }
@@ -373,8 +416,16 @@ fn compare(ends: &[End], key: &[Row<'_>]) -> Ordering {
     Ordering::Equal
 }
 
-fn by_hash(all: &[(u32, u32, TableId)], hash: u64) -> Option<TableId> {
-    all.iter().find(|(modulus, remainder, _)| hash % u64::from(*modulus) == u64::from(*remainder)).map(|(.., child)| *child)
+/// Searches sorted hash bounds once for each modulus. Each modulus divides the next, so there are few.
+fn by_hash(mut all: &[(u32, u32, TableId)], hash: u64) -> Option<TableId> {
+    while let Some(&(modulus, ..)) = all.first() {
+        let (same, larger) = all.split_at(all.partition_point(|bound| bound.0 == modulus));
+        if let Ok(place) = same.binary_search_by_key(&(hash % u64::from(modulus)), |bound| u64::from(bound.1)) {
+            return Some(same[place].2);
+        }
+        all = larger;
+    }
+    None
 }
 
 /// Hashes a row's partition key as PostgreSQL's `compute_partition_hash_value` does, so that a dumped partition has the same rows in Quire.

@@ -43,6 +43,10 @@ pub struct QuireTable {
     placed: Vec<PrunablePartition>,
     /// Whether this table is one of several partitions or children that the query reads as a union.
     pub is_one_of_several: bool,
+    /// The table's position among all partitions or children that store the rows of the queried table.
+    pub place: usize,
+    /// Whether the query's constants have excluded other partitions before planning, so that its plan is valid for no other constants.
+    pub has_excluded_others: bool,
     /// The error with which a scan fails if the statement has no permit for the table.
     refusal: Option<SqlError>,
 }
@@ -87,6 +91,8 @@ impl QuireTable {
             statistics: OnceLock::new(),
             placed: vec![],
             is_one_of_several: false,
+            place: 0,
+            has_excluded_others: false,
             refusal: None,
         }
     }

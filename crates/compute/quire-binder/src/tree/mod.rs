@@ -6,6 +6,7 @@ mod change;
 mod equality;
 mod expr;
 pub(crate) mod implication;
+mod keyed_relations;
 mod properties;
 mod query;
 mod substitution;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 pub use change::*;
 pub use expr::*;
+pub use keyed_relations::{KeyCondition, KeyValues, KeyedRelation};
 pub use query::*;
 use sqlparser::tokenizer::Span;
 pub use table_readers::TableReaders;

@@ -1,18 +1,20 @@
 //! Opens the tables, sequences, catalogs and ephemeral rows that a query reads, so that lowering never waits.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
-use quire_binder::tree::{self, HiddenColumn, Id, Source, Table};
+use quire_binder::tree::{self, Expr, HiddenColumn, Id, KeyCondition, KeyValues, Source, Table};
 use quire_operators::errors::datafusion_error;
 use quire_table::page_reader::PageColumns;
 use quire_table::partition_pruning::PrunablePartition;
 use quire_table::permits::Purpose;
-use quire_types::{Catalog, ROW_ID_FIELD, TableDef};
+use quire_types::{Catalog, ROW_ID_FIELD, SqlType, TableDef, TableId};
+use quire_values::TimeContext;
 
 use crate::SqlError;
+use crate::base::constants;
 use crate::lower::query::OpenRelation;
 use crate::lower::query::sought_relations::Sought;
 use crate::lower::query::survey::Survey;
@@ -35,7 +37,7 @@ enum RowIds {
 
 /// Opens each stored relation of a query. Relations with the same source share their table providers.
 pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &Survey) -> Result<HashMap<Id, OpenRelation>, SqlError> {
-    let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds, Option<&Sought>), Providers>::new());
+    let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds, Option<&Sought>, &[KeyCondition]), Providers>::new());
     for (id, source) in &survey.stored {
         let lock = if let Source::Table(table) = source { table.lock } else { None };
         let reads = |column: HiddenColumn| survey.read.contains(&column.id(*id));
@@ -45,11 +47,12 @@ pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &S
             false => RowIds::Unneeded,
         };
         let sought = survey.sought.get(id).and_then(Option::as_ref);
-        let providers = match opened.get(&(source, row_ids, sought)) {
+        let conditions: &[KeyCondition] = survey.keyed.get(id).map(Vec::as_slice).unwrap_or_default();
+        let providers = match opened.get(&(source, row_ids, sought, conditions)) {
             Some(providers) => providers.clone(),
-            None => providers_of(state, cell, source, row_ids, sought).await?,
+            None => providers_of(state, cell, source, row_ids, sought, conditions).await?,
         };
-        opened.insert((source, row_ids, sought), providers.clone());
+        opened.insert((source, row_ids, sought, conditions), providers.clone());
         relations.insert(*id, OpenRelation { providers, locker: lock.map(|lock| RowLocker::new(lock, cell)) });
     }
     Ok(relations)
@@ -61,9 +64,10 @@ async fn providers_of(
     source: &Source,
     row_ids: RowIds,
     sought: Option<&Sought>,
+    conditions: &[KeyCondition],
 ) -> Result<Providers, SqlError> {
     let provider = match source {
-        Source::Table(table) => return with_descendants(cell, table, row_ids).await,
+        Source::Table(table) => return with_descendants(cell, table, row_ids, conditions).await,
         Source::Sequence(sequence) => Some(sequence_relation::as_relation(cell, sequence).map_err(datafusion_error)?),
         Source::System(schema, name) => {
             let schema = system_schema(state, schema).ok_or_else(|| SqlError::internal("a system schema is gone"))?;
@@ -75,7 +79,7 @@ async fn providers_of(
     Ok(vec![provider.ok_or_else(|| SqlError::internal("a relation of the query is gone"))?])
 }
 
-async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> Result<Providers, SqlError> {
+async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds, conditions: &[KeyCondition]) -> Result<Providers, SqlError> {
     let (catalog, def) = (cell.catalog(), &table.def.0);
     let purpose = match table.purpose {
         tree::Purpose::Select => Purpose::Select,
@@ -86,14 +90,60 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds) -> R
     let keeps_snapshot = purpose == Purpose::Find && row_ids != RowIds::Changed && cell.with(|scope| scope.target_view.is_some());
     let mut providers: Providers = vec![];
     let parts = if table.only || def.has_only_own_rows() { vec![def.clone()] } else { catalog.with_rows(def) };
-    for part in &parts {
+    let mut excluded = HashSet::new();
+    if !conditions.is_empty() {
+        add_excluded(def, conditions, &catalog, cell.source(), &mut excluded)?;
+    }
+    let mut chosen: Vec<(usize, &Arc<TableDef>)> = parts.iter().enumerate().filter(|(_, part)| !excluded.contains(&part.id)).collect();
+    if chosen.is_empty() {
+        // One scan stays, to tell the plan cache that others were excluded. The optimizer removes it.
+        chosen.extend(parts.first().map(|part| (0, part)));
+    }
+    let has_excluded_others = chosen.len() < parts.len();
+    for (place, part) in chosen {
         let rows =
             if keeps_snapshot { cell.table_as(part.as_ref().clone()).await.map(Some) } else { cell.new_table(part.id, purpose).await };
         let rows = rows.map_err(datafusion_error)?.ok_or_else(|| SqlError::internal(format!("table \"{}\" is gone", part.name)))?;
-        let rows = rows.placed(placed(part, def, &catalog, cell.source())?, parts.len());
+        let mut rows = rows.placed(placed(part, def, &catalog, cell.source())?, parts.len());
+        rows.place = place;
+        rows.has_excluded_others = has_excluded_others;
         providers.push(Arc::new(if row_ids == RowIds::Unneeded { rows } else { rows.with_row_ids(ROW_ID_FIELD) }));
     }
     Ok(providers)
+}
+
+/// Adds the descendants of a table that a search of its bounds excludes, by constants for the first column of each partition key. The
+/// optimizer excludes more, but only after a scan has been built and optimized for each partition.
+fn add_excluded(
+    table: &Arc<TableDef>,
+    conditions: &[KeyCondition],
+    catalog: &Catalog,
+    source: &PageColumns,
+    excluded: &mut HashSet<TableId>,
+) -> Result<(), SqlError> {
+    let partitions = source.partitions.of(table, catalog)?;
+    let first = partitions.columns().and_then(|columns| table.column(*columns.first()?));
+    // A constant may have other trailing blanks than the values that equal it.
+    if let Some(column) = first.filter(|column| !matches!(column.ty, SqlType::Char(_) | SqlType::Bpchar)) {
+        let array = |value: &Expr| constants::to_value(value.as_constant()?, column.ty, &TimeContext::unknown()).ok();
+        for condition in conditions.iter().filter(|condition| condition.column == column.name) {
+            let found: Option<Vec<Vec<TableId>>> = match &condition.values {
+                KeyValues::Among(values) => values.iter().map(|value| partitions.with_value(&array(value)?).ok()?).collect(),
+                KeyValues::AtLeast(low) => array(low).and_then(|low| Some(vec![partitions.between(Some(&low), None).ok()??])),
+                KeyValues::AtMost(high) => array(high).and_then(|high| Some(vec![partitions.between(None, Some(&high)).ok()??])),
+            };
+            let Some(found) = found else { continue };
+            let found: HashSet<TableId> = found.into_iter().flatten().collect();
+            excluded.extend(table.inheritance.children.iter().filter(|child| !found.contains(*child)));
+        }
+    }
+    for child in catalog.children(table).filter(|child| child.is_partitioned()) {
+        match excluded.contains(&child.id) {
+            true => excluded.extend(catalog.descendants(child).iter().map(|below| below.id)),
+            false => add_excluded(child, conditions, catalog, source, excluded)?,
+        }
+    }
+    Ok(())
 }
 
 /// Describes a partition's position under each of its ancestors up to the table `read`, for partition pruning.

@@ -32,7 +32,7 @@ use quire_binder::tree;
 use quire_functions::functions::{CAST, ONLY_VALUE};
 use quire_kit::cancel;
 use quire_operators::errors::datafusion_error;
-use quire_optimizer::Estimator;
+use quire_optimizer::{Estimator, contains_node};
 use quire_settings::settings::{EffectiveSettings, PlanSettings};
 use quire_table::permits::Purpose;
 use quire_table::provider::{Manifests, QuireTable};
@@ -476,6 +476,12 @@ async fn opened(
     resolved: &LogicalPlan,
     optimized: &LogicalPlan,
 ) -> Option<OpenPlan> {
+    // The stand-ins may happen to exclude the same partitions.
+    let has_excluded =
+        |node: &LogicalPlan| matches!(node, LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.has_excluded_others));
+    if contains_node(resolved, |node| Ok(has_excluded(node))).ok()? {
+        return None;
+    }
     let (statement, others) = open::stand_in(asked)?;
     // A stand-in may cause an error where the literal did not. There is no generic plan then.
     let stand_in = query::plan(context, cell, statement).await.ok()?;

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use quire_binder::tree::walk::NodeMut;
-use quire_binder::tree::{Body, ExprKind, HiddenColumn, Id, Query, Source, SubqueryKind, Table};
+use quire_binder::tree::{Body, ExprKind, HiddenColumn, Id, KeyCondition, Query, Source, SubqueryKind, Table};
 
 use crate::lower::query::sought_relations::{self, Sought};
 
@@ -15,6 +15,8 @@ pub(crate) struct Survey {
     pub(crate) stored: Vec<(Id, Source)>,
     /// The one relation that the query asks a system catalog about, by the catalog's relation id.
     pub(crate) sought: HashMap<Id, Option<Sought>>,
+    /// The conditions that may exclude partitions, by the relation id of a partitioned table.
+    pub(crate) keyed: HashMap<Id, Vec<KeyCondition>>,
 }
 
 impl Survey {
@@ -39,6 +41,11 @@ impl Survey {
         }
         if survey.stored.iter().any(|(_, source)| matches!(source, Source::System(..))) {
             survey.sought = sought_relations::of(query);
+        }
+        if survey.stored.iter().any(|(_, source)| matches!(source, Source::Table(table) if table.def.is_partitioned())) {
+            survey.keyed = query.keyed_relations().into_iter().map(|keyed| (keyed.relation, keyed.conditions)).collect();
+            // Copies of a subquery have the same ids, and may have other conditions.
+            survey.keyed.retain(|id, _| survey.stored.iter().filter(|(other, _)| other == id).count() == 1);
         }
         survey
     }

@@ -98,7 +98,7 @@ impl Lowering<'_> {
         let mut columns: Vec<(Id, Type, &str)> = vec![];
         columns.extend(wanted.columns.iter().map(|at| &relation.columns[*at]).map(|column| (column.id, column.ty, column.name.as_str())));
         columns.extend(wanted.hidden.iter().map(|own| (own.id(relation.id), own.ty(relation.row_type), own.name().unwrap_or("row"))));
-        let parts = providers.into_iter().enumerate().map(|(place, provider)| self.rows_of_one(provider, place, &wanted));
+        let parts = providers.into_iter().map(|provider| self.rows_of_one(provider, &wanted));
         let mut parts = parts.collect::<Result<Vec<Rows>>>()?;
         if parts.is_empty() {
             let values = columns.iter().map(|(_, ty, _)| Value::null(*ty, self.field_of(*ty)?)).collect::<Result<_>>()?;
@@ -124,9 +124,10 @@ impl Lowering<'_> {
 
     /// Scans one table of a relation. The values are the needed columns, then the hidden columns, then the column that identifies each row
     /// for locking.
-    fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, place: usize, wanted: &NeededColumns<'_>) -> Result<Rows> {
+    fn rows_of_one(&mut self, provider: Arc<dyn TableProvider>, wanted: &NeededColumns<'_>) -> Result<Rows> {
         let table = provider.downcast_ref::<QuireTable>().ok_or_else(|| SqlError::internal("a table has another provider"))?;
         let (def, mut columns) = (table.def.clone(), vec![]);
+        let place = table.place;
         for at in &wanted.columns {
             let name = &wanted.def.columns[*at].name;
             let own = def.columns.get(*at).filter(|own| own.name == *name).map(|_| *at).or_else(|| def.column_index(name));
