@@ -140,6 +140,29 @@ async fn skip_locked_gives_the_first_free_rows() -> Result<()> {
 }
 
 #[tokio::test]
+async fn rows_beyond_the_locks_by_name_conflict_like_the_first() -> Result<()> {
+    let setup = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 66000), 0";
+    let (_quire, one, two) = two_nodes(setup).await?;
+    let lock = |id: i32| format!("SELECT FROM t WHERE id = {id} FOR UPDATE NOWAIT");
+    two.batch_execute(&format!("BEGIN; {}", lock(66000))).await?;
+    // Each of the last rows has a savepoint of its own.
+    let migration = "BEGIN; DO $$ BEGIN
+        FOR i IN 1..65700 LOOP UPDATE t SET n = 1 WHERE id = i; END LOOP;
+        FOR i IN 65701..65800 LOOP BEGIN UPDATE t SET n = 1 WHERE id = i; EXCEPTION WHEN division_by_zero THEN NULL; END; END LOOP;
+        END $$; SAVEPOINT s; UPDATE t SET n = 1 WHERE id = 65900";
+    one.batch_execute(migration).await?;
+    ensure!(code(&one, &lock(66000)).await == "55P03");
+    one.batch_execute("ROLLBACK TO s").await?;
+    two.batch_execute("ROLLBACK").await?;
+    for (id, expected) in [(1, "55P03"), (65700, "55P03"), (65750, "55P03"), (65800, "55P03"), (65900, "00000")] {
+        ensure!(code(&two, &lock(id)).await == expected, "row {id}");
+    }
+    one.batch_execute("COMMIT").await?;
+    ensure!(lines(&two, "SELECT sum(n) FROM t").await? == ["65800"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_clause_takes_row_share_on_its_tables() -> Result<()> {
     let (_quire, one, two) = two_nodes(&format!("{JOBS}; CREATE VIEW all_jobs AS SELECT * FROM jobs")).await?;
     one.batch_execute("BEGIN; LOCK TABLE jobs IN SHARE MODE").await?;
