@@ -1,6 +1,6 @@
 //! Prunes the partitions in which no row can satisfy a query's conditions.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
@@ -10,11 +10,12 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quire_binder::collations::KEY_FUNCTION;
+use quire_binder::tree::{self, Constant, KeyCondition, KeyValues};
 use quire_error::SqlError;
 use quire_functions::functions::REPRESENT;
-use quire_types::{SqlType, TableId};
+use quire_types::{Catalog, SqlType, TableDef, TableId};
 
-use crate::partitions::{Comparison, Partitions};
+use crate::partitions::{Comparison, Partitions, PartitionsCache};
 
 /// A partition together with its parent's partition bounds, for pruning.
 #[derive(Clone)]
@@ -154,6 +155,41 @@ impl PrunablePartition {
             _ => {}
         }
     }
+}
+
+/// Adds the descendants of a table that a search of its bounds excludes, by constants for the first column of each partition key. The
+/// optimizer excludes more, but only after a scan has been built and optimized for each partition.
+pub fn add_excluded(
+    table: &Arc<TableDef>,
+    conditions: &[KeyCondition],
+    to_array: &dyn Fn(&Constant, SqlType) -> Option<ArrayRef>,
+    catalog: &Catalog,
+    cache: &PartitionsCache,
+    excluded: &mut HashSet<TableId>,
+) -> Result<(), SqlError> {
+    let partitions = cache.of(table, catalog)?;
+    let first = partitions.columns().and_then(|columns| table.column(*columns.first()?));
+    // A constant may have other trailing blanks than the values that equal it.
+    if let Some(column) = first.filter(|column| !matches!(column.ty, SqlType::Char(_) | SqlType::Bpchar)) {
+        let array = |value: &tree::Expr| to_array(value.as_constant()?, column.ty);
+        for condition in conditions.iter().filter(|condition| condition.column == column.name) {
+            let found: Option<Vec<Vec<TableId>>> = match &condition.values {
+                KeyValues::Among(values) => values.iter().map(|value| partitions.with_value(&array(value)?).ok()?).collect(),
+                KeyValues::AtLeast(low) => array(low).and_then(|low| Some(vec![partitions.between(Some(&low), None).ok()??])),
+                KeyValues::AtMost(high) => array(high).and_then(|high| Some(vec![partitions.between(None, Some(&high)).ok()??])),
+            };
+            let Some(found) = found else { continue };
+            let found: HashSet<TableId> = found.into_iter().flatten().collect();
+            excluded.extend(table.inheritance.children.iter().filter(|child| !found.contains(*child)));
+        }
+    }
+    for child in catalog.children(table).filter(|child| child.is_partitioned()) {
+        match excluded.contains(&child.id) {
+            true => excluded.extend(catalog.descendants(child).iter().map(|below| below.id)),
+            false => add_excluded(child, conditions, to_array, catalog, cache, excluded)?,
+        }
+    }
+    Ok(())
 }
 
 fn comparison(op: Operator) -> Option<Comparison> {

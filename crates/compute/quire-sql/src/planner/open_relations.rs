@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
-use quire_binder::tree::{self, Expr, HiddenColumn, Id, KeyCondition, KeyValues, Source, Table};
+use quire_binder::tree::{self, Constant, HiddenColumn, Id, KeyCondition, Source, Table};
 use quire_operators::errors::datafusion_error;
 use quire_table::page_reader::PageColumns;
-use quire_table::partition_pruning::PrunablePartition;
+use quire_table::partition_pruning::{PrunablePartition, add_excluded};
 use quire_table::permits::Purpose;
-use quire_types::{Catalog, ROW_ID_FIELD, SqlType, TableDef, TableId};
+use quire_types::{Catalog, ROW_ID_FIELD, SqlType, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
@@ -92,7 +92,8 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds, cond
     let parts = if table.only || def.has_only_own_rows() { vec![def.clone()] } else { catalog.with_rows(def) };
     let mut excluded = HashSet::new();
     if !conditions.is_empty() {
-        add_excluded(def, conditions, &catalog, cell.source(), &mut excluded)?;
+        let to_array = |constant: &Constant, ty: SqlType| constants::to_value(constant, ty, &TimeContext::unknown()).ok();
+        add_excluded(def, conditions, &to_array, &catalog, &cell.source().partitions, &mut excluded)?;
     }
     let mut chosen: Vec<(usize, &Arc<TableDef>)> = parts.iter().enumerate().filter(|(_, part)| !excluded.contains(&part.id)).collect();
     if chosen.is_empty() {
@@ -110,40 +111,6 @@ async fn with_descendants(cell: &ScopeCell, table: &Table, row_ids: RowIds, cond
         providers.push(Arc::new(if row_ids == RowIds::Unneeded { rows } else { rows.with_row_ids(ROW_ID_FIELD) }));
     }
     Ok(providers)
-}
-
-/// Adds the descendants of a table that a search of its bounds excludes, by constants for the first column of each partition key. The
-/// optimizer excludes more, but only after a scan has been built and optimized for each partition.
-fn add_excluded(
-    table: &Arc<TableDef>,
-    conditions: &[KeyCondition],
-    catalog: &Catalog,
-    source: &PageColumns,
-    excluded: &mut HashSet<TableId>,
-) -> Result<(), SqlError> {
-    let partitions = source.partitions.of(table, catalog)?;
-    let first = partitions.columns().and_then(|columns| table.column(*columns.first()?));
-    // A constant may have other trailing blanks than the values that equal it.
-    if let Some(column) = first.filter(|column| !matches!(column.ty, SqlType::Char(_) | SqlType::Bpchar)) {
-        let array = |value: &Expr| constants::to_value(value.as_constant()?, column.ty, &TimeContext::unknown()).ok();
-        for condition in conditions.iter().filter(|condition| condition.column == column.name) {
-            let found: Option<Vec<Vec<TableId>>> = match &condition.values {
-                KeyValues::Among(values) => values.iter().map(|value| partitions.with_value(&array(value)?).ok()?).collect(),
-                KeyValues::AtLeast(low) => array(low).and_then(|low| Some(vec![partitions.between(Some(&low), None).ok()??])),
-                KeyValues::AtMost(high) => array(high).and_then(|high| Some(vec![partitions.between(None, Some(&high)).ok()??])),
-            };
-            let Some(found) = found else { continue };
-            let found: HashSet<TableId> = found.into_iter().flatten().collect();
-            excluded.extend(table.inheritance.children.iter().filter(|child| !found.contains(*child)));
-        }
-    }
-    for child in catalog.children(table).filter(|child| child.is_partitioned()) {
-        match excluded.contains(&child.id) {
-            true => excluded.extend(catalog.descendants(child).iter().map(|below| below.id)),
-            false => add_excluded(child, conditions, catalog, source, excluded)?,
-        }
-    }
-    Ok(())
 }
 
 /// Describes a partition's position under each of its ancestors up to the table `read`, for partition pruning.
