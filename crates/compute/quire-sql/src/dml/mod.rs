@@ -13,6 +13,7 @@ pub(crate) mod generated_columns;
 pub(crate) mod modifying_ctes;
 mod new_ids;
 pub(crate) mod own_queries;
+pub(crate) mod partition_routes;
 pub(crate) mod prepared_change;
 mod query_rows;
 pub(crate) mod response;

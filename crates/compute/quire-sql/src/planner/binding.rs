@@ -136,7 +136,7 @@ impl StatementContext {
     }
 
     async fn lock_for(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
-        let locks_rows = self.begin_locking(findings, transaction).await?;
+        let locks_rows = self.begin_locking(findings, &[], transaction).await?;
         self.lock_used_tables(&findings.privileges).await?;
         Ok(locks_rows)
     }

@@ -54,6 +54,7 @@ struct ConfirmedPrivileges {
 
 /// The result of a statement's privilege check. It stays valid as long as the role, settings and catalog under which the statement was
 /// bound.
+#[derive(Clone)]
 pub(crate) struct Authorization {
     role: RoleId,
     /// The privileges that must still hold when the transaction commits.

@@ -1,7 +1,9 @@
 //! A query or DML statement that is ready to run: bound with its parameters left open, authorized and prepared.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use foldhash::HashMap;
+use parking_lot::Mutex;
 use quire_binder::tree::walk::{Node, replacing};
 use quire_binder::tree::{CastContext, Expr, ExprKind, Source, Statement};
 use quire_binder::{Environment, Findings, Options, Type};
@@ -17,26 +19,37 @@ use crate::base::parameter_values::names_objects;
 use crate::base::result::{OutputColumn, output_columns};
 use crate::base::row_value::RowValue;
 use crate::dml::modifying_ctes::changes_rows;
+use crate::dml::partition_routes::{Reached, Routes};
 use crate::dml::prepared_change::PreparedChange;
 use crate::dml::rows::named_rows::{NamedRows, RowNamer};
 use crate::dml::write_context::WriteContext;
 use crate::lower::environment::SessionEnvironment;
 use crate::planner::binding::{BoundStatement, has_call};
 use crate::planner::binding_context::BindingContext;
-use crate::planner::locks::table_locks::used_tables;
+use crate::planner::locks::table_locks::{PartitionPath, used_tables};
 use crate::planner::parameters::{Parameters, StatementOrigin};
 use crate::planner::rights::Authorization;
 use crate::planner::statement_context::StatementContext;
 use crate::program::prepared_query::PreparedQuery;
 use crate::transaction::state::Transaction;
 
+/// The most forms for single partitions that the statements of a node keep together, since each is a compiled statement. Beyond that, a
+/// statement that has `OWN_FORMS_MIN` of them drops one for each new one.
+const FORMS_MAX: usize = 8192;
+const OWN_FORMS_MIN: usize = 16;
+
+/// Counts the kept forms: each holds a clone of this `Arc`.
+static FORMS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
 /// A bound, authorized and prepared statement, shared by all its executions under the same role, settings and catalog.
 pub(crate) struct Executable {
     context: BindingContext,
     validity: Validity,
-    pub(super) findings: Findings,
+    pub(super) findings: Arc<Findings>,
     pub(super) authorization: Authorization,
     pub(super) table_locks: Vec<(TableId, LockMode)>,
+    /// The partitions to which the statement has been narrowed.
+    pub(super) paths: Vec<PartitionPath>,
     pub(super) body: Body,
     /// Whether the statement calls `pg_notify` or an advisory lock function. Those act while rows are produced, so all rows must be
     /// computed before the commit.
@@ -49,11 +62,24 @@ pub(crate) struct Executable {
 }
 
 pub(crate) enum Body {
-    Query { query: Box<PreparedQuery>, columns: Arc<Vec<OutputColumn>>, namer: Option<Box<RowNamer>> },
+    Query {
+        query: Box<PreparedQuery>,
+        columns: Arc<Vec<OutputColumn>>,
+        namer: Option<Box<RowNamer>>,
+    },
     Change(Box<PreparedChange>),
+    /// The statement gives the key of a partitioned table. What runs is its [form for the partition](Executable::for_values).
+    Routed(Box<RoutedStatement>),
+}
+
+pub(crate) struct RoutedStatement {
+    statement: Statement,
+    routes: Routes,
+    forms: Mutex<HashMap<Reached, (Arc<Executable>, Arc<()>)>>,
 }
 
 /// How long a bound statement stays valid, provided that role, settings and catalog do not change.
+#[derive(Clone, Copy)]
 enum Validity {
     Always,
     /// The bound statement is valid only in the transaction that began at this time, because it has a literal such as `'today'`.
@@ -101,20 +127,70 @@ impl Executable {
         };
         let has_effects = statement.columns().is_some() && has_call(&statement, &[Property::Notifies, Property::UsesAdvisoryLocks]);
         let exports_snapshot = has_call(&statement, &[Property::ExportsSnapshot]);
-        let body = Body::new(cx, statement, catalog);
+        let named_parameters: Vec<(usize, Type)> = unchecked.iter().map(|ty| ty.base(catalog)).enumerate().filter(may_be_name).collect();
+        let (body, table_locks) = match Routes::of(&cx.cell, &statement) {
+            Some(routes) if named_parameters.is_empty() => {
+                (Body::Routed(Box::new(RoutedStatement { statement, routes, forms: Mutex::default() })), vec![])
+            }
+            _ => (Body::new(cx, statement, &[], catalog), used_tables(&findings.privileges, &[], catalog)),
+        };
         let first_schema = env.search_path().iter().find_map(|name| catalog.schema_by_name(name));
         Ok(Executable {
             context,
             validity,
             authorization,
-            table_locks: used_tables(&findings.privileges, catalog),
-            findings,
+            table_locks,
+            paths: vec![],
+            findings: Arc::new(findings),
             has_effects,
             exports_snapshot,
-            named_parameters: unchecked.iter().map(|ty| ty.base(catalog)).enumerate().filter(may_be_name).collect(),
+            named_parameters,
             is_in_first_schema: body.table().zip(first_schema).is_some_and(|(table, schema)| table.schema == schema.id),
             body,
         })
+    }
+
+    /// Returns the form of the statement that runs with these parameter values, and prepares it if they lead to a new partition. The
+    /// statement must [hold](Executable::holds), or have just been bound.
+    #[inline]
+    pub(super) fn for_values(self: Arc<Self>, cx: &WriteContext, values: &[RowValue]) -> Arc<Executable> {
+        let Body::Routed(routed) = &self.body else { return self };
+        self.form(cx, routed, routed.routes.reached(&cx.cell, values))
+    }
+
+    fn form(&self, cx: &WriteContext, routed: &RoutedStatement, reached: Reached) -> Arc<Executable> {
+        if let Some((known, _)) = routed.forms.lock().get(&reached) {
+            return known.clone();
+        }
+        let usable = routed.routes.usable(&routed.statement, &reached, &cx.cell.catalog());
+        let form = if usable == reached { Arc::new(self.narrowed(cx, routed, &usable)) } else { self.form(cx, routed, usable) };
+        let mut forms = routed.forms.lock();
+        if forms.len() >= OWN_FORMS_MIN
+            && Arc::strong_count(&*FORMS) > FORMS_MAX
+            && let Some(any) = forms.keys().next().cloned()
+        {
+            forms.remove(&any);
+        }
+        forms.insert(reached, (form.clone(), Arc::clone(&*FORMS)));
+        form
+    }
+
+    fn narrowed(&self, cx: &WriteContext, routed: &RoutedStatement, usable: &[TableId]) -> Executable {
+        let _planning = phases::enter(Phase::Planning);
+        let catalog = cx.cell.catalog();
+        let mut statement = routed.statement.clone();
+        let paths = routed.routes.narrow(&mut statement, usable, &catalog);
+        Executable {
+            findings: self.findings.clone(),
+            authorization: self.authorization.clone(),
+            table_locks: used_tables(&self.findings.privileges, &paths, &catalog),
+            body: Body::new(cx, statement, &paths, &catalog),
+            paths,
+            named_parameters: vec![],
+            // The log does not check the definition of the named table, so the statement always takes a snapshot.
+            is_in_first_schema: false,
+            ..*self
+        }
     }
 
     /// Whether this prepared form of a statement is still valid in the current scope.
@@ -133,6 +209,7 @@ impl Executable {
         match &self.body {
             Body::Query { query, .. } => query.is_brief(),
             Body::Change(change) => change.is_brief(),
+            Body::Routed(_) => false,
         }
     }
 
@@ -142,12 +219,20 @@ impl Executable {
 
     /// Returns the rows that an execution with these parameter values addresses by key, if their table is visible to other sessions.
     pub(super) fn named_rows(&self, cx: &StatementContext, values: &[RowValue]) -> Option<NamedRows> {
-        let rows = match &self.body {
+        let mut rows = match &self.body {
             _ if !self.named_parameters.is_empty() => None,
             Body::Query { query, namer, .. } => namer.as_ref()?.rows(query, cx, values),
             Body::Change(change) => change.named_rows(cx, values),
-        };
-        rows.filter(|rows| cx.cell.with(|scope| scope.is_shared(rows.table)))
+            Body::Routed(_) => None,
+        }?;
+        if let Some(path) = self.paths.iter().find(|path| path.partition == rows.table) {
+            // A role must not lock a row that a policy hides from it.
+            if cx.cell.catalog().tables.get(&path.above[0]).is_none_or(|named| named.row_security.enabled) {
+                return None;
+            }
+            rows.above.extend_from_slice(&path.above);
+        }
+        cx.cell.with(|scope| scope.is_shared(rows.table)).then_some(rows)
     }
 
     /// Whether the statement always locks the rows that it addresses by key, and so can request the locks together with its snapshot.
@@ -155,6 +240,7 @@ impl Executable {
         match &self.body {
             Body::Query { namer, .. } => namer.as_ref().is_some_and(|namer| namer.locks_ahead),
             Body::Change(_) => true,
+            Body::Routed(_) => false,
         }
     }
 
@@ -189,12 +275,13 @@ impl Executable {
 }
 
 impl Body {
-    fn new(cx: &WriteContext, statement: Statement, catalog: &Catalog) -> Body {
+    fn new(cx: &WriteContext, statement: Statement, paths: &[PartitionPath], catalog: &Catalog) -> Body {
         match (changes_rows(&statement), statement) {
             (false, Statement::Query(query)) => {
                 let (columns, query) = (output_columns(&query.columns, catalog), Box::new(PreparedQuery::new(cx, *query)));
                 // A role that may not lock rows must not block roles that may.
-                let may_lock = || query.keyed_row().is_some_and(|row| cx.may_lock(row.table.id));
+                let may_lock =
+                    || query.keyed_row().is_some_and(|row| cx.may_lock(paths.first().map_or(row.table.id, |path| path.above[0])));
                 let namer = RowNamer::of(&query).filter(|namer| !namer.locks_ahead || may_lock()).map(Box::new);
                 Body::Query { query, columns, namer }
             }
@@ -206,6 +293,7 @@ impl Body {
         match self {
             Body::Query { query, .. } => query.keyed_row().map(|row| &row.table),
             Body::Change(change) => change.table(),
+            Body::Routed(_) => None,
         }
     }
 }

@@ -16,13 +16,14 @@ use quire_types::Catalog;
 use sqlparser::ast::{Expr, ObjectName, Statement};
 
 use crate::base::row_printer::are_small;
+use crate::base::row_value::RowValue;
 use crate::ddl::locks::lock_waits::is_of_rows;
 use crate::names::resolver::Resolver;
 use crate::postgres::relations;
 use crate::session::analysis::needs_binding;
 use crate::session::connection::Session;
-use crate::session::executable::Executable;
-use crate::session::prepared::{Request, ReusableStatement};
+use crate::session::executable::{Body, Executable};
+use crate::session::prepared::{Job, Request, ReusableStatement};
 use crate::session::transactions::transaction_block::Block;
 
 /// The maximum length of a statement that is bound speculatively, before it has its snapshot. Longer ones are not, because a statement that
@@ -37,6 +38,9 @@ impl Session {
         if statement.is_of_rows {
             if expected.is_none() {
                 *expected = self.forecast_if(statement, &|session| is_short(source) && session.binds_briefly(sql));
+            }
+            if is_short(source) {
+                *expected = expected.take().map(|expected| self.expected_form(expected, values));
             }
             let is_brief = |expected: &Executable| expected.is_brief() && (expected.change().is_none() || self.ends_briefly());
             return expected.as_deref().is_some_and(is_brief) && are_small(values);
@@ -103,10 +107,24 @@ impl Session {
             && (catalog.functions.0.is_empty() || visit_expressions(statement, is_builtin).is_continue())
     }
 
-    /// Prepares a query or DML statement under the last known catalog, before its snapshot. Returns `None` for an invalid statement, whose
-    /// error is reported when it runs.
-    pub(super) fn forecast(&mut self, statement: &ReusableStatement) -> Option<Arc<Executable>> {
-        statement.is_of_rows.then(|| self.forecast_if(statement, &|_| statement.parsed.source.len() <= TEXT_BYTES_MAX))?
+    /// Prepares a query or DML statement under the last known catalog, before its snapshot, unless the caller has done so. Returns
+    /// `None` for an invalid statement, whose error is reported when it runs.
+    pub(super) fn forecast(&mut self, job: Job<'_>, expected: Option<Arc<Executable>>) -> Option<Arc<Executable>> {
+        let Job { statement, values, .. } = job;
+        let expected = match expected {
+            None if statement.is_of_rows => self.forecast_if(statement, &|_| statement.parsed.source.len() <= TEXT_BYTES_MAX),
+            known => known,
+        };
+        expected.map(|expected| self.expected_form(expected, values))
+    }
+
+    /// Returns a statement's form for the partition that its values lead to, if it gives a partition key.
+    fn expected_form(&mut self, expected: Arc<Executable>, values: &[RowValue]) -> Arc<Executable> {
+        if !matches!(expected.body, Body::Routed(_)) {
+            return expected;
+        }
+        self.apply_settings();
+        if expected.holds(&self.statement) { expected.for_values(&self.statement, values) } else { expected }
     }
 
     fn forecast_if(&mut self, statement: &ReusableStatement, may_bind: &dyn Fn(&Session) -> bool) -> Option<Arc<Executable>> {

@@ -143,12 +143,14 @@ impl Session {
             return None;
         }
         let mut filled = bound.statement.clone();
-        substitute_values_in(&mut filled, &self.read_constants(template, &parameters)?, &cx.cell).ok().filter(|()| filled == meant)?;
+        let values = self.read_constants(template, &parameters)?;
+        substitute_values_in(&mut filled, &values, &cx.cell).ok().filter(|()| filled == meant)?;
         let mut statement =
             ReusableStatement::new(parsed, Parameters::new(bound.findings.parameters.clone(), vec![], StatementOrigin::Client));
         statement.is_template = true;
-        statement.keep(Executable::new(cx, bound, &statement.parameters, &env).ok().filter(Executable::is_brief)?);
-        Some(Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })
+        let executable = statement.keep(Executable::new(cx, bound, &statement.parameters, &env).ok()?);
+        let is_brief = executable.for_values(cx, &values).is_brief();
+        is_brief.then(|| Prepared { statement: Arc::new(statement), parameters, columns: None, analysed: None })
     }
 
     /// Parses the constants that were taken out of a statement's text as values of the parameters that replace them. Returns `None` to

@@ -30,6 +30,7 @@ impl Session {
             Some(executable) => executable,
             None => Box::pin(self.prepare_to_run(job.statement, transaction)).await?,
         };
+        let executable = executable.for_values(&self.statement, job.values);
         self.run_executable(&executable, job.values, job.rows_max, transaction).await
     }
 
@@ -43,6 +44,7 @@ impl Session {
             let (bound, _) = self.statement.bind_and_admit(statement, transaction).await?;
             let executable =
                 Executable::new(&self.statement, bound, &Parameters::default(), &SessionEnvironment::new(&self.statement.cell))?;
+            let executable = Arc::new(executable).for_values(&self.statement, &[]);
             self.run_executable(&executable, &[], None, transaction).await
         }
         .boxed()
@@ -71,7 +73,7 @@ impl Session {
         transaction: &mut Transaction,
     ) -> Result<Response, SqlError> {
         self.statement.grant_permits(&executable.authorization, transaction);
-        let locks_rows = self.statement.begin_locking(&executable.findings, transaction).await?;
+        let locks_rows = self.statement.begin_locking(&executable.findings, &executable.paths, transaction).await?;
         if !executable.table_locks.is_empty() {
             self.statement.cell.get().lock_tables(&executable.table_locks, IfLocked::Wait, Stage::Beginning).await?;
         }
@@ -90,6 +92,7 @@ impl Session {
                 Response::Rows(rows) => rows,
                 complete => return Ok(complete),
             },
+            Body::Routed(_) => return Err(SqlError::internal("a statement runs without its partition")),
         };
         // A statement that locks rows, or has side effects while it produces them, responds only when it has all rows.
         if locks_rows || executable.has_effects {

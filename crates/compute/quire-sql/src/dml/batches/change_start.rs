@@ -184,10 +184,13 @@ fn row_trigger_access(cx: &StatementContext, intent: &WriteIntent<'_>, transacti
 
 /// Whether a column named in `set` may be in the partition key of the table or of one of its descendants.
 pub(crate) fn sets_partition_key(table: &Arc<TableDef>, set: &[&str], catalog: &Catalog) -> bool {
-    catalog.descendants(table).iter().any(|table| {
-        table.inheritance.key.iter().flat_map(|key| &key.parts).any(|part| match &part.part {
-            KeyPart::Column(id) => table.column(*id).is_some_and(|column| set.contains(&column.name.as_str())),
-            KeyPart::Expression { sql, .. } => set.iter().any(|name| sql.contains(name)),
-        })
+    catalog.descendants(table).iter().any(|table| sets_own_key(table, set))
+}
+
+/// Whether a column named in `set` may be in the table's own partition key.
+pub(crate) fn sets_own_key(table: &TableDef, set: &[&str]) -> bool {
+    table.inheritance.key.iter().flat_map(|key| &key.parts).any(|part| match &part.part {
+        KeyPart::Column(id) => table.column(*id).is_some_and(|column| set.contains(&column.name.as_str())),
+        KeyPart::Expression { sql, .. } => set.iter().any(|name| sql.contains(name)),
     })
 }

@@ -17,6 +17,8 @@ use crate::transaction::row_keys::{KeyParts, RowKey};
 /// The lock names of rows that a statement identifies by key, and the lock mode that it needs.
 pub(crate) struct NamedRows {
     pub(crate) table: TableId,
+    /// The partitioned tables through which the statement reaches `table`, which it locks first.
+    pub(crate) above: SmallVec<[TableId; 2]>,
     /// The lock name of each row, in the statement's order. Never empty.
     pub(crate) names: SmallVec<[LockName; 1]>,
     pub(crate) mode: LockMode,
@@ -53,7 +55,12 @@ impl RowNamer {
     pub(crate) fn rows(&self, query: &PreparedQuery, cx: &StatementContext, parameters: &[RowValue]) -> Option<NamedRows> {
         let row = query.keyed_row()?;
         let name = self.key.lock_name(row.table.id, &row.key(cx, parameters)?).ok()?;
-        Some(NamedRows { table: row.table.id, names: smallvec![name], mode: row.lock.map_or(LockMode::ForShare, |lock| lock.mode) })
+        Some(NamedRows {
+            table: row.table.id,
+            above: smallvec![],
+            names: smallvec![name],
+            mode: row.lock.map_or(LockMode::ForShare, |lock| lock.mode),
+        })
     }
 }
 
@@ -83,7 +90,7 @@ impl RowChange {
         let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
         let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {
             let parts = self.query()?.keyed_row().filter(|row| !row.has_filter)?.key(cx, parameters)?;
-            return Some(NamedRows { table, names: smallvec![key.lock_name(table, &parts).ok()?], mode });
+            return Some(NamedRows { table, above: smallvec![], names: smallvec![key.lock_name(table, &parts).ok()?], mode });
         };
         let frame = Frame::new(&cx.cell, &[], parameters);
         let name = |row: &Vec<RowExpr>| {
@@ -92,6 +99,6 @@ impl RowChange {
             };
             key.lock_name(table, &key.key.positions.iter().map(part).collect::<Option<KeyParts>>()?).ok()
         };
-        Some(NamedRows { table, names: rows.iter().map(name).collect::<Option<_>>()?, mode })
+        Some(NamedRows { table, above: smallvec![], names: rows.iter().map(name).collect::<Option<_>>()?, mode })
     }
 }

@@ -10,7 +10,7 @@ use quire_types::LockMode;
 use crate::SqlError;
 use crate::base::result::Rows;
 
-use crate::planner::locks::table_locks::add_relation;
+use crate::planner::locks::table_locks::{PartitionPath, add_path, add_relation};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::state::Transaction;
@@ -19,7 +19,12 @@ use crate::transaction::temporary_tables::is_temporary_relation;
 impl StatementContext {
     /// Checks that a statement may lock the rows that its locking clauses name, and takes ROW SHARE on their tables. Returns whether it
     /// locks any rows.
-    pub(crate) async fn begin_locking(&self, findings: &Findings, transaction: &mut Transaction) -> Result<bool, SqlError> {
+    pub(crate) async fn begin_locking(
+        &self,
+        findings: &Findings,
+        paths: &[PartitionPath],
+        transaction: &mut Transaction,
+    ) -> Result<bool, SqlError> {
         if findings.locked.is_empty() {
             return Ok(false);
         }
@@ -30,6 +35,7 @@ impl StatementContext {
                 transaction.check_writable(&format!("SELECT FOR {}", lock.strength()))?;
             }
             self.require_to_lock(id, role.unwrap_or(user), transaction)?;
+            let id = add_path(paths, id, LockMode::RowShare, &mut tables);
             add_relation(&scope.catalog, (id, LockMode::RowShare), true, &mut tables);
         }
         scope.lock_tables(&tables, IfLocked::Wait, Stage::Beginning).await?;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use foldhash::HashSet;
 use quire_binder::Privilege;
 use quire_client::{IfLocked, View};
 use quire_types::{Catalog, LockMode, Rights, RightsTarget, TableId};
@@ -13,11 +14,26 @@ use crate::transaction::locks::table_locks::Stage;
 use crate::transaction::scope::Scope;
 use crate::transaction::state::Transaction;
 
+/// The way from a table that a statement names to the one partition that the statement needs.
+pub(crate) struct PartitionPath {
+    /// The partition's ancestors, from the named table down.
+    pub(crate) above: Vec<TableId>,
+    pub(crate) partition: TableId,
+}
+
+/// Returns the relation that a statement uses in place of the one that it names, and adds the locks on the tables in between. Those come
+/// first, as in DDL.
+pub(crate) fn add_path(paths: &[PartitionPath], named: TableId, mode: LockMode, tables: &mut Vec<(TableId, LockMode)>) -> TableId {
+    let Some(path) = paths.iter().find(|path| path.above[0] == named) else { return named };
+    tables.extend(path.above.iter().map(|id| (*id, mode)));
+    path.partition
+}
+
 impl StatementContext {
     /// Locks the relations that a statement reads or whose rows it changes.
     pub(crate) async fn lock_used_tables(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let scope = self.cell.get();
-        scope.lock_tables(&used_tables(privileges, &scope.catalog), IfLocked::Wait, Stage::Beginning).await
+        scope.lock_tables(&used_tables(privileges, &[], &scope.catalog), IfLocked::Wait, Stage::Beginning).await
     }
 
     /// Locks the tables that the statement has redefined, emptied or checked as a whole, as far as it does not hold them yet. If another
@@ -38,7 +54,7 @@ impl StatementContext {
 }
 
 /// Returns the table locks needed for the relations that a statement reads or modifies.
-pub(crate) fn used_tables(privileges: &[Privilege], catalog: &Catalog) -> Vec<(TableId, LockMode)> {
+pub(crate) fn used_tables(privileges: &[Privilege], paths: &[PartitionPath], catalog: &Catalog) -> Vec<(TableId, LockMode)> {
     let mut tables = vec![];
     // The stronger mode comes first, and makes the weaker one needless.
     for (rights, mode) in
@@ -48,13 +64,14 @@ pub(crate) fn used_tables(privileges: &[Privilege], catalog: &Catalog) -> Vec<(T
             if let Privilege { on: RightsTarget::Relation(id), any_of, .. } = privilege
                 && !(*any_of & rights).is_empty()
             {
+                let id = add_path(paths, *id, mode, &mut tables);
                 // An INSERT locks a partition when a row goes there.
-                add_relation(catalog, (*id, mode), *any_of != Rights::INSERT, &mut tables);
+                add_relation(catalog, (id, mode), *any_of != Rights::INSERT, &mut tables);
             }
         }
     }
     // The lock for writing covers what the statement reads of the same table.
-    let written: Vec<TableId> = tables.iter().filter(|(_, mode)| *mode == LockMode::RowExclusive).map(|(id, _)| *id).collect();
+    let written: HashSet<TableId> = tables.iter().filter(|(_, mode)| *mode == LockMode::RowExclusive).map(|(id, _)| *id).collect();
     tables.retain(|(id, mode)| *mode != LockMode::AccessShare || !written.contains(id));
     tables
 }

@@ -15,6 +15,7 @@ use crate::SqlError;
 use crate::base::result::OutputColumn;
 use crate::base::wire_type::WireType;
 use crate::dml::modifying_ctes::{OutlinePart, changes_rows, heading, outline, run_change, run_table_change};
+use crate::dml::partition_routes::Routes;
 use crate::dml::response::Response;
 use crate::planner::plan_cache::Runnable;
 use crate::planner::query;
@@ -100,7 +101,12 @@ pub(crate) async fn explain(session: &mut Session, statement: Statement, transac
     asked.analyze |= analyze;
     asked.verbose |= verbose;
     asked.operators = session.statement.settings.lock().get("quire.explain_operators")? == "on";
-    let (bound, _) = Box::pin(session.statement.bind_and_admit(&explainable(*statement, &asked)?, transaction)).await?;
+    let (mut bound, _) = Box::pin(session.statement.bind_and_admit(&explainable(*statement, &asked)?, transaction)).await?;
+    if let Some(routes) = Routes::of(&session.statement.cell, &bound.statement) {
+        let catalog = session.statement.cell.catalog();
+        let usable = routes.usable(&bound.statement, &routes.reached(&session.statement.cell, &[]), &catalog);
+        routes.narrow(&mut bound.statement, &usable, &catalog);
+    }
     asked.hides_rows = bound.findings.hides_rows;
     let parts = match asked.analyze && asked.hides_rows {
         true => Box::pin(session.analyze_without_details(bound.statement, &asked, transaction)).await?,

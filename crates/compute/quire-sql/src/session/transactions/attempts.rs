@@ -92,7 +92,7 @@ impl Session {
             && self.statement.depth + self.procedural.depth == 0
             && !transaction.read_only
             && !transaction.catalog().functions.0.is_empty()
-            && !job.statement.executable(&self.statement).is_some_and(|known| known.is_brief())
+            && !job.statement.executable(&self.statement).is_some_and(|known| known.for_values(&self.statement, job.values).is_brief())
     }
 
     /// Moves a transaction to a newer read view for a restart. Returns the table lock that was taken for the rest of the statement, if any.
@@ -125,5 +125,6 @@ pub(super) fn wanted_ahead(rows: &NamedRows, locks: &Locks) -> SmallVec<[WantedL
     let new = rows.names.iter().filter(|name| !locks.holds(**name, rows.mode)).map(|name| (*name, rows.mode));
     let new: SmallVec<[_; 1]> = new.collect();
     locks.note_ahead(new.iter().copied());
-    std::iter::once((LockName::Table(rows.table), rows.table_mode())).chain(new).map(|(name, mode)| WantedLock::new(name, mode)).collect()
+    let tables = rows.above.iter().chain([&rows.table]).map(|table| (LockName::Table(*table), rows.table_mode()));
+    tables.chain(new).map(|(name, mode)| WantedLock::new(name, mode)).collect()
 }

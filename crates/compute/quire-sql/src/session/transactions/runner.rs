@@ -47,7 +47,7 @@ impl Session {
     ) -> Result<Response, SqlError> {
         if !is_within_statement {
             self.begin_shared().await?;
-            expected = expected.or_else(|| self.forecast(job.statement));
+            expected = self.forecast(job, expected);
         }
         let Block::Open(mut transaction) = std::mem::replace(&mut self.block, Block::Failed) else { return Err(SqlError::aborted_block()) };
         self.write_out(FlushPoint::Statement, &mut transaction).await?;
@@ -105,9 +105,7 @@ impl Session {
 
     async fn run_alone(&mut self, job: Job<'_>, expected: Option<Arc<Executable>>) -> Result<Response, SqlError> {
         let set = self.statement.in_force();
-        let change = expected
-            .or_else(|| self.forecast(job.statement))
-            .filter(|expected| expected.change().is_some() && !set.read_only && set.as_of.is_none());
+        let change = self.forecast(job, expected).filter(|expected| expected.change().is_some() && !set.read_only && set.as_of.is_none());
         let locks_ahead = change.as_ref().filter(|_| set.isolation == Isolation::ReadCommitted);
         let rows = locks_ahead.and_then(|change| change.named_rows(&self.statement, job.values));
         let advisory = self.advisory_locks.attempt();
