@@ -2,8 +2,9 @@
 //!
 //! One table of groups then replaces a set of values for each group. The other calls are [split](crate::eager_aggregation::split) between
 //! both steps. DataFusion's `single_distinct_aggregation_to_group_by` leaves out plain counts, FILTER and aliased calls.
-//! An aggregate whose DISTINCT calls have different arguments stays as it is. So does one with grouping sets, whose coarser groups
-//! would meet a value more than once. Small groups with text keys [keep their sets](prefers_sets) too.
+//! An aggregate whose DISTINCT calls have different arguments, or whose other calls cannot be split, gets
+//! [grouping sets](crate::distinct_sets). One that has grouping sets stays as it is, because its coarser groups would meet a value more
+//! than once. Small groups with text keys [keep their sets of values](prefers_sets) too.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, Alias};
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
+use crate::distinct_sets::in_sets;
 use crate::eager_aggregation::rows_min;
 use crate::eager_aggregation::split::{self, DeferredCalls, Split, as_states, call_of, interned, is_bytewise, unaliased};
 use crate::estimate::column_of;
@@ -34,11 +36,36 @@ const SET_ROWS_PER_GROUP_MAX: f64 = 256.0;
 #[derive(Debug)]
 pub(crate) struct DistinctCounts {
     estimator: Estimator,
+    tables: Arc<dyn TableStatistics>,
 }
 
 impl DistinctCounts {
     pub(crate) fn new(tables: Arc<dyn TableStatistics>) -> DistinctCounts {
-        DistinctCounts { estimator: Estimator::new(tables) }
+        DistinctCounts { estimator: Estimator::new(tables.clone()), tables }
+    }
+
+    fn regrouped(&self, node: &LogicalPlan, config: &dyn OptimizerConfig) -> Result<Option<LogicalPlan>> {
+        let Some(aggregate) = with_distinct_calls(node) else { return Ok(None) };
+        let is_large = self.estimator.estimate(&aggregate.input).rows >= rows_min(config);
+        let Some((_, value)) = candidate(node) else {
+            // The estimate of a filter may be far too low, and sets of values cannot spill.
+            let may_be_large = is_large || contains(&aggregate.input, |input| self.table_rows(input) >= rows_min(config));
+            return if may_be_large { in_sets(aggregate) } else { Ok(None) };
+        };
+        if !is_large || prefers_sets(node, &self.estimator, config)? {
+            return Ok(None);
+        }
+        match in_two_steps(aggregate, value)? {
+            Some(plan) => Ok(Some(plan)),
+            None => in_sets(aggregate),
+        }
+    }
+
+    /// Returns the rows of the table that a node scans, before any filter. Returns 0 for other nodes, and if the rows are unknown.
+    fn table_rows(&self, node: &LogicalPlan) -> f64 {
+        let LogicalPlan::TableScan(scan) = node else { return 0.0 };
+        let statistics = self.tables.of(scan.source.as_ref());
+        statistics.and_then(|statistics| statistics.num_rows.get_value().copied()).unwrap_or(0) as f64
     }
 }
 
@@ -48,16 +75,11 @@ impl OptimizerRule for DistinctCounts {
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        if !contains(&plan, |node| candidate(node).is_some()) || !enabled(config, |options| options.eager_aggregation) {
+        if !contains(&plan, |node| with_distinct_calls(node).is_some()) || !enabled(config, |options| options.eager_aggregation) {
             return Ok(Transformed::no(plan));
         }
         // A rewritten aggregate hands its schema to a projection, where no later rule would look for an untrue dependency.
-        everywhere(with_true_dependencies(plan)?, &|node| match candidate(node) {
-            Some((aggregate, value)) if self.estimator.estimate(&aggregate.input).rows >= rows_min(config) => {
-                if prefers_sets(node, &self.estimator, config)? { Ok(None) } else { in_two_steps(aggregate, value) }
-            }
-            _ => Ok(None),
-        })
+        everywhere(with_true_dependencies(plan)?, &|node| self.regrouped(node, config))
     }
 }
 
@@ -85,6 +107,11 @@ fn distinct_call(expr: &Expr) -> Option<&AggregateFunction> {
         Expr::AggregateFunction(call) if call.params.distinct => Some(call),
         _ => None,
     }
+}
+
+fn with_distinct_calls(node: &LogicalPlan) -> Option<&Aggregate> {
+    let LogicalPlan::Aggregate(aggregate) = node else { return None };
+    aggregate.aggr_expr.iter().any(|call| distinct_call(call).is_some()).then_some(aggregate)
 }
 
 /// Returns an aggregate and the argument of its DISTINCT calls, if they all have the same argument and no FILTER.

@@ -65,6 +65,7 @@ mod conditions;
 mod cross_joins;
 mod dependent_keys;
 mod distinct_counts;
+mod distinct_sets;
 mod eager_aggregation;
 mod empty_queries;
 mod estimated_plan;

@@ -22,7 +22,7 @@ pub(crate) fn is_state(name: &str) -> bool {
 }
 
 /// Returns a reference to the result column of the partial aggregate call with this number.
-pub(super) fn state(number: usize) -> Expr {
+pub(crate) fn state(number: usize) -> Expr {
     Expr::Column(Column::from_name(format!("{STATE}{number}")))
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn is_bytewise(field: &Field) -> bool {
 }
 
 /// Whether an expression returns the same value for equal rows, however often it is evaluated.
-pub(super) fn is_repeatable(expr: &Expr) -> bool {
+pub(crate) fn is_repeatable(expr: &Expr) -> bool {
     is_plain(expr) && !varies(expr)
 }
 
@@ -140,6 +140,13 @@ impl Split {
             split.results.push(interned(&mut split.finals, call_of(merge, value)));
         }
         Ok(split)
+    }
+
+    /// Creates a split from its final calls, one for each call of the original aggregate. The caller builds the partial aggregate.
+    pub(crate) fn of_finals(calls: Vec<Expr>) -> Split {
+        let mut finals = vec![];
+        let results = calls.into_iter().map(|call| interned(&mut finals, call)).collect();
+        Split { partials: vec![], finals, results, has_whole: true }
     }
 
     /// Adds a partial aggregate call for each value that the conditional `argument` chooses from, and returns the same choice among their

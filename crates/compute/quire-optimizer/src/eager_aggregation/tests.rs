@@ -128,7 +128,7 @@ fn conditions_on_the_other_side_stay_above() {
         &[
             "select dt, sum(case when db = 1 then fn end), sum(case db when 2 then fb else 1 end) from f, d where fa = da group by dt",
             "select dt, count(*) filter (where db > fb), count(case when db = 1 then null else fb end) from f, d where fa = da group by dt",
-            "select dt, count(distinct db), count(distinct fb), count(*) from f, d where fa = da group by dt",
+            "select dt, count(distinct db), count(distinct fb), count(*) from f, d where fa = da group by rollup (dt)",
         ],
     );
 }
@@ -179,6 +179,21 @@ fn distinct_calls_become_two_groupings() {
     check(3, &["select dt, count(distinct fb), count(*) from f, d where fa = da group by dt"]);
 }
 
+#[test]
+fn other_distinct_calls_become_grouping_sets() {
+    check(
+        2,
+        &[
+            "select count(distinct fa), count(distinct ft), sum(distinct fn) from f",
+            "select count(distinct fa), count(distinct fb), count(*), max(ft), avg(fx) from f",
+            "select ft, count(distinct fa), count(distinct fa) filter (where fb > 1), sum(fn) filter (where fa > 0) from f group by ft",
+            "select fa + fb, sum(distinct fb) filter (where fa > 1) from f group by fa + fb",
+            "select fa, count(distinct fa), count(distinct fb), count(fn) from f group by fa",
+            "select fa, count(distinct fx), count(*) from f group by fa",
+        ],
+    );
+}
+
 #[tokio::test]
 async fn nothing_is_split_that_could_change_an_answer_or_an_error() -> Result<()> {
     let star = session(&[vec![], vec![], vec![]], STAR, true)?;
@@ -194,7 +209,7 @@ async fn nothing_is_split_that_could_change_an_answer_or_an_error() -> Result<()
         "select dt, count(*) from f, d group by dt",
         "select dt, count(*) from f, d where fa = da and fb + db > random() group by dt",
         "select fa, count(distinct fb), count(*) from f group by rollup (fa)",
-        "select fa, count(distinct fx), count(*) from f group by fa",
+        "select fa, count(distinct fb), count(distinct ft), array_agg(fn) from f group by fa",
     ] {
         assert_eq!(aggregates(&optimized(&star, query).await), 1, "{query}");
     }
