@@ -28,7 +28,7 @@ use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion_distributed::BroadcastExec;
 use quire_functions::functions::{
-    Functions, TypedCall, array_agg_once, array_agg_unordered, distinct_count, extreme_by_key, float_extreme,
+    Functions, TypedCall, array_agg_once, array_agg_unordered, distinct_count, extreme_by_key, float_extreme, ranked_values,
 };
 use quire_optimizer::{Marker, ordered_bytes};
 use quire_types::SqlType;
@@ -59,6 +59,7 @@ impl Registry {
         let ours = functions.aggregate().iter().cloned().map(Arc::new).chain(extremes);
         let ours =
             ours.chain([float_extreme(min_udaf()), float_extreme(max_udaf()), array_agg_once(), array_agg_unordered(), distinct_count()]);
+        let ours = ours.chain([ranked_values()]);
         for function in ours.chain(SessionStateDefaults::default_aggregate_functions()) {
             registry.aggregate.entry(function.name().to_string()).or_default().push(function);
         }

@@ -4,6 +4,7 @@
 //! - Otherwise each partition groups its rows in a table that fits the processor's cache ([`partial`], [`table`]), or finds their groups in
 //!   an array by dictionary codes and dense integers ([`codes`]). Full tables are divided into buckets by their hashes, and each bucket is
 //!   merged separately ([`buckets`]). Grouping sets are computed from the groups of all keys ([`sets`]).
+//! - Percentiles, `mode` and `median` are computed that way also without keys ([`one_group`]), because a bucket can spill.
 //! - Below a sort that keeps only the groups with the highest counts, rare groups are not merged at all ([`frequent`]).
 //! - Below a limit without an order, the rows of surplus groups are not grouped at all ([`limited`]).
 //!
@@ -18,6 +19,7 @@ mod frequent;
 mod functions;
 mod key_columns;
 mod limited;
+mod one_group;
 mod partial;
 mod repeats;
 mod runs;
@@ -35,6 +37,7 @@ use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result, Statistics, resources_datafusion_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr::{Partitioning, PhysicalExpr};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateMode};
 use datafusion::physical_plan::execution_plan::CardinalityEffect;
@@ -47,6 +50,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use quire_functions::functions::Ranking;
 use quire_walk::Walk;
 
 use aggregation::{Aggregation, Batches, unmarked};
@@ -100,6 +104,9 @@ impl Kind {
     fn of(aggregate: &AggregateExec, options: GroupingOptions) -> Result<Option<Kind>> {
         let (keys, functions) = (aggregate.group_expr(), aggregate.aggr_expr());
         let is_raw = aggregate.mode().input_mode() == AggregateInputMode::Raw;
+        if keys.is_true_no_grouping() && functions.iter().any(|function| Ranking::applies_to(function)) {
+            return Ok((options.hashed && can_be_one_group(aggregate)).then_some(Kind::Hash));
+        }
         if keys.is_true_no_grouping() {
             // A sum of numerics may come with the `max` of their scales.
             let others: Vec<_> = functions.iter().filter(|function| !totals::is_total(function)).collect();
@@ -125,12 +132,23 @@ impl Kind {
         let can_merge = keys.is_single() || *aggregate.mode() == AggregateMode::Partial && are_small;
         let is_unordered = aggregate.properties().output_ordering().is_none() && *aggregate.mode() != AggregateMode::PartialReduce;
         let mut is_flat = true;
-        // The state of a DISTINCT count is a list of integers. Other nested states and results stay with DataFusion.
-        for function in functions.iter().filter(|function| !function.is_distinct()) {
+        // The state of a DISTINCT count is a list, as are gathered values. Other nested states and results stay with DataFusion.
+        for function in functions.iter().filter(|function| !function.is_distinct() && !functions::gathers(function)) {
             is_flat &= !function.state_fields()?.iter().chain([&function.field()]).any(|field| field.data_type().is_nested());
         }
         Ok((options.hashed && can_merge && is_unordered && is_flat && all_keys(key_columns::is_key)).then_some(Kind::Hash))
     }
+}
+
+/// Whether an aggregation without keys can run as a hash aggregation, which merges states in any order. It also evaluates arguments for
+/// the rows that FILTER leaves out, so they must not be computed.
+fn can_be_one_group(aggregate: &AggregateExec) -> bool {
+    let mut calls = aggregate.aggr_expr().iter().zip(aggregate.filter_expr());
+    *aggregate.mode() != AggregateMode::PartialReduce
+        && calls.all(|(function, filter)| {
+            let is_given = function.expressions().iter().all(|argument| argument.is::<Column>() || argument.is::<Literal>());
+            (function.order_bys().is_empty() || functions::gathers(function)) && (filter.is_none() || is_given)
+        })
 }
 
 /// The groups that the operator above an aggregation needs, if it does not need all.

@@ -11,15 +11,17 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode, AggregateOutputMode};
+use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, SpillMetrics, Time};
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use futures::stream::BoxStream;
 use quire_optimizer::is_less_known;
+use quire_types::bytes_of_rows;
 
 use super::GroupingOptions;
-use super::functions::Functions;
+use super::functions::{Functions, gathers};
 use super::table::Table;
 use crate::allowance::allowance;
 use crate::expressions::{Expressions, NodeId};
@@ -41,6 +43,8 @@ pub(super) struct Aggregation {
     pub(super) batch_rows: usize,
     /// The schema of partial results: the keys, followed by the states of the aggregate functions.
     pub(super) states: SchemaRef,
+    /// Whether a function keeps all values of a group, so that a few states may be large.
+    gathers: bool,
 }
 
 /// The expressions, group keys and aggregate functions that are evaluated for each batch.
@@ -77,7 +81,8 @@ impl Aggregation {
         context: Arc<TaskContext>,
     ) -> Result<Aggregation> {
         let (time, batch_rows) = (MetricBuilder::new(&metrics).elapsed_compute(0), context.session_config().batch_size());
-        Ok(Aggregation { states: state_schema(&definition)?, definition, options, context, metrics, time, batch_rows })
+        let gathers = definition.aggr_expr().iter().any(|function| gathers(function));
+        Ok(Aggregation { states: state_schema(&definition)?, gathers, definition, options, context, metrics, time, batch_rows })
     }
 
     /// Executes one partition of the input, and returns its stream with fresh accumulators.
@@ -106,6 +111,27 @@ impl Aggregation {
         let functions = Functions::of(self, AggregateInputMode::Partial, &mut expressions)?;
         let accumulators = Accumulators { keys: keys.iter().map(|key| expressions.column(*key)).collect(), expressions, functions };
         Ok(Merger { table: accumulators.table(), accumulators })
+    }
+
+    /// Takes the final groups out of a merger, whose memory is `memory`.
+    pub(super) fn finish(&self, merger: &mut Merger, memory: &MemoryReservation) -> Result<RecordBatch> {
+        let groups = RecordBatch::try_new(self.definition.schema(), merger.take(AggregateOutputMode::Final)?)?;
+        // The functions that read gathered values need memory too.
+        if self.gathers {
+            memory.resize(memory.size().min(merger.bytes() + groups.get_array_memory_size()));
+        }
+        Ok(groups)
+    }
+
+    /// Returns the size of states if they may have gathered values. Otherwise it returns 0, since their number bounds their size.
+    pub(super) fn gathered_bytes(&self, states: &RecordBatch) -> usize {
+        if self.gathers { bytes_of_rows(states) } else { 0 }
+    }
+
+    /// Runs DataFusion's operator over no rows. It returns the groups that exist even then: those without keys.
+    pub(super) fn over_no_rows(&self) -> Result<SendableRecordBatchStream> {
+        let empty = Arc::new(EmptyExec::new(self.definition.input().schema()));
+        replace_children_if_necessary(Arc::new(self.definition.clone()), vec![empty])?.execute(0, self.context.clone())
     }
 
     pub(super) fn reservation(&self) -> MemoryReservation {

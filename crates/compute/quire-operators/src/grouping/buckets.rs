@@ -1,6 +1,7 @@
 //! The final step of a hash aggregation. Groups are distributed into buckets by their hashes, and each bucket is merged in a table that
-//! fits the processor's cache. When memory runs short, the groups go to disk ([`spill`]).
+//! fits the processor's cache. When memory runs short, the groups go to disk ([`spill`], [`large_group`]).
 
+mod large_group;
 mod spill;
 
 use std::ops::Range;
@@ -13,15 +14,13 @@ use async_stream::try_stream;
 use datafusion::common::runtime::JoinSet;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::MemoryReservation;
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::aggregates::AggregateOutputMode;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::aggregation::{Aggregation, Batches, Merger};
 use super::key_columns::compacted;
 use super::partial::{GroupStream, Groups, Reason};
-use crate::sort::check_cancelled;
+use crate::sort::{check_cancelled, unshared};
 use crate::spill::Spill;
 use crate::spill::parts::Part;
 
@@ -30,6 +29,8 @@ use crate::spill::parts::Part;
 const BUCKETS: usize = 256;
 /// The fewest batches of groups that a final aggregation merges at once. Smaller hash buckets are merged together.
 const MERGED_BATCHES_MIN: usize = 2;
+/// The bytes of gathered values from which states are merged or written without waiting for more. They are copied before they are counted.
+const CONCATENATED_BYTES_MAX: usize = 1 << 20;
 
 /// Yields to other tasks, and fails if the statement was cancelled.
 pub(super) async fn pause() -> Result<()> {
@@ -40,15 +41,18 @@ pub(super) async fn pause() -> Result<()> {
 /// Merges one partition's partial groups into final groups.
 pub(super) fn merged(step: Arc<Aggregation>, mut input: GroupStream) -> Batches {
     Box::pin(try_stream! {
-        let buckets = Buckets::new(step, 1);
+        let buckets = Buckets::new(step.clone(), 1);
+        let mut has_rows = false;
         while let Some(groups) = input.try_next().await? {
             if groups.reason == Reason::Finished {
                 yield groups.batch;
                 return;
             }
+            has_rows = true;
             buckets.add(&groups)?;
         }
-        let mut batches = buckets.merged(0);
+        let has_keys = !step.definition.group_expr().is_true_no_grouping();
+        let mut batches = if has_rows || has_keys { buckets.merged(0) } else { step.over_no_rows()?.boxed() };
         while let Some(batch) = batches.try_next().await? {
             yield batch;
         }
@@ -191,6 +195,9 @@ impl Buckets {
 /// Gathers rows of a column and compacts its strings in the new order, so that a bucket's strings are adjacent or few.
 fn copied(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
     let taken = quire_simd::gather(column, rows)?;
+    if taken.data_type().is_nested() {
+        return Ok(unshared(RecordBatch::try_from_iter([("", taken)])?)?.column(0).clone());
+    }
     Ok(match (taken.as_string_view_opt(), taken.as_binary_view_opt()) {
         (Some(texts), _) if !texts.data_buffers().is_empty() => Arc::new(compacted(texts)),
         (_, Some(bytes)) if !bytes.data_buffers().is_empty() => Arc::new(compacted(bytes)),
@@ -212,21 +219,26 @@ impl Partition {
         memory: &MemoryReservation,
     ) -> Result<Option<RecordBatch>> {
         let (_timer, mut parts, mut hashes) = (step.time.timer(), vec![], vec![]);
+        let mut bytes = 0;
         for (number, piece) in self.pieces.iter().enumerate() {
             let rows = piece.starts[buckets.start]..piece.starts[buckets.end];
-            parts.push(piece.batch.slice(rows.start, rows.len()));
+            let part = piece.batch.slice(rows.start, rows.len());
+            bytes += step.gathered_bytes(&part);
+            parts.push(part);
             hashes.extend_from_slice(&piece.hashes[rows]);
-            if 2 * hashes.len() >= step.batch_rows || number + 1 == self.pieces.len() && !hashes.is_empty() {
+            let is_enough = 2 * hashes.len() >= step.batch_rows || bytes >= CONCATENATED_BYTES_MAX || number + 1 == self.pieces.len();
+            if is_enough && !hashes.is_empty() {
                 merger.add(&concat_batches(&step.states, &parts)?, &hashes)?;
                 parts.clear();
                 hashes.clear();
+                bytes = 0;
                 // Groups are copied when they are taken.
                 if memory.try_resize(2 * merger.bytes()).is_err() {
                     return Ok(None);
                 }
             }
         }
-        Ok(Some(RecordBatch::try_new(step.definition.schema(), merger.take(AggregateOutputMode::Final)?)?))
+        step.finish(merger, memory).map(Some)
     }
 
     /// Spills the groups of some buckets, up to the last, and frees the partition's memory.
@@ -235,13 +247,18 @@ impl Partition {
         for bucket in buckets {
             let mut parts = vec![];
             let mut rows = 0;
+            let mut bytes = 0;
             for (number, Piece { batch, starts, .. }) in self.pieces.iter().enumerate() {
-                parts.push(batch.slice(starts[bucket], starts[bucket + 1] - starts[bucket]));
-                rows += starts[bucket + 1] - starts[bucket];
-                if 2 * rows >= step.batch_rows || number + 1 == self.pieces.len() && rows > 0 {
+                let part = batch.slice(starts[bucket], starts[bucket + 1] - starts[bucket]);
+                rows += part.num_rows();
+                bytes += step.gathered_bytes(&part);
+                parts.push(part);
+                let is_enough = 2 * rows >= step.batch_rows || bytes >= CONCATENATED_BYTES_MAX || number + 1 == self.pieces.len();
+                if is_enough && rows > 0 {
                     self.spilled[bucket].push(spill.write(&concat_batches(&step.states, &parts)?)?);
                     parts.clear();
                     rows = 0;
+                    bytes = 0;
                 }
             }
         }

@@ -84,6 +84,9 @@ fn below(
         let aggregate = grouping.definition();
         let is_count = |at: &usize| is_total(&aggregate.aggr_expr()[*at]) && aggregate.aggr_expr()[*at].fun().name() == "count";
         let reads_keys = checked.iter().flat_map(collect_columns).all(|read| read.index() < aggregate.group_expr().num_group_exprs());
+        if aggregate.group_expr().is_empty() {
+            return Ok(None);
+        }
         if !reads_keys || grouping.kind != Kind::Hash || aggregate.mode().output_mode() != AggregateOutputMode::Final {
             return Ok(None);
         }

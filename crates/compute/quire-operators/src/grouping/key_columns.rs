@@ -9,6 +9,7 @@ use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::compute::{cast, take};
 use arrow::datatypes::{ArrowNativeType, BinaryViewType, ByteViewType, DataType, StringViewType};
 use datafusion::common::Result;
+use datafusion::common::utils::normalize_float_zero;
 
 /// Whether a type has a fixed width and its values are equal exactly when their bits are. Floats have two zeros, so they do not qualify.
 pub(super) fn is_fixed(data_type: &DataType) -> bool {
@@ -24,15 +25,17 @@ pub(super) fn is_key(data_type: &DataType) -> bool {
 pub(super) fn stored_type(data_type: &DataType) -> Option<DataType> {
     match data_type {
         DataType::Boolean => Some(DataType::Int8),
+        DataType::Float32 | DataType::Float64 => Some(data_type.clone()),
         DataType::Utf8 | DataType::Utf8View => Some(DataType::Utf8View),
         DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => Some(DataType::BinaryView),
         _ => is_fixed(data_type).then(|| data_type.clone()),
     }
 }
 
-/// Casts group keys to or from their stored type.
+/// Casts group keys to or from their stored type. A negative zero becomes zero, as in DataFusion's hashes.
 pub(super) fn converted(keys: &ArrayRef, data_type: &DataType) -> Result<ArrayRef> {
     Ok(match data_type {
+        DataType::Float32 | DataType::Float64 => normalize_float_zero(keys),
         _ if keys.data_type() == data_type => keys.clone(),
         DataType::FixedSizeBinary(_) => cast(&cast(keys, &DataType::LargeBinary)?, data_type)?,
         _ => cast(keys, data_type)?,

@@ -41,6 +41,9 @@ const GROUPS_MAX: usize = 1 << 24;
 const WELL_REDUCED_ROWS: usize = 3;
 /// The most bytes that a small table reserves. It counts the shared buffers of its input again for each batch.
 const SMALL_TABLE_BYTES_MAX: usize = 16 << 20;
+/// The most bytes of values that functions such as `array_agg` gather in a table. A larger table would not make them fewer, and they are
+/// copied on their way to the final step.
+const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 /// A batch of partial groups with their hashes. Other batches may have more states for the same groups.
 pub(super) struct Groups {
@@ -147,10 +150,11 @@ impl Partial {
         }
         let Accumulators { expressions, keys, functions } = &mut self.accumulators;
         let (values, searches) = (expressions.of(batch), self.unsearched == 0);
-        let tries_codes = searches && self.step.options.direct && !self.is_small;
+        let tries_codes = searches && self.step.options.direct && !self.is_small && !keys.is_empty();
         let by_codes = if tries_codes { self.codes.find_or_insert(&values, keys, &mut self.table)? } else { None };
         let groups = match by_codes {
             Some(groups) => groups,
+            None if keys.is_empty() => vec![self.table.find_or_insert(&[], &[0])?[0]; rows],
             None => {
                 let keys = values.arrays(keys)?;
                 let mut by_hashes = |keys: &[ArrayRef]| -> Result<Vec<usize>> {
@@ -177,7 +181,8 @@ impl Partial {
                 return Ok(Some(Reason::NoMemory));
             }
         }
-        Ok((self.table.len() > self.groups_max.max(self.codes.capacity())).then_some(Reason::FullTable))
+        let is_full = self.table.len() > self.groups_max.max(self.codes.capacity()) || functions.gathered_bytes() > GATHERED_BYTES_MAX;
+        Ok(is_full.then_some(Reason::FullTable))
     }
 
     /// Decides whether the table, which must be empty, is small until it is flushed.

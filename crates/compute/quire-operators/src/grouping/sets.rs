@@ -8,8 +8,6 @@ use async_stream::try_stream;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::aggregates::{AggregateOutputMode, PhysicalGroupBy, evaluate_group_by};
-use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::replace_children_if_necessary;
 use futures::TryStreamExt;
 
 use super::aggregation::Aggregation;
@@ -43,11 +41,9 @@ pub(super) fn expanded(step: Arc<Aggregation>, mut input: GroupStream) -> GroupS
                 yield with_hashes(&step, batch, finest.reason)?;
             }
         }
-        // The empty grouping set has a group even without rows, which DataFusion's operator produces.
+        // The empty grouping set has a group even without rows.
         if !has_rows {
-            let empty = Arc::new(EmptyExec::new(step.definition.input().schema()));
-            let plan = replace_children_if_necessary(Arc::new(step.definition.clone()), vec![empty])?;
-            let mut batches = plan.execute(0, step.context.clone())?;
+            let mut batches = step.over_no_rows()?;
             while let Some(batch) = batches.try_next().await? {
                 yield with_hashes(&step, batch, Reason::EndOfInput)?;
             }

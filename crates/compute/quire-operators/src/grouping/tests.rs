@@ -17,6 +17,7 @@ use datafusion::physical_plan::{ExecutionPlan, collect_partitioned, displayable}
 use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::TryStreamExt;
 use proptest::prelude::*;
+use quire_functions::functions::array_agg_once;
 use quire_test_sql::TestSql;
 
 use super::table::{Table, hashes};
@@ -26,7 +27,7 @@ type Row = (Option<i32>, Option<String>, Option<i64>);
 
 const OPTIONS: GroupingOptions = GroupingOptions { direct: true, hashed: true, narrow: true, packed_rows };
 
-const QUERIES: [&str; 12] = [
+const QUERIES: [&str; 16] = [
     "SELECT k, count(*), count(v), sum(n), max(s), sum(k) FILTER (WHERE v > 0) FROM t GROUP BY k",
     "SELECT s, k % 3, min(v), sum(n * (1 - k)), count(n + 1) FILTER (WHERE k < 5) FROM t GROUP BY 1, 2",
     "SELECT upper(s), nullif(s, 'a'), sum(length(s)), sum(CASE WHEN s = 'a' THEN n * 2 END) FROM t GROUP BY 1, 2",
@@ -35,6 +36,10 @@ const QUERIES: [&str; 12] = [
     "SELECT count(*), count(s), sum(k + 1), sum(n * k + 2), sum(CASE WHEN v > 0 THEN k ELSE 7 END), sum(v::numeric(25, 1)) FROM t",
     "SELECT s, count(DISTINCT k), count(DISTINCT v) FILTER (WHERE k > 0), count(k) FROM t GROUP BY s",
     "SELECT k, sum(n * 100000000000), sum(n) FROM t GROUP BY k",
+    "SELECT arrow_cast(k % 2, 'Float64') * arrow_cast(k % 3, 'Float64'), arrow_cast(v, 'Float32'), count(*) FROM t GROUP BY 1, 2",
+    "SELECT s, array_agg(s), array_agg(length(s)), string_agg(s, ',') FROM t GROUP BY s",
+    "SELECT k, median(n), median(n) FILTER (WHERE v > 0), count(*) FROM t GROUP BY k",
+    "SELECT median(n), median(n) FILTER (WHERE k > 0), count(*), max(s), count(DISTINCT k) FROM t",
     "SELECT s, k, v, count(*), sum(n), min(k) FROM t GROUP BY ROLLUP (s, k, v)",
     "SELECT s, k, sum(n), grouping(s, k) FROM t GROUP BY GROUPING SETS ((s), (k), (k), (), (k, s))",
     "SELECT k, count(*), sum(n), max(v) FROM (SELECT * FROM t ORDER BY k LIMIT 999) GROUP BY k",
@@ -87,6 +92,7 @@ fn session(rows: &[Row], partitions: usize, batch_rows: usize, memory: usize) ->
     // The pool is fair, as the engine's is. In a greedy one, a partition may take the memory that another needs in order to spill.
     let runtime = RuntimeEnvBuilder::new().with_memory_pool(Arc::new(FairSpillPool::new(memory)));
     let session = SessionContext::new_with_config_rt(config, runtime.build_arc().unwrap());
+    session.register_udaf(Arc::unwrap_or_clone(array_agg_once()));
     session.register_table("t", Arc::new(MemTable::try_new(batch.schema(), parts).unwrap())).unwrap();
     session
 }
@@ -147,6 +153,27 @@ fn the_groups_are_the_same_with_little_memory() {
         }
     }
     assert!(spills > 0);
+}
+
+/// The medians' groups do not fit, and neither do all groups of the arrays together.
+#[test]
+fn gathered_values_are_the_same_with_little_memory() {
+    for (count, partitions, memory) in crate::sort::tests::cases(6, (20_000..30_000_i32, 1..3_usize, 250_000..500_000_usize)) {
+        let value = |row: i32| (row % 11 != 0).then_some(i64::from(row) * 7919 % 10_007);
+        let rows: Vec<Row> = (0..count).map(|row| (Some(row), Some(format!("{:40}", row % 5000)), value(row))).collect();
+        let small = session(&rows, partitions, 256, memory);
+        let large = session(&rows, partitions, 256, 1 << 30);
+        for query in [
+            "SELECT median(n), median(n) FILTER (WHERE k > 999), count(*), max(s) FROM t",
+            "SELECT CASE WHEN k % 9 = 0 THEN k ELSE nullif(k % 2, 0) END, sum(v), median(n) FROM t GROUP BY 1",
+            "SELECT s, array_agg(s), string_agg(s, ',') FROM t GROUP BY s",
+            "SELECT k % 3000, quire_array_agg_once(s ORDER BY v DESC, k) FROM t GROUP BY 1",
+        ] {
+            let (groups, plan) = answer(&small, query, true);
+            assert!(groups == answer(&large, query, false).0, "{query}");
+            assert!(count_spills(plan.as_ref()) > 0, "{query}");
+        }
+    }
 }
 
 fn count_spills(plan: &dyn ExecutionPlan) -> usize {

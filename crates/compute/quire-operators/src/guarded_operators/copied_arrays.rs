@@ -14,7 +14,6 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::Result;
-use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
@@ -27,6 +26,7 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, SendableRecordBatch
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::changed_input::{changed, with_inputs};
+use crate::grouping::aggregate_of;
 
 /// The size in bytes at which an operator that copies arrays into its output rows starts a new batch. A batch has at least one row.
 const COPIES_BYTES_MAX: usize = 16 << 20;
@@ -67,7 +67,7 @@ pub(super) fn joins_gathered(operator: &dyn ExecutionPlan) -> bool {
 
 fn has_gathered(operator: &dyn ExecutionPlan) -> bool {
     operator.schema().fields().iter().any(|field| matches!(field.data_type(), DataType::List(_)))
-        && (operator.is::<AggregateExec>() || operator.children().iter().any(|input| has_gathered(input.as_ref())))
+        && (aggregate_of(operator).is_some() || operator.children().iter().any(|input| has_gathered(input.as_ref())))
 }
 
 /// Returns the operator as an `unnest` that has columns to copy, with the positions of the lists that it expands.

@@ -1,8 +1,8 @@
 //! `array_agg`. Aggregating arrays yields an array with one more dimension, where DataFusion's function would yield a list of lists.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -10,7 +10,9 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature, Volatility,
+};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::{Arrays, Shape};
@@ -20,6 +22,9 @@ use crate::functions::arrays::making::stack;
 use crate::functions::base::native::sql_error;
 
 const ONCE: &str = "quire_array_agg_once";
+pub(super) const RANKED_VALUES: &str = "quire_ranked_values";
+
+static WITH_CONSTANTS: LazyLock<Signature> = LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
 
 pub(crate) fn array_agg() -> AggregateUDF {
     AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "array_agg" })
@@ -34,6 +39,12 @@ pub fn array_agg_once() -> Arc<AggregateUDF> {
 /// Returns a variant of `array_agg` for consumers that ignore the order of the elements. The planner preserves no row order for it.
 pub fn array_agg_unordered() -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: "quire_array_agg_unordered" }))
+}
+
+/// Returns a variant of [`array_agg_unordered`] for a percentile or `mode`. Constants follow the value: whether the order is descending,
+/// and a percentile's fractions. By these, an aggregation that is short of memory omits the values that are not needed.
+pub fn ranked_values() -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::from(ArrayAgg { function: array_agg_udaf(), name: RANKED_VALUES }))
 }
 
 /// Creates an aggregate's accumulator that keeps the requested order. The planner may reverse an aggregate to use the input's order; with
@@ -69,7 +80,7 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn signature(&self) -> &Signature {
-        self.function.signature()
+        if self.name == RANKED_VALUES { LazyLock::force(&WITH_CONSTANTS) } else { self.function.signature() }
     }
 
     fn return_type(&self, given: &[DataType]) -> Result<DataType> {
@@ -95,13 +106,18 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if let Some(rows) = self.in_order(&args)? {
-            return Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: Box::new(OneGroup::of(rows)) }));
+            return Ok(Box::new(ArrayAccumulator { size: Size::default(), has_constants: false, inner: Box::new(OneGroup::of(rows)) }));
         }
-        Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: in_asked_order(&self.function, args)? }))
+        let has_constants = self.name == RANKED_VALUES;
+        Ok(Box::new(ArrayAccumulator { size: Size::default(), has_constants, inner: in_asked_order(&self.function, args)? }))
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(ArrayAccumulator { size: Size::default(), inner: self.function.create_sliding_accumulator(args)? }))
+        Ok(Box::new(ArrayAccumulator {
+            size: Size::default(),
+            has_constants: false,
+            inner: self.function.create_sliding_accumulator(args)?,
+        }))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
@@ -109,8 +125,9 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
+        let has_constants = self.name == RANKED_VALUES && !is_ordered(&args);
         let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
-        Ok(Box::new(ArrayGroupsAccumulator { size: Size::default(), inner }))
+        Ok(Box::new(ArrayGroupsAccumulator { size: Size::default(), has_constants, inner }))
     }
 
     /// Declares that the input need not be sorted, because the accumulators sort.
@@ -161,11 +178,14 @@ impl Size {
 #[derive(Debug)]
 struct ArrayAccumulator {
     size: Size,
+    /// Whether constants follow the values, which `inner` does not take.
+    has_constants: bool,
     inner: Box<dyn Accumulator>,
 }
 
 impl Accumulator for ArrayAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        let values = if self.has_constants { &values[..1] } else { values };
         self.size.add(values);
         self.inner.update_batch(values)
     }
@@ -201,6 +221,8 @@ impl Accumulator for ArrayAccumulator {
 
 struct ArrayGroupsAccumulator {
     size: Size,
+    /// Whether constants follow the values, which `inner` does not take.
+    has_constants: bool,
     inner: Box<dyn GroupsAccumulator>,
 }
 
@@ -212,6 +234,7 @@ impl GroupsAccumulator for ArrayGroupsAccumulator {
         opt_filter: Option<&BooleanArray>,
         total_num_groups: usize,
     ) -> Result<()> {
+        let values = if self.has_constants { &values[..1] } else { values };
         self.size.add(values);
         self.inner.update_batch(values, group_indices, opt_filter, total_num_groups)
     }
@@ -232,7 +255,7 @@ impl GroupsAccumulator for ArrayGroupsAccumulator {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], opt_filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        self.inner.convert_to_state(values, opt_filter)
+        self.inner.convert_to_state(if self.has_constants { &values[..1] } else { values }, opt_filter)
     }
 
     fn size(&self) -> usize {

@@ -1,5 +1,5 @@
-//! The accumulator for aggregates with ORDER BY: `array_agg`, `string_agg`, `json_agg`, percentiles of texts and intervals, and
-//! `first_value`.
+//! The accumulator for aggregates with ORDER BY: `array_agg`, `string_agg`, `json_agg`, percentiles of collated texts and
+//! intervals, and `first_value`.
 //!
 //! DataFusion 55.2 stores each value and each key as a separate object, which takes twenty times as long as sorting them. Here a group is
 //! one byte buffer, which is also its partial state: its rows' sortable keys and their values.

@@ -17,16 +17,18 @@ mod window_counts;
 pub(crate) mod interval_sums;
 pub(crate) mod moving_frames;
 pub(crate) mod ordered_set_aggregates;
+mod ranking;
 pub(crate) mod regression;
 pub(crate) mod selection;
 pub(crate) mod variance;
 
-pub use array_agg::{array_agg_once, array_agg_unordered};
+pub use array_agg::{array_agg_once, array_agg_unordered, ranked_values};
 pub use distinct_count::distinct_count;
 pub use extremes_by_key::extreme_by_key;
 pub use first_value::first_value;
 pub use float_extremes::float_extreme;
 pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
+pub use ranking::{Picker, Ranking};
 pub use window_counts::with_any_count;
 
 pub use distinct_rows::{of_distinct, of_distinct_intervals};

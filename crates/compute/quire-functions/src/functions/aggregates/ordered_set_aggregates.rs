@@ -1,7 +1,8 @@
 //! Ordered-set aggregates, as functions of the array of their values: `percentile_cont`, `percentile_disc`, `mode`.
 //!
-//! Each function has two variants. One takes the values sorted, by whatever their type compares by. The other takes them unsorted, with a last
-//! argument that says whether the order is descending, and [selects](super::selection) among them.
+//! Each function has two variants. One takes the values sorted, by whatever their type compares by. The other takes them unsorted, with a
+//! further argument that says whether the order is descending, and [selects](super::selection) among them. If a percentile also gets the
+//! number of the group's values, the array may have [only those that it needs](super::ranking).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use quire_values::Arrays;
 use quire_values::interval::{difference, product, sum};
 use quire_values::keys::has_equal_variants;
 
+use super::ranking::{continuous_position, discrete_rank, needed_ranks};
 use super::selection::{Keys, Order, RankedRows};
 use crate::functions::arrays::items::values_as;
 use crate::functions::base::array_arguments::{arrays_of, item_of};
@@ -28,7 +30,7 @@ use crate::functions::comparison::canonical::as_compared;
 use crate::functions::datetime::calendar::out_of_range;
 use crate::functions::datetime::intervals::INTERVAL;
 
-use Kind::{Array as AnyArray, Bool, Float8};
+use Kind::{Array as AnyArray, Bool, Float8, Int8};
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     vec![
@@ -54,6 +56,8 @@ pub(crate) fn of_unsorted() -> [ScalarUDF; 3] {
             vec![
                 form(&[AnyArray, Float8, Bool], ResultType::By(point), continuous),
                 form(&[AnyArray, AnyArray, Bool], ResultType::By(points), continuous),
+                form(&[AnyArray, Float8, Bool, Int8], ResultType::By(point), continuous),
+                form(&[AnyArray, AnyArray, Bool, Int8], ResultType::By(points), continuous),
             ],
         ),
         Function::udf(
@@ -61,6 +65,8 @@ pub(crate) fn of_unsorted() -> [ScalarUDF; 3] {
             vec![
                 form(&[AnyArray, Float8, Bool], ResultType::By(item), discrete),
                 form(&[AnyArray, AnyArray, Bool], ResultType::By(items), discrete),
+                form(&[AnyArray, Float8, Bool, Int8], ResultType::By(item), discrete),
+                form(&[AnyArray, AnyArray, Bool, Int8], ResultType::By(items), discrete),
             ],
         ),
         Function::udf("quire_mode_unsorted", vec![form(&[AnyArray, Bool], ResultType::By(item), counted_mode)]),
@@ -124,7 +130,12 @@ fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut RankedR
         let row = row?;
         let order = keys.as_ref().map(|keys| Order { keys, is_descending: call.truth(2).value(row) });
         let mut ranked = RankedRows::new(places(lists, row), order);
-        for at in several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row)) {
+        let own = several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row));
+        let count = if call.arrays.len() > 3 && call.int8(3).is_valid(row) { call.int8(3).value(row) as usize } else { 0 };
+        if count > ranked.count() {
+            ranked = ranked.among(count, needed_ranks(&fractions.slice(own.start, own.len()), count))?;
+        }
+        for at in own {
             let fraction = fractions.is_valid(at).then(|| fractions.value(at));
             if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {
                 return Err(sql_error(SqlError::new(
@@ -155,7 +166,7 @@ fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRe
 fn continuous(call: &Call) -> Result<ArrayRef> {
     let lists = &arrays_of(&call.arrays[0])?.lists;
     let between = each_fraction(call, lists, |ranked, fraction| {
-        let at = fraction * (ranked.count() - 1) as f64;
+        let at = continuous_position(fraction, ranked.count());
         (ranked.at(at.floor() as usize), ranked.at(at.ceil() as usize), at - at.floor())
     })?;
     let answers = if let Some(spans) = lists.values().as_primitive_opt::<IntervalMonthDayNanoType>() {
@@ -199,9 +210,8 @@ fn gathered(call: &Call, function: &str) -> Result<ListArray> {
 fn discrete(call: &Call) -> Result<ArrayRef> {
     let lists = &gathered(call, "percentile_disc")?;
     let picks = each_fraction(call, lists, |ranked, fraction| {
-        // The first value whose place among all is at or past the fraction.
-        let at = ((fraction * ranked.count() as f64).ceil() as usize).max(1);
-        ranked.at(at.min(ranked.count()) - 1)
+        let rank = discrete_rank(fraction, ranked.count());
+        ranked.at(rank)
     })?;
     arranged(call, lists, picked(lists, picks)?)
 }

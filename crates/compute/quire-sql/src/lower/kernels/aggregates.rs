@@ -12,6 +12,7 @@ use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 use quire_operators::errors::datafusion_error;
+use quire_optimizer::varies;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 
@@ -20,7 +21,7 @@ use super::missing::described;
 use super::record::Builtin;
 use super::registry::{argument_field, unregistered};
 use super::table::Kernel;
-use crate::lower::value::{is_constant, widened};
+use crate::lower::value::{is_constant, is_repeatable, widened};
 use crate::lower::{Lowering, Value};
 
 /// The registered aggregates whose result depends on the order of the rows.
@@ -296,15 +297,14 @@ impl Lowering<'_> {
         self.kernel("quire_joined", vec![values, delimiters], *ty)
     }
 
-    /// Lowers a percentile or `mode`. Among numbers, dates and times, the result is selected without sorting.
+    /// Lowers a percentile or `mode`. Among numbers, dates, times and texts without a collation, the result is selected without sorting.
     fn ordered_set(&mut self, input: &mut Input) -> Result<Value> {
         let Aggregate { call, ty, order, .. } = input.aggregate;
         let (value, mut args) = (self.aggregated_value(input, &order[order.len() - 1].key)?, self.exprs(&call.args)?);
         let is_selected =
             value.ty.is_number() || matches!(value.ty.plain(), Type::BOOL | Type::DATE | Type::TIME | Type::TIMESTAMP | Type::TIMESTAMPTZ);
-        if is_selected && input.filter.is_none() {
-            args.insert(0, input.call(kernels::array_agg_unordered(), vec![value], false, vec![])?);
-            args.push(Value::boolean(lit(order[0].descending)));
+        if is_selected || order.len() == 1 && matches!(value.ty.plain(), Type::TEXT | Type::VARCHAR) {
+            let args = unsorted_arguments(input, value, args)?;
             return self.kernel(&format!("quire_{}_unsorted", call.function.name()), args, *ty);
         }
         let value = self.with_blanks(value)?;
@@ -330,4 +330,22 @@ impl Lowering<'_> {
         args.insert(0, input.call(kernels::array_agg_unordered(), vec![self.row(columns, Type::RECORD)?], false, vec![])?);
         self.kernel(&format!("quire_{}", call.function.name()), args, *ty)
     }
+}
+
+/// Gathers the values of a percentile or `mode`, and returns the arguments of its kernel. If the fractions are constant, the aggregation
+/// may omit the values that are not needed. A percentile then needs their count, which evaluates the value again.
+fn unsorted_arguments(input: &mut Input, value: Value, mut args: Vec<Value>) -> Result<Vec<Value>> {
+    let is_mode = args.is_empty();
+    let is_ranked = is_mode || is_constant(&args[0].expr) && is_repeatable(&value.expr) && !varies(&args[0].expr) && !varies(&value.expr);
+    args.push(Value::boolean(lit(input.aggregate.order[0].descending)));
+    let mut gathered = vec![value.clone()];
+    if is_ranked {
+        gathered.extend(args.iter().rev().cloned());
+    }
+    if is_ranked && !is_mode {
+        args.push(input.call(count_udaf(), vec![value], false, vec![])?);
+    }
+    let function = if is_ranked { kernels::ranked_values() } else { kernels::array_agg_unordered() };
+    args.insert(0, input.call(function, gathered, false, vec![])?);
+    Ok(args)
 }
