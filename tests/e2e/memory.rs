@@ -69,6 +69,65 @@ async fn joins_of_all_kinds_and_keys_spill() -> Result<()> {
     quire.stop().await
 }
 
+/// Starts a node whose table `t` is several times its memory. `n` has the numbers below a million in a mixed order.
+async fn with_many_values() -> Result<(Quire, Client)> {
+    let quire = start("32MiB").await?;
+    let client = filled(&quire, 1).await?;
+    let table =
+        "CREATE TABLE t AS SELECT g AS id, (g::bigint * 7919 % 1000000)::int AS n, md5(g::text) AS k FROM generate_series(1, 1000000) g";
+    client.batch_execute(table).await?;
+    Ok((quire, client))
+}
+
+#[tokio::test]
+async fn several_distinct_aggregates_spill() -> Result<()> {
+    let (mut quire, client) = with_many_values().await?;
+    for (query, expected) in [
+        ("SELECT count(DISTINCT k), count(DISTINCT n), count(*) FROM t", &["1000000|1000000|1000000"][..]),
+        (
+            "SELECT id % 2, count(DISTINCT k) FILTER (WHERE id > 10), sum(DISTINCT n), max(id) FROM t GROUP BY 1 ORDER BY 1",
+            &["0|499995|249999500000|1000000", "1|499995|250000000000|999999"],
+        ),
+    ] {
+        assert_eq!(lines(&client, query).await.context(query)?, expected, "{query}");
+    }
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn percentiles_of_large_groups_spill() -> Result<()> {
+    let (mut quire, client) = with_many_values().await?;
+    for (query, expected) in [
+        ("SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY n), median(n::float8), count(*) FROM t", &["499999.5|499999.5|1000000"][..]),
+        ("SELECT percentile_disc(ARRAY[1, NULL, 0.25]) WITHIN GROUP (ORDER BY n DESC) FROM t", &["{0,NULL,750000}"]),
+        ("SELECT mode() WITHIN GROUP (ORDER BY n / 3 DESC) FROM t", &["333332"]),
+        ("SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY lpad(n::text, 20, '0')) FROM t", &["00000000000000499999"]),
+        (
+            "SELECT id % 2, percentile_cont(0.5) WITHIN GROUP (ORDER BY n) FILTER (WHERE n >= 2) FROM t GROUP BY 1 ORDER BY 1",
+            &["0|500000", "1|500001"],
+        ),
+    ] {
+        assert_eq!(lines(&client, query).await.context(query)?, expected, "{query}");
+    }
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn gathered_values_and_float_keys_spill() -> Result<()> {
+    let (mut quire, client) = with_many_values().await?;
+    for (group, key, expected) in [
+        ("length(string_agg(k, ','))", "n % 100000", "100000|32900000"),
+        ("cardinality(array_agg(k))", "n % 100000", "100000|1000000"),
+        ("(array_agg(n ORDER BY n DESC))[1] / 100000", "n % 100000", "100000|900000"),
+        ("json_array_length(json_agg(k ORDER BY id))", "n % 100000", "100000|1000000"),
+        ("length(max(k))", "n::float8", "1000000|32000000"),
+    ] {
+        let query = format!("SELECT count(*), sum(x) FROM (SELECT {group} AS x FROM t GROUP BY {key}) q");
+        assert_eq!(lines(&client, &query).await?, [expected], "{query}");
+    }
+    quire.stop().await
+}
+
 /// A nested loop join buffers one side. If that does not fit, the join would read the side again in parts, but scans would return only
 /// their remaining rows. The query must fail instead.
 #[tokio::test]
