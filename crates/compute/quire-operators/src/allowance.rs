@@ -19,7 +19,12 @@ const GRANTED_ONE_IN: usize = 64;
 /// Creates the reservation of one partition of an operator that spills when it is denied memory. The operator's allowance is divided among
 /// its `partitions`.
 pub(crate) fn allowance(name: &str, context: &TaskContext, partitions: usize) -> MemoryReservation {
-    let pool: Arc<dyn MemoryPool> = Arc::new(Allowance { pool: context.memory_pool().clone(), partitions });
+    allowance_in(name, context.memory_pool(), partitions)
+}
+
+/// Creates a reservation like [`allowance`], for a consumer that has no task context.
+pub(crate) fn allowance_in(name: &str, pool: &Arc<dyn MemoryPool>, partitions: usize) -> MemoryReservation {
+    let pool: Arc<dyn MemoryPool> = Arc::new(Allowance { pool: pool.clone(), partitions });
     // DataFusion's pool would limit a consumer that can spill to an equal share, however little the others need.
     MemoryConsumer::new(name).register(&pool)
 }

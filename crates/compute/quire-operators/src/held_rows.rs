@@ -20,6 +20,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{bytes_of_rows, compact};
 
 use crate::errors::datafusion_error;
+use crate::waiting_rows::WriteMemory;
 
 /// The number of a statement's first batches that are not counted against the memory limit if they are small, so that a lookup by key takes
 /// no mutex.
@@ -28,12 +29,13 @@ const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The bytes counted for each buffer's array, reference counts and entry in `charged`. They outweigh a batch of one row.
 const BUFFER_OVERHEAD_BYTES: usize = 256;
 /// The unused bytes for each column that are tolerated before a batch is copied to release them.
-const COLUMN_SLACK_BYTES: usize = 1 << 10;
+pub(crate) const COLUMN_SLACK_BYTES: usize = 1 << 10;
 /// The size up to which a temporary table may always grow, even if the node's memory limit for all temporary tables is reached.
 const SMALL_TABLE_BYTES_MAX: usize = 1 << 20;
 
 /// Memory accounting for the rows that the sessions of a compute node hold outside of query operators.
 pub struct HeldRows {
+    pool: Arc<dyn MemoryPool>,
     reservation: MemoryReservation,
     /// The limit on the rows that temporary tables and statements hold outside of query operators; more fails as out of memory. It is seven
     /// eighths of the pool, since the small queries of other sessions need the rest.
@@ -66,6 +68,7 @@ impl HeldRows {
             MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
         };
         Arc::new(HeldRows {
+            pool: pool.clone(),
             reservation: MemoryConsumer::new("Temporary tables and rows held by statements").register(pool),
             bytes_max: limit / 8 * 7,
             temporary_bytes_max: limit / 2,
@@ -107,6 +110,11 @@ impl HeldRows {
     /// Reserves memory that is in no batch, such as a hash table of keys. Returns `None` for amounts too small to count.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Option<Charge>, SqlError> {
         (bytes > UNCOUNTED_BATCHES_MAX * UNCOUNTED_BATCH_BYTES_MAX).then(|| self.charge(bytes)).transpose()
+    }
+
+    /// Returns an empty reservation for the rows that a statement writes into segments.
+    pub fn write_memory(&self) -> WriteMemory {
+        WriteMemory::new(self.pool.clone())
     }
 
     fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, SqlError> {
@@ -182,7 +190,7 @@ fn address(buffer: &Buffer) -> usize {
 
 /// Copies a batch into smaller buffers if its rows use less than half of theirs, as with a few rows of a page or those that a DELETE has
 /// left.
-fn without_unused_bytes(rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
+pub(crate) fn without_unused_bytes(rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
     let buffer_bytes: usize = rows.columns().iter().map(|column| column.get_buffer_memory_size()).sum();
     if buffer_bytes <= 2 * bytes_of_rows(&rows) + COLUMN_SLACK_BYTES * rows.num_columns() {
         return Ok(rows);

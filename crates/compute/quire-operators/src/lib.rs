@@ -44,4 +44,5 @@ pub mod held_rows;
 pub mod phases;
 pub mod spill_limits;
 pub mod task_context;
+pub mod waiting_rows;
 pub mod wide_rows;

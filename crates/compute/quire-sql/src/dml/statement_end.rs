@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use quire_types::TableDef;
 
 use crate::SqlError;
+use crate::dml::batches::new_segments::is_crowded;
 use crate::dml::batches::table_writer::{FinishedWrite, TableWriter};
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::constraints::referential_actions::enforce_foreign_keys;
@@ -133,10 +134,13 @@ pub(crate) async fn end_triggers(
 pub(crate) async fn finish_write(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
-    writer: TableWriter,
+    mut writer: TableWriter,
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<u64, SqlError> {
+    if is_crowded(transaction, table.id, writer.waiting_bytes()) {
+        Box::pin(writer.write_waiting()).await?;
+    }
     let removed = writer.removed();
     let FinishedWrite { write, rows, effects, waiting } = writer.finish().await?;
     cx.engine.source.usage.written(table.id, rows, removed);

@@ -69,10 +69,16 @@ impl Claims {
     /// Whether `count` more keys can be listed in the commit. If not, switches to checking the whole table for concurrent writes.
     fn has_room(&mut self, count: usize, checked_at: Lsn) -> bool {
         if self.all.is_some() || self.named.len() + count > KEYS_MAX {
-            let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
-            self.all = named.chain(self.all).chain([checked_at]).min();
+            self.all = Some(self.all.map_or(checked_at, |oldest| oldest.min(checked_at)));
+            self.stop_listing();
         }
         self.all.is_none()
+    }
+
+    /// Replaces the listed keys, if there are any, by a check of the whole table.
+    fn stop_listing(&mut self) {
+        let named = std::mem::take(&mut self.named).into_iter().map(|(_, lsn)| lsn);
+        self.all = named.chain(self.all).min();
     }
 
     /// Records that all keys listed for the commit's conflict check have been rechecked at a later LSN.
@@ -209,6 +215,17 @@ impl PendingWrite {
     /// Returns a number that grows with the claims of written and referenced keys.
     pub(super) fn claim_count(&self) -> usize {
         [&self.keys, &self.key_reads].iter().map(|claims| if claims.all.is_some() { KEYS_MAX + 1 } else { claims.named.len() }).sum()
+    }
+
+    /// Returns the number of written and referenced keys that the commit would list.
+    pub(super) fn listed_keys(&self) -> usize {
+        self.keys.named.len() + self.key_reads.named.len()
+    }
+
+    /// Replaces the listed keys by a claim of the whole table, which takes no room in the commit.
+    pub(crate) fn claim_whole_table(&mut self) {
+        self.keys.stop_listing();
+        self.key_reads.stop_listing();
     }
 
     pub(crate) fn claims_keys(&self) -> bool {

@@ -607,12 +607,6 @@ impl Transaction {
         self.writes.get_mut(table)
     }
 
-    /// Returns the permanent tables for which the transaction has buffered more than `rows_max` rows or `bytes_max` bytes.
-    pub(crate) fn tables_above(&self, (rows_max, bytes_max): (usize, usize)) -> impl Iterator<Item = &Arc<TableDef>> {
-        let above = self.writes.iter().filter(move |(_, write)| write.held_bytes() > bytes_max || write.batch_rows() > rows_max);
-        above.filter_map(|(id, _)| self.catalog.tables.get(id)).filter(|table| table.schema != TEMP_SCHEMA)
-    }
-
     /// Removes all rows of a table.
     pub(crate) fn truncate(&mut self, what: &str, permit: Permit<'_>) -> Result<(), SqlError> {
         let table = permit.table();

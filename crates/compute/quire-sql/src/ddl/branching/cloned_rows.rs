@@ -13,15 +13,15 @@ use quire_scan::ColumnSource;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::permits::Permit;
 use quire_types::{
-    Catalog, KeyPart, Reg, RowId, RowIds, RowSet, SEGMENT_ROWS, SegmentMeta, Share, SharedSegment, SqlType, TableDef, TableId, TableView,
-    bytes_of_rows, range_bytes, range_column,
+    Catalog, KeyPart, Reg, RowId, RowIds, RowSet, SegmentMeta, Share, SharedSegment, SqlType, TableDef, TableId, TableView, bytes_of_rows,
+    range_bytes, range_column,
 };
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::branching::unattended::CopiedJobs;
-use crate::dml::batches::new_segments::{SEGMENT_BYTES_MAX, take_rows, upload};
+use crate::dml::batches::new_segments::upload_rows;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -55,7 +55,7 @@ pub(super) async fn clone_rows(
         if is_rewritten {
             for segment in cx.engine.source.rows(source, Permit::for_constraint(old)).await.map_err(scan_error)?.segments.iter() {
                 let batches = rows_of_segment(cx, old, segment, &rows.deleted).await?;
-                upload_rows(cx, &new, converted(batches)?, transaction).await?;
+                add_as_segments(cx, &new, converted(batches)?, transaction).await?;
             }
         } else if rows.segments.ids().next().is_some() {
             shared.push((old, new.clone(), rows));
@@ -67,7 +67,7 @@ pub(super) async fn clone_rows(
         jobs.iter().for_each(|jobs| jobs.warn(cx));
         let bytes: usize = batches.iter().map(bytes_of_rows).sum();
         if logged_bytes + bytes > LOGGED_BYTES_MAX {
-            upload_rows(cx, &new, batches, transaction).await?;
+            add_as_segments(cx, &new, batches, transaction).await?;
             continue;
         }
         logged_bytes += bytes;
@@ -140,14 +140,13 @@ async fn rows_of_segment(
     Ok(batches)
 }
 
-async fn upload_rows(
+async fn add_as_segments(
     cx: &StatementContext,
     table: &Arc<TableDef>,
-    mut rows: VecDeque<RecordBatch>,
+    rows: VecDeque<RecordBatch>,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    while !rows.is_empty() {
-        let segment = upload(table.clone(), take_rows(&mut rows, SEGMENT_ROWS, SEGMENT_BYTES_MAX), &cx.engine.client).await?;
+    for segment in upload_rows(table.clone(), rows.into(), &cx.engine.client, &cx.engine.held_rows).await? {
         transaction.write(WHAT, table.id, table.version)?.add_segment(segment);
     }
     Ok(())

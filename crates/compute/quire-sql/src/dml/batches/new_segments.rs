@@ -1,6 +1,5 @@
 //! Writes a transaction's new rows as segments: the rows of one large statement, or the rows accumulated by many small statements.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
@@ -8,15 +7,19 @@ use arrow::compute::concat;
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use bytes::Bytes;
+use futures::future::try_join_all;
 use quire_client::StorageClient;
 use quire_kit::{cancel, task};
+use quire_operators::held_rows::HeldRows;
+use quire_operators::waiting_rows::{UNCOUNTED_BYTES_MAX, WaitingRows, split_by_bytes};
 use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
 use quire_table::indexes::run_forms::Forms;
 use quire_table::indexes::unique_key::UniqueKey;
-use quire_types::{SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef};
+use quire_types::{COMMIT_BYTES_MAX, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::transaction::log_limits::BufferLimits;
 use crate::transaction::state::Transaction;
 
 /// The most rows of one table that a commit sends in the log. From about this size, uploading a segment is cheaper.
@@ -24,8 +27,15 @@ pub(super) const LOG_ROWS_MAX: usize = 16_384;
 /// The most bytes of one table's rows that a commit sends in its log entry, well below an entry's size limit. More rows are uploaded as
 /// segments.
 pub(super) const LOG_BYTES_MAX: usize = 4 << 20;
+const _: () = assert!(3 * LOG_BYTES_MAX <= UNCOUNTED_BYTES_MAX, "a lack of memory does not turn rows for the log into a segment");
+/// The most bytes of all tables' rows that a commit sends in its log entry. Keys, deleted rows and messages have the rest of the entry.
+pub(super) const ALL_LOG_BYTES_MAX: usize = COMMIT_BYTES_MAX / 3;
+/// The most bytes that a statement adds to a table's buffered rows once other tables have too many: 128 MiB for 2,000 partitions.
+const CROWDED_BYTES_MAX: usize = 64 << 10;
+/// The most tables or partitions whose segments are written at once. An upload of a small segment mostly waits for the object store.
+pub(super) const UPLOADS_MAX: usize = 16;
 /// The most memory that rows may take while they are buffered for a segment, whatever their number.
-pub(crate) const SEGMENT_BYTES_MAX: usize = 256 << 20;
+pub(super) const SEGMENT_BYTES_MAX: usize = 256 << 20;
 /// The most threads that encode one segment. A load is parsed by one thread, which cannot keep more encoders busy.
 const ENCODING_THREADS_MAX: usize = 4;
 
@@ -38,70 +48,76 @@ pub(crate) enum FlushPoint {
 }
 
 impl FlushPoint {
-    /// Returns how many rows and bytes of a table a transaction may keep buffered in memory at this point.
+    /// Returns how many rows and bytes a transaction may keep buffered in memory at this point.
     ///
     /// ROLLBACK TO undoes an upload that came after the savepoint. The limits before a statement are twice those before a savepoint, so
     /// that the same rows are not uploaded again for each small statement that is rolled back.
-    fn limits(self) -> (usize, usize) {
-        match self {
-            FlushPoint::Statement => (2 * LOG_ROWS_MAX, 2 * LOG_BYTES_MAX),
-            FlushPoint::Savepoint | FlushPoint::Commit => (LOG_ROWS_MAX, LOG_BYTES_MAX),
-        }
+    pub(crate) fn limits(self) -> BufferLimits {
+        let factor = match self {
+            FlushPoint::Statement => 2,
+            FlushPoint::Savepoint | FlushPoint::Commit => 1,
+        };
+        BufferLimits { table_rows: factor * LOG_ROWS_MAX, table_bytes: factor * LOG_BYTES_MAX, all_bytes: factor * ALL_LOG_BYTES_MAX }
     }
 }
 
-/// Whether a table has so many buffered rows that [`flush_to_segments`] would flush them to segments.
-pub(crate) fn has_rows_to_flush(transaction: &Transaction, before: FlushPoint) -> bool {
-    transaction.tables_above(before.limits()).next().is_some()
+/// Whether `bytes` of a table's new rows should become a segment at once, because the running statement has buffered many rows of other
+/// tables. Those cannot be flushed before it ends.
+pub(crate) fn is_crowded(transaction: &Transaction, table: TableId, bytes: usize) -> bool {
+    bytes > CROWDED_BYTES_MAX && transaction.buffered_bytes_beside(table) > FlushPoint::Statement.limits().all_bytes
 }
 
-/// Flushes a transaction's buffered rows to segments, for each table that has too many rows for the commit's log entry.
+/// Flushes a transaction's buffered rows of `tables` to segments.
 ///
 /// The rows get new ids, so no statement of the transaction may be running. Their unique keys were already checked, and registered for the
 /// commit's conflict check, when they were inserted.
-pub(crate) async fn flush_to_segments(transaction: &mut Transaction, before: FlushPoint, client: &StorageClient) -> Result<(), SqlError> {
-    let tables: Vec<Arc<TableDef>> = transaction.tables_above(before.limits()).cloned().collect();
-    for table in tables {
-        let write = transaction.existing_write(table.id).ok_or_else(|| SqlError::internal("a table has lost its new rows"))?;
-        let mut waiting = VecDeque::from(write.take_batches()?);
-        let mut dead = VecDeque::from(write.take_retired());
-        while !dead.is_empty() {
+pub(crate) async fn flush_to_segments(
+    transaction: &mut Transaction,
+    tables: &[Arc<TableDef>],
+    client: &StorageClient,
+    held_rows: &HeldRows,
+) -> Result<(), SqlError> {
+    let lost = || SqlError::internal("a table has lost its new rows");
+    for tables in tables.chunks(UPLOADS_MAX) {
+        let mut uploads = vec![];
+        for table in tables {
+            let write = transaction.existing_write(table.id).ok_or_else(lost)?;
+            let live = write.take_batches()?;
             // Subscribers get the deleted rows of a published table in the order in which they were written, so these are not sorted.
-            let unsorted = Arc::new(TableDef { clustering: vec![], ..TableDef::clone(&table) });
-            let rows = take_rows(&mut dead, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
-            write.add_dead_segment(upload(unsorted, rows, client).await?);
+            let unsorted = Arc::new(TableDef { clustering: vec![], ..TableDef::clone(table) });
+            uploads.push(upload_rows(unsorted, write.take_retired(), client, held_rows));
+            uploads.push(upload_rows(table.clone(), live, client, held_rows));
         }
-        while !waiting.is_empty() {
-            let rows = take_rows(&mut waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
-            write.add_segment(upload(table.clone(), rows, client).await?);
+        let mut uploaded = try_join_all(uploads).await?.into_iter();
+        for table in tables {
+            let write = transaction.existing_write(table.id).ok_or_else(lost)?;
+            uploaded.next().into_iter().flatten().for_each(|dead| write.add_dead_segment(dead));
+            uploaded.next().into_iter().flatten().for_each(|live| write.add_segment(live));
         }
     }
     Ok(())
 }
 
-/// Removes batches from the front of the queue until they total `rows_max` rows, or at least `bytes_max` bytes.
-pub(crate) fn take_rows(waiting: &mut VecDeque<RecordBatch>, rows_max: usize, bytes_max: usize) -> Vec<RecordBatch> {
-    let (mut taken, mut rows, mut bytes) = (vec![], 0, 0);
-    while rows < rows_max
-        && bytes < bytes_max
-        && let Some(mut batch) = waiting.pop_front()
-    {
-        let room = rows_max - rows;
-        if batch.num_rows() > room {
-            waiting.push_front(batch.slice(room, batch.num_rows() - room));
-            batch = batch.slice(0, room);
+/// Puts rows that are in memory already into the object store, as sorted segments of a size for whose copy there is memory.
+pub(crate) async fn upload_rows(
+    table: Arc<TableDef>,
+    batches: Vec<RecordBatch>,
+    client: &StorageClient,
+    held_rows: &HeldRows,
+) -> Result<Vec<SegmentMeta>, SqlError> {
+    let mut waiting = WaitingRows::default();
+    batches.into_iter().flat_map(split_by_bytes).for_each(|rows| waiting.push(rows));
+    let mut memory = held_rows.write_memory();
+    let mut segments = vec![];
+    while !waiting.is_empty() {
+        let mut bytes = waiting.bytes().min(SEGMENT_BYTES_MAX);
+        while !memory.try_hold(bytes) {
+            bytes /= 2;
         }
-        rows += batch.num_rows();
-        bytes += batch.get_array_memory_size();
-        taken.push(batch);
+        let (segment, _) = encode(table.clone(), waiting.take(SEGMENT_ROWS, bytes), Arc::default(), Forms::default()).await?;
+        segments.push(upload_encoded(segment, client).await?);
     }
-    taken
-}
-
-/// Sorts and encodes rows as one segment, and puts it into the object store.
-pub(crate) async fn upload(table: Arc<TableDef>, batches: Vec<RecordBatch>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
-    let (segment, _) = encode(table, batches, Arc::default(), Forms::default()).await?;
-    upload_encoded(segment, client).await
+    Ok(segments)
 }
 
 /// Sorts and encodes at least one batch as a segment. Also returns the rows' values of each key, in the segment's order.
@@ -127,7 +143,7 @@ pub(crate) async fn encode(
         let encoder = encoder.clone();
         threads.push(task::blocking(move || encoder.encode_columns().map_err(encode_error)));
     }
-    futures::future::try_join_all(threads).await?;
+    try_join_all(threads).await?;
     Ok((task::blocking(move || encoder.finish_in_parts(id).map_err(encode_error)).await?, keys))
 }
 

@@ -1,5 +1,6 @@
 //! Routes new rows to partitions, and checks rows against partition bounds.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
@@ -132,12 +133,18 @@ pub(crate) fn route_to_partitions(
     let partitions = cx.engine.source.partitions.of(table, catalog)?;
     let keys = compile_partition_key(cx, table, table)?.of(rows)?;
     let mut found: Vec<(TableId, Vec<u32>)> = vec![];
+    let mut known: HashMap<TableId, usize> = HashMap::new();
+    let mut place = 0;
     for (row, partition) in partitions.find(&keys)?.into_iter().enumerate() {
         let partition = partition.ok_or_else(|| no_partition(table, &keys, row, &cx.statement_time_context()))?;
-        match found.iter_mut().find(|(id, _)| *id == partition) {
-            Some((_, rows)) => rows.push(row as u32),
-            None => found.push((partition, vec![row as u32])),
+        // Consecutive rows often have one partition.
+        if found.get(place).is_none_or(|(last, _)| *last != partition) {
+            place = *known.entry(partition).or_insert(found.len());
         }
+        if place == found.len() {
+            found.push((partition, vec![]));
+        }
+        found[place].1.push(row as u32);
     }
     let mut spread = vec![];
     for (id, places) in found {

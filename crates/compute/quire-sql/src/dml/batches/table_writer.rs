@@ -13,6 +13,7 @@ use quire_error::sqlstate;
 use quire_kit::task;
 use quire_operators::errors::{datafusion_error, scan_error};
 use quire_operators::held_rows::HeldRows;
+use quire_operators::waiting_rows::{WaitingRows, WriteMemory, split_by_bytes};
 use quire_table::access::TableAccess;
 use quire_table::indexes::run_forms::Forms;
 use quire_table::indexes::stored_keys::KeyRows;
@@ -27,7 +28,7 @@ use tokio::sync::oneshot;
 
 use crate::SqlError;
 use crate::base::builtin::TEMP_SCHEMA;
-use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, take_rows, upload_encoded};
+use crate::dml::batches::new_segments::{LOG_BYTES_MAX, LOG_ROWS_MAX, SEGMENT_BYTES_MAX, encode, upload_encoded};
 use crate::dml::batches::partition_rows::PartitionConstraint;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::rules::row_values::{
@@ -107,11 +108,11 @@ pub(crate) struct TableWriter {
     schema: SchemaRef,
     /// The transaction's pending writes to the table, to which this statement adds.
     write: PendingWrite,
-    waiting: VecDeque<RecordBatch>,
-    waiting_rows: usize,
-    waiting_bytes: usize,
-    /// The tasks of at most two segments, the older first: one segment is uploaded while the next is encoded.
-    in_flight: VecDeque<task::JoinHandle<Result<SegmentMeta, SqlError>>>,
+    waiting: WaitingRows,
+    /// The memory of the waiting rows and of the segments in flight; `None` if the caller reserves it for several writers together.
+    memory: Option<WriteMemory>,
+    /// At most two segments, the older first: one segment is uploaded while the next is encoded.
+    in_flight: VecDeque<SegmentInFlight>,
     /// Receives the unique key values of the newest segment's rows once the segment is encoded, as one batch for each unique key.
     encoded_keys: Option<oneshot::Receiver<Vec<RecordBatch>>>,
     rows: u64,
@@ -132,6 +133,19 @@ pub(crate) struct TableWriter {
     unchecked: Vec<Option<Vec<RecordBatch>>>,
     /// Whether the next batch of rows has already passed [`WriteTarget::check`].
     pub(crate) has_checked_next: bool,
+}
+
+/// A segment that is being encoded or uploaded.
+struct SegmentInFlight {
+    task: task::JoinHandle<Result<SegmentMeta, SqlError>>,
+    /// The size of the segment's rows.
+    bytes: usize,
+}
+
+impl SegmentInFlight {
+    fn held_bytes(&self) -> usize {
+        if self.task.is_finished() { 0 } else { self.bytes }
+    }
 }
 
 /// The result of a finished table writer: the pending writes, the row count, and the checks that remain.
@@ -158,11 +172,10 @@ impl TableWriter {
             gone_noted: 0,
             effects: KeyEffects::default(),
             deferred: None,
+            memory: Some(target.held_rows.write_memory()),
             target,
             write,
-            waiting: VecDeque::new(),
-            waiting_rows: 0,
-            waiting_bytes: 0,
+            waiting: WaitingRows::default(),
             in_flight: VecDeque::new(),
             encoded_keys: None,
             rows: 0,
@@ -183,6 +196,12 @@ impl TableWriter {
     /// Configures the table writer to check unique keys only when it finishes, for a statement that both inserts and deletes rows.
     pub(crate) fn deferring(mut self) -> TableWriter {
         self.deferred = Some(vec![]);
+        self
+    }
+
+    /// Leaves it to the caller to reserve the writer's memory, and to call [`TableWriter::write_waiting`] when there is none.
+    pub(super) fn sharing_memory(mut self) -> TableWriter {
+        self.memory = None;
         self
     }
 
@@ -261,14 +280,40 @@ impl TableWriter {
         let rows = if self.is_temporary() { self.target.held_rows.count(rows)? } else { rows };
         self.effects.added(&rows)?;
         self.rows += rows.num_rows() as u64;
-        self.waiting_rows += rows.num_rows();
-        self.waiting_bytes += rows.get_array_memory_size();
-        self.waiting.push_back(rows);
         if self.is_temporary() {
-            return self.target.held_rows.check_temporary(self.write.batch_bytes + self.waiting_bytes);
+            self.waiting.push(rows);
+            return self.target.held_rows.check_temporary(self.write.batch_bytes + self.waiting.bytes());
         }
-        while self.waiting_rows >= SEGMENT_ROWS || self.waiting_bytes >= SEGMENT_BYTES_MAX {
-            self.write_segment().await?;
+        for rows in split_by_bytes(rows) {
+            let bytes = bytes_of_rows(&rows);
+            if !self.reserve_memory(bytes) {
+                Box::pin(self.make_room(bytes)).await?;
+            }
+            self.waiting.push_compact(&rows).map_err(arrow_error)?;
+            while self.waiting.row_count() >= SEGMENT_ROWS || self.waiting.bytes() >= SEGMENT_BYTES_MAX {
+                self.write_segment().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reserves what the writer needs once `more_bytes` of rows are added. Returns false if the memory is denied.
+    ///
+    /// A segment takes twice its rows' size while it is sorted or encoded, and the rows of the next one arrive meanwhile.
+    fn reserve_memory(&mut self, more_bytes: usize) -> bool {
+        let waiting = self.waiting.bytes() + more_bytes;
+        let encoded = self.in_flight.back().map_or(0, SegmentInFlight::held_bytes);
+        let uploaded: usize = self.in_flight.iter().rev().skip(1).map(SegmentInFlight::held_bytes).sum();
+        self.memory.as_mut().is_none_or(|memory| memory.try_hold(waiting + 2 * waiting.max(encoded) + uploaded))
+    }
+
+    /// Frees memory for `more_bytes` of rows: waits for the segments in flight, and then begins a smaller segment than usual.
+    async fn make_room(&mut self, more_bytes: usize) -> Result<(), SqlError> {
+        self.await_segments().await?;
+        if !self.reserve_memory(more_bytes) && self.waiting.bytes() > LOG_BYTES_MAX {
+            self.write_waiting().await?;
+            // The rows are added even if this is denied: they are in memory already, and the next rows wait for the segment.
+            self.reserve_memory(more_bytes);
         }
         Ok(())
     }
@@ -278,17 +323,33 @@ impl TableWriter {
         &self.target
     }
 
-    /// Returns the memory size of the buffered rows.
+    /// Returns the size of the rows that wait for a segment or for the commit. Those of a temporary table wait for neither.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        self.waiting_bytes
+        if self.is_temporary() { 0 } else { self.waiting.bytes() }
     }
 
-    /// Flushes the buffered rows to segments, unless the table is temporary.
+    /// Returns the size of the rows that are being encoded or uploaded.
+    pub(super) fn in_flight_bytes(&self) -> usize {
+        self.in_flight.iter().map(SegmentInFlight::held_bytes).sum()
+    }
+
+    /// Starts writing the buffered rows as segments, unless the table is temporary.
     pub(crate) async fn write_waiting(&mut self) -> Result<(), SqlError> {
-        while self.waiting_rows > 0 && !self.is_temporary() {
+        while self.waiting_bytes() > 0 {
             self.write_segment().await?;
         }
         Ok(())
+    }
+
+    /// Waits until the segments in flight are uploaded, and checks their keys.
+    pub(super) async fn await_segments(&mut self) -> Result<(), SqlError> {
+        self.settle().await?;
+        self.await_uploads(0).await
+    }
+
+    /// Replaces the keys that the writer has listed for the commit by a claim of the whole table.
+    pub(super) fn claim_whole_table(&mut self) {
+        self.write.claim_whole_table();
     }
 
     /// Sets the collector of keys for foreign key and exclusion checks.
@@ -308,14 +369,13 @@ impl TableWriter {
     pub(crate) async fn finish(mut self) -> Result<FinishedWrite, SqlError> {
         let has_piled_up = self.write.batch_bytes > UNCOUNTED_WRITE_BYTES_MAX;
         let bytes_max = if has_piled_up { PILED_STATEMENT_BYTES_MAX } else { LOG_BYTES_MAX };
-        let small =
-            self.is_temporary() || self.waiting_rows <= LOG_ROWS_MAX && self.waiting.iter().map(bytes_of_rows).sum::<usize>() <= bytes_max;
+        let small = self.is_temporary()
+            || self.waiting.row_count() <= LOG_ROWS_MAX && self.waiting.iter().map(bytes_of_rows).sum::<usize>() <= bytes_max;
         let held_rows = (self.is_temporary() || has_piled_up).then(|| self.target.held_rows.clone());
-        while self.waiting_rows > 0 && !small {
+        while !self.waiting.is_empty() && !small {
             self.write_segment().await?;
         }
-        self.settle().await?;
-        self.await_uploads(0).await?;
+        self.await_segments().await?;
         if self.gone_noted != self.gone.len() {
             self.write.footprint.give_up();
         }
@@ -323,11 +383,11 @@ impl TableWriter {
         for (i, keys, sorted, segments) in self.deferred.take().unwrap_or_default() {
             self.check_and_claim(i, &keys, sorted, segments).await?;
         }
-        if self.waiting_rows > 0 {
+        if !self.waiting.is_empty() {
             self.check_waiting_keys().await?;
         }
         while !self.waiting.is_empty() {
-            let batches = take_rows(&mut self.waiting, BATCH_ROWS_MAX, BATCH_BYTES_MAX);
+            let batches = self.waiting.take(BATCH_ROWS_MAX, BATCH_BYTES_MAX);
             let rows = concat_batches(&self.schema, &batches).map_err(arrow_error)?;
             drop(batches);
             self.write.push(rows, held_rows.as_ref())?;
@@ -349,7 +409,7 @@ impl TableWriter {
             let parts = self.waiting.iter().map(|rows| self.keys[i].columns(rows)).collect::<Result<Vec<_>, _>>()?;
             let Some(schema) = parts.first().map(RecordBatch::schema) else { continue };
             let key_bytes: usize = parts.iter().map(bytes_of_rows).sum();
-            let _hash_set = self.target.held_rows.reserve(2 * key_bytes + KEY_OVERHEAD_BYTES * self.waiting_rows)?;
+            let _hash_set = self.target.held_rows.reserve(2 * key_bytes + KEY_OVERHEAD_BYTES * self.waiting.row_count())?;
             let keys = concat_batches(&schema, &parts).map_err(arrow_error)?;
             if let Some(unchecked) = &mut self.unchecked[i] {
                 unchecked.push(keys);
@@ -366,12 +426,12 @@ impl TableWriter {
         let (table, scope) = (self.target.table.id, &self.target.scope);
         let is_locked = |i: usize| !self.unchanged[i] && self.has_new_values[i] && self.unchecked[i].is_none();
         let keys = || self.keys.iter().enumerate().filter(|(i, _)| is_locked(*i)).map(|(_, key)| key);
-        if !scope.locks_keys(table, keys().count() * self.waiting_rows, KEY_LOCKS_MAX) {
+        if !scope.locks_keys(table, keys().count() * self.waiting.row_count(), KEY_LOCKS_MAX) {
             return Ok(());
         }
         let mut wanted = vec![];
         for key in keys() {
-            for rows in &self.waiting {
+            for rows in self.waiting.iter() {
                 wanted.push(KeyValues { key, values: key.columns(rows)?, modes: &[LockMode::Insert] });
             }
         }
@@ -381,17 +441,17 @@ impl TableWriter {
     /// Starts encoding and uploading the oldest buffered rows as a segment, after the previous segment is encoded.
     async fn write_segment(&mut self) -> Result<(), SqlError> {
         self.settle().await?;
-        let taken = take_rows(&mut self.waiting, SEGMENT_ROWS, SEGMENT_BYTES_MAX);
-        self.waiting_rows -= taken.iter().map(RecordBatch::num_rows).sum::<usize>();
-        self.waiting_bytes = self.waiting.iter().map(RecordBatch::get_array_memory_size).sum();
+        let waiting_bytes = self.waiting.bytes();
+        let taken = self.waiting.take(SEGMENT_ROWS, SEGMENT_BYTES_MAX);
         let (target, keys) = (self.target.clone(), self.keys.clone());
         let (sender, receiver) = oneshot::channel();
         self.encoded_keys = Some(receiver);
-        self.in_flight.push_back(task::spawn("segment write", async move {
+        let task = task::spawn("segment write", async move {
             let (segment, keys) = encode(target.table.clone(), taken, keys, target.forms.clone()).await?;
             sender.send(keys).map_err(|_| SqlError::cancelled())?;
             upload_encoded(segment, &target.client).await
-        }));
+        });
+        self.in_flight.push_back(SegmentInFlight { task, bytes: waiting_bytes.saturating_sub(self.waiting.bytes()) });
         // The caller may process buffered input for a second without yielding, and no other worker steals the task that this worker spawned
         // last. Yielding lets both run in parallel, and loads then take three quarters of the time.
         tokio::task::yield_now().await;
@@ -403,7 +463,7 @@ impl TableWriter {
         while self.in_flight.len() > left
             && let Some(upload) = self.in_flight.pop_front()
         {
-            let segment = upload.await.map_err(|e| SqlError::internal(format!("writing a segment failed: {e}")))??;
+            let segment = upload.task.await.map_err(|e| SqlError::internal(format!("writing a segment failed: {e}")))??;
             self.write.add_segment(segment);
         }
         Ok(())
@@ -495,7 +555,7 @@ pub(crate) fn columns_equal(one: &arrow::array::ArrayRef, other: &arrow::array::
 impl Drop for TableWriter {
     fn drop(&mut self) {
         for segment in &self.in_flight {
-            segment.abort();
+            segment.task.abort();
         }
     }
 }

@@ -12,7 +12,7 @@ use sqlparser::ast::Statement;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, is_given_up, is_retryable};
-use crate::dml::batches::new_segments::{FlushPoint, flush_to_segments, has_rows_to_flush};
+use crate::dml::batches::new_segments::{FlushPoint, flush_to_segments};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
@@ -186,8 +186,14 @@ impl Session {
     /// Writes the rows that many small statements have buffered in the transaction to segments. A function's nested session does not,
     /// because the calling statement may hold ids of those rows.
     pub(super) async fn write_out(&self, before: FlushPoint, transaction: &mut Transaction) -> Result<(), SqlError> {
-        if self.statement.depth == 0 && has_rows_to_flush(transaction, before) {
-            Box::pin(flush_to_segments(transaction, before, &self.statement.engine.client)).await?;
+        if self.statement.depth > 0 {
+            return Ok(());
+        }
+        transaction.limit_listed_keys();
+        let tables = transaction.tables_above(before.limits());
+        if !tables.is_empty() {
+            let engine = &self.statement.engine;
+            Box::pin(flush_to_segments(transaction, &tables, &engine.client, &engine.held_rows)).await?;
         }
         Ok(())
     }
