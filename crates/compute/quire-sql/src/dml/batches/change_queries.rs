@@ -40,6 +40,17 @@ fn query_ending_with(cx: &StatementContext, change: &Change, last: Option<Expr>)
     Ok(query)
 }
 
+/// Builds the [`change_query`] of a DELETE from a table, with only the table's columns at `positions`.
+pub(super) fn delete_query(cx: &StatementContext, change: &Change, positions: &[usize]) -> Result<Query, SqlError> {
+    let mut targets = vec![change.target.hidden(HiddenColumn::RowId)];
+    targets.extend(positions.iter().map(|position| change.target.columns[*position].expr()));
+    targets.extend(source_columns(change).iter().map(Column::expr));
+    targets.extend(change.found_values().iter().map(|(_, value)| value.clone()));
+    let mut query = compose_after(cx, change.next_id, |binder| Ok(matching_rows(binder, change, vec![], targets)))?;
+    query.with.splice(..0, change.with.iter().cloned());
+    Ok(query)
+}
+
 /// Builds a query whose only column is the `tableoid` of each row that an UPDATE or DELETE matches.
 pub(super) fn table_oid_query(cx: &StatementContext, change: &Change) -> Result<Query, SqlError> {
     let targets = vec![change.target.hidden(HiddenColumn::TableOid)];

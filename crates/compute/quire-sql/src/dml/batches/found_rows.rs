@@ -7,7 +7,8 @@ use quire_binder::tree::Change;
 use quire_operators::errors::datafusion_error;
 
 use crate::SqlError;
-use crate::dml::batches::change_queries::change_query;
+use crate::dml::batches::change_queries::{change_query, delete_query};
+use crate::dml::batches::deleted_rows::{DeletedRows, needed_columns};
 use crate::dml::batches::staged_rows::{StagedRows, staged_queries};
 use crate::dml::query_rows::{BatchStream, planned_rows, program_rows};
 use crate::planner::statement_context::StatementContext;
@@ -17,6 +18,7 @@ use crate::transaction::state::Transaction;
 pub(crate) enum Batches {
     Stream(BatchStream),
     Staged(Box<StagedRows>),
+    Deleted(Box<DeletedRows>),
 }
 
 impl Batches {
@@ -28,6 +30,7 @@ impl Batches {
         match self {
             Batches::Stream(stream) => stream.next().await.transpose().map_err(datafusion_error),
             Batches::Staged(rows) => Box::pin(rows.next(cx, transaction)).await,
+            Batches::Deleted(rows) => rows.next().await,
         }
     }
 }
@@ -86,6 +89,14 @@ pub(super) async fn find_rows(
     if let Some(rows) = unplanned_rows(cx, change, found, transaction).await? {
         return Ok(Batches::Stream(stream::iter((rows.num_rows() > 0).then_some(Ok(rows))).boxed()));
     }
-    let query = change_query(cx, change)?;
-    planned_rows(cx, query, transaction).await.map(Batches::Stream)
+    let needed = needed_columns(cx, change, transaction)?;
+    let query = match &needed {
+        Some(positions) => delete_query(cx, change, positions)?,
+        None => change_query(cx, change)?,
+    };
+    let found = planned_rows(cx, query, transaction).await?;
+    Ok(match needed {
+        Some(positions) => Batches::Deleted(Box::new(DeletedRows::new(found, &change.table(), positions))),
+        None => Batches::Stream(found),
+    })
 }

@@ -90,6 +90,15 @@ impl TableChange {
         if transaction.own().has_deleted(self.table.id, id) { Err(modified_by_trigger(verb)) } else { Ok(true) }
     }
 
+    /// Marks found rows like [`TableChange::take`], and returns its answer for each. A join may find a row several times; as in PostgreSQL,
+    /// only one match counts.
+    pub(super) fn take_each(&mut self, ids: &[u64], operation: Operation, transaction: &Transaction) -> Result<BooleanArray, SqlError> {
+        if !self.mode.is_row_by_row() {
+            return Ok(self.writer.delete_each(ids));
+        }
+        ids.iter().map(|id| self.take(*id, operation, transaction).map(Some)).collect()
+    }
+
     fn verb(&self, operation: Operation) -> &'static str {
         match operation {
             _ if self.what == "MERGE" => "updated or deleted",

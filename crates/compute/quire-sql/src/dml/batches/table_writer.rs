@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray};
+use arrow::array::{Array, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
@@ -23,7 +23,7 @@ use quire_table::permits::Permit;
 use quire_table::read_set::TableReadSet;
 use quire_types::{Actions, ConstraintDef, LockMode, Lsn, RowId, SEGMENT_ROWS, SegmentMeta, TableDef, TableView, bytes_of_rows};
 use quire_values::TimeContext;
-use roaring::RoaringTreemap;
+use roaring::{RoaringBitmap, RoaringTreemap};
 use tokio::sync::oneshot;
 
 use crate::SqlError;
@@ -49,6 +49,8 @@ const BATCH_ROWS_MAX: usize = 1 << 20;
 const BATCH_BYTES_MAX: usize = 16 << 20;
 /// The memory per key of the hash set that finds duplicates, in addition to the key's own bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
+/// The fewest ascending row ids for which building a bitmap is faster than inserting them one by one.
+const BITMAP_IDS_MIN: usize = 64;
 
 /// A CHECK constraint, ready to evaluate over the table's schema.
 pub(crate) struct Check {
@@ -209,6 +211,33 @@ impl TableWriter {
     /// statement.
     pub(crate) fn delete(&mut self, ids: impl IntoIterator<Item = u64>) -> u64 {
         ids.into_iter().filter(|id| !self.write.own.deleted.contains(RowId(*id)) && self.gone.insert(*id)).count() as u64
+    }
+
+    /// Marks rows as deleted like [`TableWriter::delete`], and returns for each whether it was not deleted already.
+    pub(super) fn delete_each(&mut self, ids: &[u64]) -> BooleanArray {
+        let mut are_new = BooleanBufferBuilder::new(ids.len());
+        for ascending in ids.chunk_by(|id, next| id < next && (id >> 32) == (next >> 32)) {
+            if ascending.len() >= BITMAP_IDS_MIN && self.delete_together(ascending) {
+                are_new.append_n(ascending.len(), true);
+            } else {
+                ascending.iter().for_each(|id| are_new.append(self.delete([*id]) == 1));
+            }
+        }
+        BooleanArray::new(are_new.finish(), None)
+    }
+
+    /// Marks ascending ids with equal upper halves as deleted. Returns false, and marks none, if one of them may be deleted already.
+    fn delete_together(&mut self, ids: &[u64]) -> bool {
+        if self.write.own.deleted.any_in(RowId(ids[0])..=RowId(ids[ids.len() - 1])) {
+            return false;
+        }
+        let lower_halves = RoaringBitmap::from_sorted_iter(ids.iter().map(|id| *id as u32)).expect("the ids ascend");
+        let new = RoaringTreemap::from_bitmaps([((ids[0] >> 32) as u32, lower_halves)]);
+        let are_new = new.is_disjoint(&self.gone);
+        if are_new {
+            self.gone |= &new;
+        }
+        are_new
     }
 
     /// Returns how many rows the statement deletes or updates.

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use arrow::array::BooleanArray;
-use arrow::record_batch::RecordBatch;
 use quire_binder::tree::{Change, CheckKind, Source};
 use quire_types::LockMode;
 
@@ -14,7 +12,7 @@ use crate::dml::batches::changed_rows::{ChangedRows, changed_columns, row_ids, t
 use crate::dml::batches::changed_views::change_instead;
 use crate::dml::batches::found_rows::{Batches, QueryProgress, find_rows};
 use crate::dml::batches::newer_versions::{NewerVersions, find_newer_versions, lock_batch};
-use crate::dml::batches::table_change::{TableChange, before_change, end_change, table_change, write_changed};
+use crate::dml::batches::table_change::{before_change, end_change, table_change, write_changed};
 use crate::dml::change_kinds::assignments;
 use crate::dml::constraints::row_checks::enforce_checks;
 use crate::dml::new_ids::{NewIds, is_positioned};
@@ -42,7 +40,7 @@ pub(crate) async fn change_rows(
 }
 
 /// Updates the columns `set` of the found rows, or deletes the rows if `set` is `None`. Each found row has the row id, the table's columns
-/// and the new values.
+/// and the new values. A DELETE may have NULLs in the columns that it [does not need](super::deleted_rows).
 async fn change_found(
     cx: &mut WriteContext,
     statement: &Arc<Change>,
@@ -85,7 +83,7 @@ async fn change_found(
         let mode = changed.as_ref().map_or(LockMode::Delete, |changed| changed.lock_mode(&batch));
         let batch = lock_batch(cx, change.target(), (batch, mode), newer.as_mut(), transaction).await?;
         for batch in slices(batch, change.rows_at_once()) {
-            let mut batch = take_unchanged_rows(&batch, operation, &mut change, transaction)?;
+            let mut batch = filter_rows(&batch, &change.take_each(&row_ids(&batch, 0), operation, transaction)?)?;
             if batch.num_rows() == 0 {
                 continue;
             }
@@ -116,16 +114,4 @@ async fn change_found(
         new_ids.record_successor(id, set.is_some(), transaction);
     }
     Ok(ChangeOutcome { rows: shown, ..ChangeOutcome::rows(what, count) })
-}
-
-/// Marks found rows for update or deletion, and returns those that the statement had not changed yet. A join may find a row several times;
-/// as in PostgreSQL, only one match counts.
-fn take_unchanged_rows(
-    found: &RecordBatch,
-    operation: Operation,
-    change: &mut TableChange,
-    transaction: &Transaction,
-) -> Result<RecordBatch, SqlError> {
-    let first = row_ids(found, 0).into_iter().map(|id| change.take(id, operation, transaction).map(Some));
-    filter_rows(found, &first.collect::<Result<BooleanArray, _>>()?)
 }
