@@ -52,6 +52,7 @@ mod keepalive;
 mod kept_statements;
 mod key_filters;
 mod large_arrays;
+mod large_writes;
 mod load;
 mod locking_clauses;
 mod long_statements;
