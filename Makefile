@@ -146,7 +146,7 @@ slices:
 	@$(TIMED) slices $(SIDE_BY_SIDE) --jobs 3 $(SLICES)
 
 python-tests:
-	@$(TIMED) units $(SUITE) unittest --buffer test_layout $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
+	@$(TIMED) units $(SUITE) unittest --buffer test_layout growth.test_growth $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
 	@cd scripts && python3 -m unittest --buffer test_nightly
 
 clippy: checkout rocksdb ## run the lints alone, while editing
@@ -228,9 +228,15 @@ fuzz: setup-tests release #: send broken input to each parser
 fuzz-slice:
 	@$(TIMED) fuzz $(SUITE) fuzz --cases 50 messages copy-csv dates documents regular-expressions statements load-text storage-scans
 
-random-queries: setup-tests release #: compare the answers to random statements with those of PostgreSQL
+random-queries: setup-tests release #: compare the answers to random statements, and how their times grow, with PostgreSQL's
+ifneq ($(FAMILY),growth)
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \
 		cargo test $(BUILD) --test random $(FAMILY) -- --nocapture --test-threads=1
+endif
+# This family is in Python, and starts no workers.
+ifeq ($(filter-out growth,$(FAMILY))$(QUIRE_TEST_WORKERS),)
+	@$(SUITE) growth $(or $(SECONDS_FLAG),$(if $(COUNT),,--seconds 100))
+endif
 
 contention: setup-tests release #: run contended loads over three compute nodes, without retries
 	@$(SUITE) contention $(SECONDS_FLAG)
