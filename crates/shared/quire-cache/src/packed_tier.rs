@@ -26,7 +26,7 @@ const FILES: u64 = 32;
 const PAGE_BYTES_MIN: usize = 16 << 10;
 /// The time for which a file must be unused before it is evicted. Without that time, a scan of more than the tier holds would write all its
 /// pages and never find one.
-pub(crate) const UNUSED_TIME_MIN: Duration = Duration::from_secs(300);
+const UNUSED_TIME_MIN: Duration = Duration::from_secs(300);
 
 pub(crate) struct PackedTier {
     dir: PathBuf,
@@ -130,6 +130,12 @@ impl PackedTier {
         *file.used.lock() = clock::now();
         *length += bytes;
         Ok(Some((file.clone(), *length - bytes)))
+    }
+
+    /// Makes all files look unused for long enough to be evicted.
+    #[cfg(test)]
+    pub(crate) fn leave_unused(&self) {
+        self.files.lock().all.iter().for_each(|(file, _)| *file.used.lock() -= UNUSED_TIME_MIN);
     }
 
     /// Overwrites the first byte of a page.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quire_types::ScanExtent;
 
 use super::{bytes, read};
-use crate::packed_tier::{PackedTier, UNUSED_TIME_MIN};
+use crate::packed_tier::PackedTier;
 use crate::{CacheOptions, PageCache};
 
 fn numbers(bytes: Bytes) -> ArrayRef {
@@ -70,7 +70,7 @@ async fn a_scan_that_fits_evicts_other_pages_once_it_is_repeated() {
     assert!(resident(&cache, 1000..1020) > 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_full_packed_tier_evicts_only_what_is_unused() {
     let dir = tempfile::tempdir().unwrap();
     let tier = PackedTier::new(dir.path().into(), 1_000_000);
@@ -78,7 +78,7 @@ async fn a_full_packed_tier_evicts_only_what_is_unused() {
     let held = || (0..40).filter(|number| tier.has(&read(*number).page)).collect::<Vec<_>>();
     put(0..20);
     assert_eq!(held(), (0..10).collect::<Vec<_>>());
-    tokio::time::advance(UNUSED_TIME_MIN).await;
+    tier.leave_unused();
     assert!(tier.get(&read(3).page).unwrap().is_some());
     put(20..40);
     assert_eq!(held(), [3].into_iter().chain(20..29).collect::<Vec<_>>());
