@@ -46,6 +46,8 @@ pub(super) struct Program {
     pub(super) is_keyed: bool,
     /// The amount of work after which the row-at-a-time interpreter gives up, and the query falls back to DataFusion.
     pub(super) budget: u64,
+    /// The credit that a run has from its start. It is 0 unless subqueries are expected to earn more.
+    pub(super) advance: u64,
 }
 
 /// An instruction of a row program, a small statement compiled to run row by row without DataFusion. A `Label` operand is usually the jump
@@ -57,6 +59,8 @@ pub(super) enum Instruction {
     Yield,
     /// Marks that a side effect follows, so the row-at-a-time interpreter can no longer give up and leave the query to DataFusion.
     Persist,
+    /// Raises the budget of the run by this much work.
+    Credit(u64),
     Jump(Label),
     /// An instruction that jumps to the label that is stored in a slot.
     JumpVia(Slot),

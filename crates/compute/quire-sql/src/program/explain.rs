@@ -149,7 +149,7 @@ impl Writer<'_> {
                 let (kind, name) = (if *is_working_table { "WorkTable Scan" } else { "CTE Scan" }, &self.of.plan.with[*number].name);
                 titled(format!("{kind} on {}", quoted(name)), PlanNode::new(kind, below).known_by("CTE Name", name))
             }
-            Operator::Reset(_) => below.remove(0),
+            Operator::Reset(_) | Operator::Credit(_) => below.remove(0),
             Operator::Compute(values) => {
                 self.define(values);
                 below.remove(0)

@@ -50,6 +50,8 @@ pub(super) struct Estimate {
     pub(super) cost: f64,
     /// The cost of hash tables, which are built once however often the plan runs.
     pub(super) once: f64,
+    /// The credit that the runs of subqueries are expected to earn.
+    pub(super) credit: f64,
     /// The number of leading keys of the requested order by which the rows are sorted.
     pub(super) sorted: usize,
     /// Whether the rows are sorted by an estimate of the first key. Only a goal that allows estimates gets such a plan.
@@ -96,6 +98,8 @@ pub(super) enum Operator {
     Iterations(usize),
     /// Discards the buffered rows of a correlated WITH query, then runs the input.
     Reset(usize),
+    /// Raises the budget by this much work, then runs the input: see `planning/credit`.
+    Credit(u64),
     /// Yields the rows that meet all conditions, which are tested in order.
     Filter(Vec<Expr>),
     Compute(Vec<(Id, Expr)>),
@@ -269,6 +273,7 @@ impl Estimate {
             startup: self.startup + inner.startup,
             cost: self.cost + self.rows.max(1.0) * inner.cost,
             once: self.once + inner.once,
+            credit: self.credit + self.rows.max(1.0) * inner.credit,
             sorted: if self.is_single { inner.sorted } else { self.sorted },
             is_nearly_sorted: self.is_nearly_sorted || inner.is_nearly_sorted,
             is_single: self.is_single && inner.is_single,
@@ -316,6 +321,7 @@ impl Plan {
             startup: sum(|input| input.startup),
             cost: sum(|input| input.cost),
             once: sum(|input| input.once),
+            credit: sum(|input| input.credit),
             has_effects: inputs.iter().any(|input| input.estimate.has_effects),
             ..Estimate::default()
         };
@@ -351,6 +357,7 @@ impl Operator {
             Operator::Limit(counts, _) => counts.iter().flatten().for_each(visit),
             Operator::Row | Operator::Ephemeral(..) | Operator::With { .. } | Operator::Iterations(_) | Operator::Reset(_) => {}
             Operator::Join { .. } | Operator::Append | Operator::Lock(..) | Operator::Nearest { .. } | Operator::Shortlist { .. } => {}
+            Operator::Credit(_) => {}
         }
     }
 }

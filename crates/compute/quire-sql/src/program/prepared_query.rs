@@ -265,6 +265,8 @@ impl State {
     fn note_run(&mut self, work: u64) {
         RUNS.increment(1);
         (self.work, self.next_pause) = (self.work + work, self.next_pause / 2);
+        // A run that has lived on credit was too long for a thread that serves clients.
+        self.is_brief &= self.program.as_ref().is_some_and(|program| work <= program.budget);
     }
 
     fn is_outdated(&mut self, context: &StatementContext, survey: &Survey) -> bool {

@@ -32,8 +32,9 @@ pub(super) struct Survey {
     /// Whether a function that the query calls may change a run-time parameter while the query runs.
     pub(super) changes_settings: bool,
     takes_locks: bool,
+    locks_rows: bool,
     reads_catalogs: bool,
-    queries: usize,
+    pub(super) queries: usize,
     nodes: usize,
 }
 
@@ -50,6 +51,11 @@ impl Survey {
         is_supported &= !survey.reads_catalogs || survey.tables.is_empty() && !survey.has_effects;
         // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
         (is_supported && (!survey.takes_locks || survey.tables.is_empty())).then_some(survey)
+    }
+
+    /// Whether the query's program may grow beyond its budget. It must be able to give up at any time, and to count all its work.
+    pub(super) fn may_earn_credit(&self) -> bool {
+        !(self.has_effects || self.locks_rows || self.reads_catalogs)
     }
 
     pub(super) fn reads(&self, id: Id) -> bool {
@@ -71,6 +77,7 @@ impl Survey {
             Node::Aggregate(_) => true,
             Node::Query(query) => {
                 self.queries += 1;
+                self.locks_rows |= !query.locks.is_empty();
                 !query.with_ties && has_operators_for(&query.body)
             }
             Node::Relation(relation) => {

@@ -24,6 +24,10 @@ use crate::transaction::scope::ScopeCell;
 /// The work after which the row-at-a-time interpreter hands a query over to DataFusion, as a multiple of the highest estimated cost that it
 /// accepts. An execution that gives up then has lost little more than DataFusion's startup time.
 const BUDGET_FACTOR: f64 = 3.0;
+/// The share of its expected credit that a program gets in advance: enough to read and sort the outer rows before the first subquery runs.
+const ADVANCE_SHARE: f64 = 1.0 / 64.0;
+/// The largest advance, some tens of milliseconds. It is lost if hardly any row reaches the subquery.
+const ADVANCE_MAX: f64 = 500_000.0;
 
 /// Maps each operator, by its address, to its counters for EXPLAIN ANALYZE.
 #[derive(Default)]
@@ -76,6 +80,7 @@ pub(super) fn compile(query: &QueryPlan, cell: &ScopeCell, probes: Option<&mut P
         (Program { is_cheap: true, budget: (query.cost_max * BUDGET_FACTOR) as u64, ..Program::default() }, cell.catalog());
     let mut compiler =
         Compiler { cell, catalog: &catalog, query, program, slots: HashMap::default(), subplans: vec![], with: vec![], probes };
+    compiler.program.advance = (query.root.estimate.credit * ADVANCE_SHARE).min(ADVANCE_MAX) as u64;
     let done = compiler.label();
     let next = compiler.rows(&query.root, done, Demand::All)?;
     compiler.program.outputs = compiler.slots_of(&query.outputs);

@@ -33,6 +33,10 @@ impl Compiler<'_> {
                 self.reset(*number);
                 self.rows(&plan.inputs[0], done, demand)
             }
+            Operator::Credit(work) => {
+                self.push(Instruction::Credit(*work));
+                self.rows(&plan.inputs[0], done, demand)
+            }
             Operator::Filter(conditions) => self.steps(plan, conditions.iter().map(|condition| (None, condition)).collect(), done, demand),
             Operator::Compute(values) => self.steps(plan, values.iter().map(|(id, value)| (Some(*id), value)).collect(), done, demand),
             Operator::Join { is_left } => {

@@ -42,6 +42,10 @@ const KERNEL_WORK: u64 = 4;
 /// The memory that the interpreter for small queries may hold without a reservation. Beyond it the query falls back to DataFusion if it
 /// can, because DataFusion streams and spills; otherwise memory is reserved in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
+/// The memory that a program with credit may hold before it falls back to DataFusion: about a million values.
+const CREDITED_BYTES_MAX: usize = 32 << 20;
+/// Such a program also holds at most half of the memory limit divided by this number, since it does not wait for admission.
+const CREDITED_MEMORY_DIVISOR: usize = 16;
 
 /// The inputs of one execution of a prepared query: parameter values, a row limit and in-memory relations.
 #[derive(Clone, Copy, Default)]
@@ -76,6 +80,8 @@ pub(super) struct Machine<'a> {
     catalogs: Vec<CatalogRows>,
     result: ValueRows,
     pub(super) work: u64,
+    /// The work that the run may do beyond the budget of its program.
+    credit: u64,
     slice_end: u64,
     may_give_up: bool,
     has_given_up: bool,
@@ -123,6 +129,7 @@ impl<'a> Machine<'a> {
             catalogs: vec![],
             result: ValueRows::new(program.outputs.len()),
             work: 0,
+            credit: program.advance,
             slice_end: SLICE_WORK,
             may_give_up: program.budget < u64::MAX,
             has_given_up: false,
@@ -189,6 +196,7 @@ impl<'a> Machine<'a> {
             Instruction::Return => return Ok(Flow::Return),
             Instruction::Yield => return self.add_to_result(),
             Instruction::Persist => self.may_give_up = false,
+            Instruction::Credit(work) => self.credit += *work,
             Instruction::Jump(label) => return Ok(Flow::Jump(*label)),
             Instruction::JumpVia(slot) => {
                 self.work += 1;
@@ -277,7 +285,7 @@ impl<'a> Machine<'a> {
     /// possible.
     #[inline]
     fn expect_work(&mut self, more: u64) -> Result<()> {
-        if self.may_give_up && self.work.saturating_add(more) > self.program.budget { Err(self.give_up()) } else { Ok(()) }
+        if self.may_give_up && self.work.saturating_add(more) > self.program.budget + self.credit { Err(self.give_up()) } else { Ok(()) }
     }
 
     /// Records that the row-at-a-time interpreter abandons its query to DataFusion, and returns an error that only serves to unwind to
@@ -292,10 +300,22 @@ impl<'a> Machine<'a> {
     fn hold(&mut self, bytes: usize) -> Result<()> {
         self.held_bytes += bytes;
         while self.held_bytes > (self.reserved.len() + 1) * UNCOUNTED_BYTES_MAX {
-            self.expect_work(u64::MAX)?;
-            let charge = self.context.engine.held_rows.reserve(UNCOUNTED_BYTES_MAX)?;
-            self.reserved.push(charge.expect("so many bytes are counted"));
+            self.reserve_more()?;
         }
+        Ok(())
+    }
+
+    /// Reserves the next step of memory. A run that can still give up does so instead, unless it has credit and the memory is at hand.
+    fn reserve_more(&mut self) -> Result<()> {
+        let bytes_max = CREDITED_BYTES_MAX.min(self.context.engine.admission.half_memory() / CREDITED_MEMORY_DIVISOR);
+        if self.credit == 0 || self.held_bytes > bytes_max {
+            self.expect_work(u64::MAX)?;
+        }
+        let charge = self.context.engine.held_rows.reserve(UNCOUNTED_BYTES_MAX);
+        if charge.is_err() {
+            self.expect_work(u64::MAX)?;
+        }
+        self.reserved.push(charge?.expect("so many bytes are counted"));
         Ok(())
     }
 

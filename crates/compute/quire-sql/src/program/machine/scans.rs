@@ -137,7 +137,9 @@ impl Machine<'_> {
             Demand::All | Demand::Unknown => usize::MAX,
         };
         let (scan, slots) = (self.scans[number].as_mut().expect("the table is open"), &self.slots);
-        (scan.is_unchecked, self.work) = (!code.is_single && code.demand == Demand::All, self.work + SEEK_COST);
+        // The size of a range says nothing if its rows may earn credit.
+        scan.is_unchecked = !code.is_single && code.demand == Demand::All && self.program.advance == 0;
+        self.work += SEEK_COST;
         if !code.terms.is_empty() {
             let terms = code.terms.iter().map(|(test, slot, ty)| {
                 Ok(wanted_terms(test.scheme, test.operator, test.is_key_left, &slots[*slot].to_array(*ty)?, test.threshold))

@@ -34,7 +34,7 @@ impl Machine<'_> {
         let mut results = Vec::with_capacity(functions.len());
         for (function, width) in functions {
             let rows_max = match self.may_give_up {
-                true => (self.program.budget / SERIES_BUDGET_DIVISOR) as usize,
+                true => ((self.program.budget + self.program.advance) / SERIES_BUDGET_DIVISOR) as usize,
                 false => self.context.engine.admission.half_memory() / (2 * size_of::<RowValue>()),
             };
             let Some(values) = function.rows(self, rows_max).await? else {

@@ -3,6 +3,7 @@
 use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Body, Column, Distinct, Expr, ExprKind, HiddenColumn, Id, Query, Relation, Select, SortKey, Source};
 
+use super::credit::with_run_credit;
 use super::from_list::Item;
 use super::query::UNKNOWN_ROWS;
 use super::{Goal, Planner};
@@ -18,6 +19,7 @@ impl Planner<'_> {
         let ids: Vec<Id> = relation.columns.iter().map(|column| column.id).collect();
         let plan = match &relation.source {
             Source::Subquery(query) | Source::View(_, Some(query)) => {
+                let is_repeated = self.expects_credit && self.is_repeated(query);
                 let mut query = Query::clone(query);
                 let is_barrier = matches!(&relation.source, Source::View(view, _) if view.options.security_barrier);
                 conditions.retain(|condition| {
@@ -29,10 +31,11 @@ impl Planner<'_> {
                 if item.semi_keys.is_empty() {
                     self.drop_unread_subqueries(&mut query, relation);
                 }
-                match self.add_distance(&mut query, (relation, item), goal) {
+                let plan = match self.add_distance(&mut query, (relation, item), goal) {
                     Some((id, by)) => self.query(query, &[&ids[..], &[id]].concat(), Goal { order: &[by], ..goal })?,
                     None => self.query(query, &ids, goal)?,
-                }
+                };
+                if is_repeated { with_run_credit(plan) } else { plan }
             }
             Source::Cte(id) => self.with_scan(*id, ids)?,
             Source::Functions { functions, .. } => self.functions(functions.clone(), ids),

@@ -124,7 +124,8 @@ impl Planner<'_> {
             (outer, joined) = (outer.joined(inner), joined | (1 << search.planned[at].0.item));
             order.push(at);
             // A vector search raises the planner's limit while it is planned.
-            if goal.cost(&outer) > cost_max.min(self.cost_max) {
+            let limit = if self.expects_credit { cost_max } else { cost_max.min(self.cost_max) };
+            if goal.cost(&outer) > limit {
                 return None;
             }
         }

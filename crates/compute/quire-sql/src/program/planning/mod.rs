@@ -3,6 +3,7 @@
 //! Estimates are optimistic wherever a run finds out cheaply that they were wrong.
 
 mod catalogs;
+mod credit;
 mod derived_tables;
 mod from_list;
 mod grouping;
@@ -65,6 +66,8 @@ struct Planner<'a> {
     steps: usize,
     /// Whether a partial index might be usable if the parameters' values were known.
     wants_values: bool,
+    /// Whether a subquery may earn credit, so that a join which is too costly by itself may still be part of the plan.
+    expects_credit: bool,
 }
 
 enum WithSource {
@@ -132,10 +135,12 @@ impl<'a> Planner<'a> {
             last_id: FIRST_ID,
             steps: 0,
             wants_values: false,
+            expects_credit: false,
         }
     }
 
     fn plan(&mut self, query: Query) -> Option<QueryPlan> {
+        self.expects_credit = self.survey.queries > 1 && self.has_repeated_subquery(&query);
         let mut outputs = self.new_ids(query.columns.len());
         let mut root = self.query(query, &outputs, Goal::ALL).filter(|plan| self.is_small(plan, Goal::ALL))?;
         // The result takes plain columns from where they are.
@@ -151,7 +156,7 @@ impl<'a> Planner<'a> {
     }
 
     fn is_small(&self, plan: &Plan, goal: Goal<'_>) -> bool {
-        goal.cost(&plan.estimate) <= self.cost_max
+        goal.cost(&plan.estimate) <= self.cost_max + plan.estimate.credit
     }
 
     fn step(&mut self) -> Option<()> {
@@ -231,7 +236,10 @@ impl<'a> Planner<'a> {
         }
         each_column(expr, &mut |id| {
             if let Some(SubPlan { plan, is_constant, .. }) = self.subplans.get(&id) {
-                estimate.cost += if *is_constant { 0.0 } else { estimate.rows.max(1.0) * plan.estimate.cost };
+                if !*is_constant {
+                    estimate.cost += estimate.rows.max(1.0) * plan.estimate.cost;
+                    estimate.credit += estimate.rows.max(1.0) * plan.estimate.credit;
+                }
                 estimate.has_effects |= plan.estimate.has_effects;
             }
         });

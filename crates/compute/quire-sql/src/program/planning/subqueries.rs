@@ -5,6 +5,7 @@ use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Body, Column, Expr, ExprKind, Function, HiddenColumn, Id, Quantifier, Query, Relation, Source, SubqueryKind};
 use quire_types::function_properties::Property;
 
+use super::credit::with_run_credit;
 use super::{Goal, Planner, is_volatile};
 use crate::program::conditions::{conjuncts, equality, has_column, is_anonymous, is_leakproof};
 use crate::program::plan::{Fold, Operator, Plan, SubPlan};
@@ -68,6 +69,9 @@ impl Planner<'_> {
         let ids: Vec<Id> = columns.iter().map(|column| column.id).collect();
         let keeps_rows =
             !is_constant && matches!(kind, SubqueryKind::Compared(..)) && self.outer_columns(&|visit| query.walk(visit)).is_empty();
+        // EXISTS and comparisons become joins in DataFusion.
+        let is_repeated =
+            self.expects_credit && !matches!(kind, SubqueryKind::Exists | SubqueryKind::Compared(..)) && self.is_repeated(&query);
         let (fold, value) = match kind {
             SubqueryKind::Exists => {
                 drop_targets(&mut query);
@@ -90,6 +94,9 @@ impl Planner<'_> {
             }
         };
         let mut plan = self.query(*query, &ids, Goal::ALL).filter(|plan| self.is_small(plan, Goal::ALL))?;
+        if is_repeated {
+            plan = with_run_credit(plan);
+        }
         if keeps_rows {
             plan = plan.then(Operator::Hash(vec![])).estimated(|estimate| (estimate.startup, estimate.cost) = (0.0, estimate.rows));
         }

@@ -46,7 +46,8 @@ impl Planner<'_> {
         // Whatever reads the working table counts as correlated, so its rows are not kept from one iteration to the next.
         self.with_sources.insert(id, (WithSource::WorkingTable(number), vec![id]));
         let iterations = Plan::leaf(Operator::Iterations(number), ITERATIONS * (first.estimate.rows / UNKNOWN_ROWS).max(1.0));
-        let plan = Plan::append(vec![first, iterations.join(self.term(next, outputs, &query.columns)?, false)]);
+        let next = self.term(next, outputs, &query.columns)?;
+        let plan = Plan::append(vec![first, iterations.join(self.with_iteration_credit(next), false)]);
         Some(if union.all { plan } else { plan.then(Operator::Distinct(keys)) })
     }
 
@@ -57,7 +58,8 @@ impl Planner<'_> {
             WithSource::WorkingTable(number) => Some(Plan::leaf(Operator::With { number, ids, is_working_table: true }, WORKING_ROWS)),
             WithSource::Materialized(number) => {
                 let of_query = self.with[number].plan.estimate;
-                let scan = Plan::leaf(Operator::With { number, ids, is_working_table: false }, of_query.rows);
+                let mut scan = Plan::leaf(Operator::With { number, ids, is_working_table: false }, of_query.rows);
+                scan.estimate.credit = of_query.credit;
                 Some(scan.estimated(|estimate| (estimate.is_single, estimate.has_effects) = (of_query.is_single, of_query.has_effects)))
             }
         }
