@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use quire_tests::{Quire, program};
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
 
 const TABLES: &str = "CREATE TABLE author (id int PRIMARY KEY, name text UNIQUE);
     CREATE TABLE post (id int PRIMARY KEY, author int, at int NOT NULL, parent int, state text);
@@ -139,5 +140,50 @@ async fn common_calls_need_no_plan() -> Result<()> {
         client.batch_execute(sql).await?;
         ensure!(programs(&mut quire).await?[0] > before, "{sql}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_large_statement_stays_a_program_where_datafusion_would_repeat_a_subquery() -> Result<()> {
+    let (mut quire, client) = start().await?;
+    for sql in [
+        "SELECT (SELECT id FROM post b WHERE b.author = a.author AND b.at < a.at ORDER BY at DESC LIMIT 1) FROM post a",
+        "SELECT (SELECT id FROM post b WHERE b.at < a.at ORDER BY at DESC LIMIT 1) FROM post a WHERE id > 5",
+        "SELECT upper(state), (SELECT max(at) FROM post b WHERE b.at < a.at) FROM post a ORDER BY state",
+        "SELECT (SELECT 1 FROM post b WHERE b.author = a.author AND b.id <> a.id LIMIT 1) FROM post a",
+        "SELECT l.at FROM post a LEFT JOIN LATERAL (SELECT at FROM post b WHERE b.id > a.id ORDER BY id LIMIT 2) l ON true",
+        "SELECT (SELECT min(abs(g - x)) FROM generate_series(1, 20) x) FROM generate_series(1, 20000) g",
+        "WITH RECURSIVE t (k) AS (SELECT 0 UNION ALL SELECT (SELECT min(at) FROM post WHERE at > k) FROM t WHERE k IS NOT NULL) TABLE t",
+        "WITH RECURSIVE t (n) AS (SELECT 1 UNION SELECT n + 1 FROM t WHERE n < 80000) SELECT count(*) FROM t",
+    ] {
+        let [ran, abandoned] = programs(&mut quire).await?;
+        client.batch_execute(sql).await?;
+        ensure!(programs(&mut quire).await? == [ran + 1, abandoned], "{sql}");
+    }
+    for sql in [
+        "SELECT (SELECT max(at) FROM post b WHERE b.author = a.author) FROM post a",
+        "SELECT id FROM post a WHERE EXISTS (SELECT FROM post b WHERE b.author = a.author AND b.id <> a.id LIMIT 1)",
+        "SELECT random(), (SELECT max(at) FROM post b WHERE b.at < a.at) FROM post a",
+        "SELECT (SELECT max(at) FROM post b WHERE b.at < a.at) FROM post a FOR UPDATE",
+    ] {
+        let shown = explained(&client, sql).await?;
+        ensure!(!shown.contains("using by_"), "{sql}\n{shown}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_with_credit_gives_up_for_memory_and_can_be_cancelled() -> Result<()> {
+    const WIDE: &str = "WITH RECURSIVE t (n, s) AS (SELECT 1, '' UNION ALL SELECT n + 1, repeat('x', 10000 + n) FROM t WHERE n < 4000)
+        SELECT count(s) FROM t";
+    const LONG: &str =
+        "SELECT sum((SELECT max(at) FROM post WHERE at < a + b)) FROM generate_series(1, 100000) a, generate_series(1, 5000) b";
+    let (mut quire, client) = start().await?;
+    let [ran, abandoned] = programs(&mut quire).await?;
+    ensure!(quire_tests::lines(&client, WIDE).await? == ["4000"]);
+    ensure!(programs(&mut quire).await? == [ran, abandoned + 1]);
+    client.batch_execute("SET statement_timeout = 300").await?;
+    let error = client.batch_execute(LONG).await.err();
+    ensure!(error.as_ref().and_then(tokio_postgres::Error::code) == Some(&SqlState::QUERY_CANCELED), "{error:?}");
     Ok(())
 }
