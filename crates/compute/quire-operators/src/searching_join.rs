@@ -4,11 +4,15 @@
 //! DataFusion's nested loop tries all pairs. Here one side is sorted, each row of the other side searches it for candidates (`search`), and
 //! the condition is evaluated only for these pairs. As in the nested loop, the left side is buffered. If the right side is the sorted one,
 //! it is sorted in parts of as many rows as the left side has.
+//!
+//! A semi, anti or mark join only asks whether each row of one side has a partner. It runs here whatever its condition is, and a row that
+//! has found one takes no further part.
 
 mod intervals;
 mod maxima;
 mod pairs;
 mod search;
+mod skips;
 #[cfg(test)]
 mod tests;
 
@@ -37,10 +41,13 @@ use parking_lot::Mutex;
 use quire_optimizer::OptimizerOptions;
 use search::Search;
 
+use crate::guarded_operators::copied_arrays::joins_gathered;
+
 /// Up to this many rows, a join compares all pairs, which is faster than searching.
 const FEW_ROWS_MAX: usize = 32;
 
-/// Returns a join that sorts one side and binary-searches it, to replace a nested loop join, if the condition allows a search.
+/// Returns a join that sorts one side and binary-searches it, to replace a nested loop join, if the condition allows a search or
+/// the join only asks for a partner.
 pub(crate) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionPlan>> {
     let nested = operator.downcast_ref::<NestedLoopJoinExec>()?;
     let filter = nested.filter()?;
@@ -48,13 +55,15 @@ pub(crate) fn of(operator: &Arc<dyn ExecutionPlan>) -> Option<Arc<dyn ExecutionP
     if let Some(projection) = nested.projection() {
         columns = projection.iter().map(|column| columns[*column].clone()).collect();
     }
-    let join = Join {
-        kind: *nested.join_type(),
-        search: Search::of(filter, [nested.left(), nested.right()], tested_side(*nested.join_type()))?,
-        filter: filter.clone(),
-        columns,
-        schema: operator.schema(),
+    let sides = [nested.left(), nested.right()];
+    let tested = tested_side(*nested.join_type());
+    let search = match Search::of(filter, sides, tested) {
+        Some(search) => search,
+        // The loop over few rows would run without the small batches that long arrays need.
+        None if joins_gathered(operator.as_ref()) => return None,
+        None => Search::for_partner(filter, sides, tested?)?,
     };
+    let join = Join { kind: *nested.join_type(), search, filter: filter.clone(), columns, schema: operator.schema() };
     Some(Arc::new(SearchingJoinExec {
         nested: operator.clone(),
         sides: [nested.left().clone(), nested.right().clone()],

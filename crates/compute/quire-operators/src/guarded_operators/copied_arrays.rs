@@ -60,7 +60,7 @@ fn is_copying_product(operator: &dyn ExecutionPlan) -> bool {
 }
 
 /// Whether an operator is a join with a condition, and one of its inputs has arrays that an aggregate has built.
-pub(super) fn joins_gathered(operator: &dyn ExecutionPlan) -> bool {
+pub(crate) fn joins_gathered(operator: &dyn ExecutionPlan) -> bool {
     (operator.is::<HashJoinExec>() || operator.is::<NestedLoopJoinExec>() || operator.is::<SortMergeJoinExec>())
         && operator.children().iter().any(|side| has_gathered(side.as_ref()))
 }

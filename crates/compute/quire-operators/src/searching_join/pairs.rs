@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use arrow::array::{ArrayRef, AsArray, BooleanArray, UInt32Array, new_null_array};
-use arrow::compute::{concat_batches, take};
-use arrow::datatypes::{Field, SchemaRef};
+use arrow::compute::{FilterBuilder, concat_batches, take};
+use arrow::datatypes::{Field, SchemaRef, UInt32Type};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::{DataFusionError, JoinSide, JoinType, Result};
 use datafusion::execution::TaskContext;
@@ -27,11 +27,14 @@ const SORTED_ROWS_MAX: usize = 1 << 20;
 const LOOKS_MAX: u32 = 8192;
 /// The most candidates that a join's searches go through at a time, however few of them it pairs. They take a few milliseconds.
 const CANDIDATES_MAX: usize = 1 << 20;
-/// The memory of a sorted join key for one row: two copies of the value, and its position.
-const KEY_BYTES: usize = 36;
+/// The memory of a sorted join key for one row: two copies of the value, its position and its skip.
+const KEY_BYTES: usize = 40;
 /// The memory of a tree over two join keys for one row: a rank in the tree, its share of the upper levels, and a rank while the tree is
 /// built.
 const TREE_BYTES: usize = 9;
+/// The number of right rows that left rows meet first, if each needs one partner and no key says where it is. Also the factor by which the
+/// following parts grow, so that a row with an early partner costs few pairs, and a row without one few rounds.
+const TRIAL_ROWS: usize = 4;
 
 /// The definition of a join that sorts one side and searches it, shared by all its partitions.
 pub(super) struct Join {
@@ -81,7 +84,8 @@ pub(super) fn tested_side(kind: JoinType) -> Option<JoinSide> {
 
 /// Returns the memory needed to concatenate a batch with others and sort it by the join's keys.
 pub(super) fn room_for(rows: &RecordBatch, join: &Join) -> usize {
-    2 * bytes_of_rows(rows) + rows.num_rows() * (join.search.keys.len() * KEY_BYTES + join.search.trees.len() * TREE_BYTES)
+    let row_bytes = size_of::<u32>() + join.search.keys.len() * KEY_BYTES + join.search.trees.len() * TREE_BYTES;
+    2 * bytes_of_rows(rows) + rows.num_rows() * row_bytes
 }
 
 fn batch(
@@ -138,10 +142,14 @@ impl Part {
             Some(_) => !met[row as usize],
             None => true,
         };
+        let tests_seeking_rows = tested_side(join.kind) == Some(JoinSide::Left) && join.search.sorted == JoinSide::Right;
         let last = self.seeking.start.saturating_add(LOOKS_MAX);
         while found.len() < most && candidates < CANDIDATES_MAX {
             if self.found.is_empty() {
                 let Some(row) = (self.seeking.start < last).then(|| self.seeking.next()).flatten() else { break };
+                if tests_seeking_rows && left.met[row as usize].load(Ordering::Relaxed) {
+                    continue;
+                }
                 candidates += self.finder.find(row as usize, is_open, &mut self.found);
                 self.found.reverse();
             }
@@ -168,6 +176,10 @@ pub(super) struct JoinPartition {
     left: Arc<BuildSide>,
     /// The join's right input, or `None` after its end.
     right: Option<SendableRecordBatchStream>,
+    /// The rows that have been read from the right input, and that the last part had no room for.
+    rest: Option<RecordBatch>,
+    /// The most rows of the next part: see [`TRIAL_ROWS`].
+    part_rows_max: usize,
     step: Step,
     batch_rows: usize,
     memory: MemoryReservation,
@@ -183,7 +195,19 @@ impl JoinPartition {
         time: Time,
     ) -> JoinPartition {
         let memory = MemoryConsumer::new("SearchingJoin").register(context.memory_pool());
-        JoinPartition { join, left, right: Some(right), step: Step::Read, batch_rows: context.session_config().batch_size(), memory, time }
+        let has_trials = tested_side(join.kind) == Some(JoinSide::Left) && join.search.keys.is_empty();
+        let part_rows_max = if has_trials { TRIAL_ROWS } else { usize::MAX };
+        JoinPartition {
+            join,
+            left,
+            right: Some(right),
+            rest: None,
+            part_rows_max,
+            step: Step::Read,
+            batch_rows: context.session_config().batch_size(),
+            memory,
+            time,
+        }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>> {
@@ -191,7 +215,7 @@ impl JoinPartition {
             cancel::check().map_err(|cancelled| DataFusionError::External(Box::new(cancelled)))?;
             let rows = match std::mem::replace(&mut self.step, Step::Done) {
                 Step::Read => {
-                    self.step = match self.read().await? {
+                    self.step = match self.next_part().await? {
                         Some(part) => Step::Pair(Box::new(part)),
                         None if self.left.open.fetch_sub(1, Ordering::AcqRel) == 1 => Step::LeftAlone(0),
                         None => Step::Done,
@@ -225,7 +249,10 @@ impl JoinPartition {
 
     /// Reads the next rows of a join's right side. If that side is sorted, reads as many rows as the left side has, or fewer when memory is
     /// short.
-    async fn read(&mut self) -> Result<Option<Part>> {
+    async fn read(&mut self) -> Result<Option<RecordBatch>> {
+        if let Some(rest) = self.rest.take() {
+            return Ok(Some(rest));
+        }
         let wanted = if self.left.sorted.is_some() { 1 } else { self.left.rows.num_rows().clamp(1, SORTED_ROWS_MAX) };
         let (mut batches, mut count) = (vec![], 0);
         self.memory.free();
@@ -243,7 +270,19 @@ impl JoinPartition {
         }
         let Some(first) = batches.first() else { return Ok(None) };
         let _timer = self.time.timer();
-        let (rows, search) = (concat_batches(&first.schema(), &batches)?, &self.join.search);
+        Ok(Some(concat_batches(&first.schema(), &batches)?))
+    }
+
+    /// Prepares the next rows of a join's right side for pairing.
+    async fn next_part(&mut self) -> Result<Option<Part>> {
+        let Some(mut rows) = self.read().await? else { return Ok(None) };
+        if rows.num_rows() > self.part_rows_max {
+            self.rest = Some(rows.slice(self.part_rows_max, rows.num_rows() - self.part_rows_max));
+            rows = rows.slice(0, self.part_rows_max);
+            self.part_rows_max *= TRIAL_ROWS;
+        }
+        let _timer = self.time.timer();
+        let search = &self.join.search;
         let (sorted, seeking) = match &self.left.sorted {
             Some(sorted) => (sorted.clone(), &rows),
             None => (search.sort(&rows), &self.left.rows),
@@ -272,11 +311,9 @@ impl JoinPartition {
         if !search.is_among || part.finder.has_failed() {
             let pairs = of_pairs(filter.schema(), filter.column_indices(), &left, &right)?;
             let truths = filter.expression().evaluate(&pairs)?.into_array(left.len())?;
-            let meet = |rows: &UInt32Array| {
-                let rows = rows.values().iter().zip(truths.as_boolean()).filter(|(_, truth)| *truth == Some(true));
-                UInt32Array::from_iter_values(rows.map(|(row, _)| *row))
-            };
-            (left, right) = (meet(&left), meet(&right));
+            let matching = FilterBuilder::new(truths.as_boolean()).build();
+            left = matching.filter(&left)?.as_primitive::<UInt32Type>().clone();
+            right = matching.filter(&right)?.as_primitive::<UInt32Type>().clone();
         }
         let rows = if self.join.gives_pairs() { of_pairs(schema, columns, &left, &right)? } else { RecordBatch::new_empty(schema.clone()) };
         left.values().iter().for_each(|row| self.left.met[*row as usize].store(true, Ordering::Relaxed));

@@ -1,7 +1,7 @@
 //! Finds the candidates on a join's sorted side for a row of the other side, as far as the condition restricts their order.
 //!
-//! The search may find more rows than match, but never fewer: bounds count as inclusive, and all rows are candidates if a key or a bound
-//! fails to evaluate. The condition may guard against such a failure, and otherwise fails by itself.
+//! The search may find more rows than match, but never fewer: two opposite bounds count as inclusive, and all rows are candidates if a key
+//! or a bound fails to evaluate. The condition may guard against such a failure, and otherwise fails by itself.
 //!
 //! Intervals overlap if each starts before the other ends, which bounds one key from above and another from below. The rows that start
 //! early enough are a prefix of the first key's order. A tree of maxima over that order finds those among them that end late enough,
@@ -30,6 +30,7 @@ use quire_walk::Walk;
 
 use super::intervals;
 use super::maxima::Maxima;
+use super::skips::Skips;
 use crate::guarded_operators::condition;
 
 type Expression = Arc<dyn PhysicalExpr>;
@@ -49,7 +50,8 @@ pub(super) struct Search {
     pub(super) keys: Vec<Expression>,
     /// The pairs of keys over which trees are built: see [`KeyCondition::Across`].
     pub(super) trees: Vec<[usize; 2]>,
-    wanted: KeyCondition<Expression>,
+    /// What to look for, or `None` if all rows are candidates.
+    wanted: Option<KeyCondition<Expression>>,
     /// Whether the condition is exactly `key = ANY (array)`. It is then not evaluated, which would copy the array for each of its items.
     pub(super) is_among: bool,
 }
@@ -63,8 +65,13 @@ enum KeyCondition<T> {
         tree: usize,
         bounds: [T; 2],
     },
-    /// The join key equals the value, or either of them is null.
-    NotUnequal(usize, T),
+    /// `key op value` holds, where the operator is `=` or an inequality. With `or_null`, either of them may be null instead.
+    Compared {
+        key: usize,
+        op: Operator,
+        value: T,
+        or_null: bool,
+    },
     /// The join key equals one of an array's items.
     Among(usize, T),
     Any(Vec<KeyCondition<T>>),
@@ -82,11 +89,30 @@ impl Search {
             let mut reader = Reader { filter, sides, sorted, keys: vec![], trees: vec![] };
             let wanted = reader.all(condition)?;
             let is_among = matches!(wanted, KeyCondition::Among(..)) && condition.is::<ScalarFunctionExpr>();
-            Some(Search { sorted, keys: reader.keys, trees: reader.trees, wanted, is_among })
+            Some(Search { sorted, keys: reader.keys, trees: reader.trees, wanted: Some(wanted), is_among })
         });
-        // Two inequalities may leave most pairs, so they come last. They can search either side, and a sorted row with a partner can be
-        // skipped.
-        searches.min_by_key(|search| search.wanted.needs_tree().then_some(tested != Some(search.sorted)))
+        // Two inequalities may leave most pairs, so they come last. Otherwise the tested side is sorted, since a sorted row with a partner
+        // can be skipped.
+        searches.min_by_key(|search| (search.wanted.as_ref().is_some_and(|wanted| wanted.needs_tree()), tested != Some(search.sorted)))
+    }
+
+    /// Chooses the search for a condition that may leave most pairs, in a join that only asks whether each row of `tested` has a partner.
+    ///
+    /// Unless the condition consists of inequalities, each left row meets the right rows in turn, as in the nested loop. So a pattern on
+    /// the left is not compiled for each pair.
+    pub(super) fn for_partner(filter: &JoinFilter, sides: [&Arc<dyn ExecutionPlan>; 2], tested: JoinSide) -> Option<Search> {
+        let condition = condition::within(filter.expression());
+        if is_volatile(condition) {
+            return None;
+        }
+        let mut reader = Reader { filter, sides, sorted: tested, keys: vec![], trees: vec![] };
+        let parts: Option<Vec<_>> = split_conjunction(condition).into_iter().map(|part| reader.inequality(part)).collect();
+        Some(match parts {
+            Some(parts) => {
+                Search { sorted: tested, keys: reader.keys, trees: vec![], wanted: Some(KeyCondition::All(parts)), is_among: false }
+            }
+            None => Search { sorted: JoinSide::Right, keys: vec![], trees: vec![], wanted: None, is_among: false },
+        })
     }
 
     /// Sorts the rows of a join's searched side by each key.
@@ -94,18 +120,23 @@ impl Search {
         let by = |key: &Expression| {
             let values = comparable(&key.evaluate(rows)?.into_array(rows.num_rows())?)?;
             let rows = sort_to_indices(&values, Some(ASCENDING), None)?;
-            Ok(Order { values: take(&values, &rows, None)?, filled: values.len() - values.null_count(), rows })
+            Ok(Order {
+                values: take(&values, &rows, None)?,
+                filled: values.len() - values.null_count(),
+                skips: Skips::new(rows.len()),
+                rows,
+            })
         };
         let orders = unless_failed(self.keys.iter().map(by).collect::<Result<Vec<Order>>>()).map(|keys| {
             let trees = self.trees.iter().map(|[first, second]| keys[*first].tree_of(&keys[*second])).collect();
             Orders { keys, trees }
         });
-        Arc::new(SortedSide { rows: rows.num_rows(), orders })
+        Arc::new(SortedSide { rows: rows.num_rows(), skips: Skips::new(rows.num_rows()), orders })
     }
 
     /// Prepares rows of a join's unsorted side to search the sorted rows.
     pub(super) fn finder(&self, sorted: Arc<SortedSide>, rows: &RecordBatch) -> Finder {
-        let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.of_rows(rows, &orders.keys)));
+        let wanted = sorted.orders.as_ref().and_then(|orders| unless_failed(self.wanted.as_ref()?.of_rows(rows, &orders.keys)));
         Finder { sorted, wanted, spans: vec![] }
     }
 }
@@ -189,15 +220,32 @@ impl Reader<'_> {
             Operator::IsDistinctFrom if is_truth(binary.right(), false) => {
                 let compared: Vec<_> = split_conjunction(binary.left()).into_iter().filter_map(|part| self.compared(part)).collect();
                 let equal = compared.into_iter().filter(|(_, op, _)| *op == Operator::Eq);
-                let all: Vec<_> = equal.map(|(key, _, value)| KeyCondition::NotUnequal(self.number(&key), value)).collect();
+                let all: Vec<_> =
+                    equal.map(|(key, op, value)| KeyCondition::Compared { key: self.number(&key), op, value, or_null: true }).collect();
                 (!all.is_empty()).then_some(KeyCondition::All(all))
             }
             _ => match self.compared(condition)? {
                 (key, Operator::Eq, value) => Some(KeyCondition::Between(self.number(&key), value.clone(), value)),
-                (key, Operator::IsNotDistinctFrom, value) => Some(KeyCondition::NotUnequal(self.number(&key), value)),
+                (key, Operator::IsNotDistinctFrom, value) => {
+                    Some(KeyCondition::Compared { key: self.number(&key), op: Operator::Eq, value, or_null: true })
+                }
                 _ => None,
             },
         }
+    }
+
+    /// Converts an inequality between a join's sides, or the `(… < …) IS NOT TRUE` that ALL becomes. Returns `None` for other conditions.
+    fn inequality(&mut self, condition: &Expression) -> Option<KeyCondition<Expression>> {
+        let binary = condition.downcast_ref::<BinaryExpr>()?;
+        let or_null = *binary.op() == Operator::IsDistinctFrom;
+        let (key, op, value) = self.compared(if or_null { binary.left() } else { condition })?;
+        let op = match or_null {
+            true if is_truth(binary.right(), true) => op.negate()?,
+            true if !is_truth(binary.right(), false) => return None,
+            _ => op,
+        };
+        let is_inequality = matches!(op, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq);
+        is_inequality.then(|| KeyCondition::Compared { key: self.number(&key), op, value, or_null })
     }
 
     /// Converts a call that stands for `key = ANY (array)` to a search condition on the keys of a join's sorted input. Returns `None` for
@@ -292,6 +340,8 @@ fn constant(expr: &Expression) -> Option<&ScalarValue> {
 /// The rows of a join's sorted side, in the order of each key.
 pub(super) struct SortedSide {
     rows: usize,
+    /// The skips over the rows as they came, for a search without keys.
+    skips: Skips,
     orders: Option<Orders>,
 }
 
@@ -307,9 +357,16 @@ struct Order {
     rows: UInt32Array,
     /// The number of values that are not null.
     filled: usize,
+    skips: Skips,
 }
 
 impl Order {
+    /// Returns the rows with these ranks that still need a partner.
+    fn open_rows(&self, ranks: Range<usize>, is_open: &impl Fn(u32) -> bool) -> impl Iterator<Item = u32> {
+        let rows: &[u32] = self.rows.values();
+        self.skips.open_among(ranks, move |rank| is_open(rows[rank])).map(move |rank| rows[rank])
+    }
+
     /// Builds a tree that has, for each row in this order, its rank in the order `other`. These ranks count from 1, and a null has 0.
     fn tree_of(&self, other: &Order) -> Maxima {
         let mut ranks = vec![0; other.rows.len()];
@@ -338,6 +395,18 @@ impl SearchValues {
         let from = first_of(0..order.filled, |rank| (self.compare)(rank, at).is_ge());
         from..first_of(from..order.filled, |rank| (high.compare)(rank, at).is_gt())
     }
+
+    /// Returns the range of a join's sorted keys for which `key op value` holds. The value, that of row `at`, is not null.
+    fn ranks_where(&self, op: Operator, at: usize, order: &Order) -> Range<usize> {
+        let equal = self.up_to(self, at, order);
+        match op {
+            Operator::Lt => 0..equal.start,
+            Operator::LtEq => 0..equal.end,
+            Operator::Gt => equal.end..order.filled,
+            Operator::GtEq => equal.start..order.filled,
+            _ => equal,
+        }
+    }
 }
 
 /// Returns the first rank for which `is_such` holds, by binary search, or the end of the range.
@@ -356,7 +425,7 @@ impl KeyCondition<Expression> {
             KeyCondition::Across { .. } => true,
             KeyCondition::Any(parts) => parts.iter().any(KeyCondition::needs_tree),
             KeyCondition::All(parts) => parts.iter().all(KeyCondition::needs_tree),
-            KeyCondition::Between(..) | KeyCondition::NotUnequal(..) | KeyCondition::Among(..) => false,
+            KeyCondition::Between(..) | KeyCondition::Compared { .. } | KeyCondition::Among(..) => false,
         }
     }
 
@@ -373,7 +442,9 @@ impl KeyCondition<Expression> {
             KeyCondition::Across { keys, tree, bounds: [high, low] } => {
                 KeyCondition::Across { keys: *keys, tree: *tree, bounds: [sought(keys[0], high)?, sought(keys[1], low)?] }
             }
-            KeyCondition::NotUnequal(key, value) => KeyCondition::NotUnequal(*key, sought(*key, value)?),
+            KeyCondition::Compared { key, op, value, or_null } => {
+                KeyCondition::Compared { key: *key, op: *op, value: sought(*key, value)?, or_null: *or_null }
+            }
             KeyCondition::Among(key, array) => KeyCondition::Among(*key, sought(*key, array)?),
             KeyCondition::Any(parts) => KeyCondition::Any(each(parts)?),
             KeyCondition::All(parts) => KeyCondition::All(each(parts)?),
@@ -387,7 +458,7 @@ type Span = (usize, Range<usize>);
 impl KeyCondition<SearchValues> {
     /// Appends to `spans` the ranges of a join's sorted side in which a row's candidate matches lie. The search may stop once the ranges
     /// have more than `most` rows.
-    fn spans(&self, row: usize, orders: &Orders, most: usize, spans: &mut Vec<Span>) {
+    fn spans(&self, row: usize, orders: &Orders, most: usize, is_open: &impl Fn(u32) -> bool, spans: &mut Vec<Span>) {
         match self {
             KeyCondition::Between(key, low, high) => spans.push((*key, low.up_to(high, row, &orders.keys[*key]))),
             KeyCondition::Across { bounds, .. } if bounds.iter().any(|bound| bound.values.is_null(row)) => {}
@@ -404,21 +475,26 @@ impl KeyCondition<SearchValues> {
                     found <= most
                 });
             }
-            KeyCondition::NotUnequal(key, value) => {
+            KeyCondition::Compared { key, op, value, or_null } => {
                 let order = &orders.keys[*key];
-                let equal = if value.values.is_null(row) { 0..order.filled } else { value.up_to(value, row, order) };
-                spans.extend([(*key, equal), (*key, order.filled..order.rows.len())]);
+                if value.values.is_valid(row) {
+                    spans.push((*key, value.ranks_where(*op, row, order)));
+                }
+                if *or_null {
+                    let first = if value.values.is_null(row) { 0 } else { order.filled };
+                    spans.push((*key, first..order.rows.len()));
+                }
             }
             KeyCondition::Among(key, items) => {
                 let offsets = items.arrays.iter().filter(|arrays| arrays.is_valid(row)).map(ListArray::value_offsets);
                 let places = offsets.flat_map(|offsets| offsets[row] as usize..offsets[row + 1] as usize);
                 spans.extend(places.map(|at| (*key, items.up_to(items, at, &orders.keys[*key]))));
             }
-            KeyCondition::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, most, spans)),
+            KeyCondition::Any(parts) => parts.iter().for_each(|part| part.spans(row, orders, most, is_open, spans)),
             // A tree cannot count its candidates without visiting them, so all conjuncts get a growing limit until one stays within it.
             KeyCondition::All(parts) => {
                 let (first, mut limit) = (spans.len(), CUTOFF.min(most));
-                while spans_of_fewest(parts, row, orders, limit, spans) > limit && limit < most {
+                while spans_of_fewest(parts, row, orders, limit, is_open, spans) > limit && limit < most {
                     spans.truncate(first);
                     limit = limit.saturating_mul(CUTOFF).min(most);
                 }
@@ -428,12 +504,26 @@ impl KeyCondition<SearchValues> {
 }
 
 /// Appends the spans of the conjunct that finds the fewest rows, and returns their number. If it is above `most`, rows may be missing.
-fn spans_of_fewest(parts: &[KeyCondition<SearchValues>], row: usize, orders: &Orders, most: usize, spans: &mut Vec<Span>) -> usize {
+fn spans_of_fewest(
+    parts: &[KeyCondition<SearchValues>],
+    row: usize,
+    orders: &Orders,
+    most: usize,
+    is_open: &impl Fn(u32) -> bool,
+    spans: &mut Vec<Span>,
+) -> usize {
     let (first, mut fewest) = (spans.len(), usize::MAX);
     for part in parts {
         let own = spans.len();
-        part.spans(row, orders, most, spans);
-        let found = rows_in(&spans[own..]);
+        part.spans(row, orders, most, is_open, spans);
+        let found = match part {
+            // Its spans are never cut off, so only open rows need to count: a frequent key whose rows have partners costs nothing.
+            KeyCondition::Compared { .. } => {
+                let open = spans[own..].iter().flat_map(|(key, ranks)| orders.keys[*key].open_rows(ranks.clone(), is_open));
+                open.take(most.saturating_add(1)).count()
+            }
+            _ => rows_in(&spans[own..]),
+        };
         spans.drain(if found < fewest { first..own } else { own..spans.len() });
         fewest = fewest.min(found);
     }
@@ -452,27 +542,27 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    /// Whether a join's key or search bound failed to evaluate, so that all sorted rows are candidates for each row.
+    /// Whether a join's key or search bound failed to evaluate, or there is none, so that all sorted rows are candidates for each row.
     pub(super) fn has_failed(&self) -> bool {
         self.wanted.is_none()
     }
 
     /// Fills `found` with the rows of a join's sorted side that `row` may match and for which `is_open` holds, without duplicates. Returns
-    /// how many candidates it went through.
+    /// how many candidates there are, open or not. A row that was not open in one call must not be open in a later one.
     pub(super) fn find(&mut self, row: usize, is_open: impl Fn(u32) -> bool, found: &mut Vec<u32>) -> usize {
         found.clear();
         let (Some(wanted), Some(orders)) = (&self.wanted, &self.sorted.orders) else {
-            found.extend((0..self.sorted.rows as u32).filter(|row| is_open(*row)));
+            found.extend(self.sorted.skips.open_among(0..self.sorted.rows, |row| is_open(row as u32)).map(|row| row as u32));
             return self.sorted.rows;
         };
         self.spans.clear();
-        wanted.spans(row, orders, usize::MAX, &mut self.spans);
+        wanted.spans(row, orders, usize::MAX, &is_open, &mut self.spans);
         self.spans.retain(|(_, ranks)| !ranks.is_empty());
         // An array may have an item many times.
         self.spans.sort_unstable_by_key(|(key, ranks)| (*key, ranks.start, ranks.end));
         self.spans.dedup();
         for (key, ranks) in &self.spans {
-            found.extend(orders.keys[*key].rows.values()[ranks.clone()].iter().copied().filter(|row| is_open(*row)));
+            found.extend(orders.keys[*key].open_rows(ranks.clone(), &is_open));
         }
         if self.spans.len() > 1 {
             found.sort_unstable();

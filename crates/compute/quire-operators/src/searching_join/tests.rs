@@ -50,6 +50,22 @@ fn conditions() -> Vec<Expr> {
     ]
 }
 
+/// Returns conditions that leave most pairs, which only a join that asks for a partner takes on.
+fn loose_conditions() -> Vec<Expr> {
+    let [a, b, x, y] = ["a", "b", "x", "y"].map(|name| move || col(name));
+    vec![
+        a().lt(x()),
+        a().gt_eq(x() + lit(30)),
+        a().lt(x()).and(b().lt_eq(y())),
+        a().lt(x()).is_not_true(),
+        a().gt_eq(x()).is_not_true(),
+        a().gt(x()).is_not_false(),
+        a().eq(x()).is_not_true(),
+        a().not_eq(x()),
+        (a() + x()).eq(y() + lit(35)),
+    ]
+}
+
 /// Builds a join input that spreads the rows over partitions, in batches of 7 rows.
 fn side(names: [&str; 2], rows: &[Row], partitions: usize) -> Arc<dyn ExecutionPlan> {
     let schema = Arc::new(Schema::new(names.map(|name| Field::new(name, DataType::Int32, true)).to_vec()));
@@ -97,6 +113,32 @@ proptest! {
             prop_assert_eq!(runtime.block_on(rows_of(searching)), runtime.block_on(rows_of(join())), "{} ON {}", kind, condition);
         }
     }
+
+    #[test]
+    fn asking_for_a_partner_gives_the_rows_of_the_loop(left in rows(4 * FEW_ROWS_MAX), right in rows(200)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        for condition in loose_conditions() {
+            for kind in KINDS.into_iter().filter(|kind| tested_side(*kind).is_some()) {
+                let join = || nested(&left, &right, condition.clone(), kind);
+                let searching = of(&join()).expect("one partner is enough");
+                prop_assert_eq!(runtime.block_on(rows_of(searching)), runtime.block_on(rows_of(join())), "{} ON {}", kind, condition);
+            }
+        }
+    }
+}
+
+#[test]
+fn rows_with_a_partner_are_not_visited_again_and_again() {
+    let skips = skips::Skips::new(10_000);
+    let visits = std::cell::Cell::new(0);
+    let is_open = |position: usize| {
+        visits.set(visits.get() + 1);
+        position == 7000
+    };
+    for first in 0..5000 {
+        assert_eq!(skips.open_among(first..10_000, is_open).collect::<Vec<_>>(), [7000]);
+    }
+    assert!(visits.get() < 500_000, "{} visits", visits.get());
 }
 
 #[test]
