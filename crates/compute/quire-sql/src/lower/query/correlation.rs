@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, DFSchemaRef, Result, Spans};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, Spans};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Subquery};
 use quire_optimizer::{contains_node, has_expression, is_varying_call};
 use quire_walk::{PlanWalk, Walk};
 
@@ -69,6 +70,24 @@ pub(crate) fn further_out(subquery: &Subquery, around: &[DFSchemaRef]) -> Result
     let mut references = outer_references(&subquery.subquery)?;
     references.retain(|(_, column)| !around.iter().any(|schema| schema.has_column(column)));
     Ok(references)
+}
+
+/// Whether a subquery has outer references, all of them to columns of `schema`.
+pub(crate) fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
+    let is_around = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if schema.has_column(column));
+    !subquery.outer_ref_columns.is_empty() && subquery.outer_ref_columns.iter().all(is_around)
+}
+
+/// Whether a plan has a correlated condition other than an equality.
+pub(crate) fn is_chosen_unequal(plan: &LogicalPlan) -> bool {
+    let is_equality = |condition: &Expr| matches!(condition, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if left.contains_outer() != right.contains_outer());
+    let chooses = |node: &LogicalPlan| match node {
+        LogicalPlan::Filter(filter) => {
+            split_conjunction(&filter.predicate).into_iter().any(|condition| condition.contains_outer() && !is_equality(condition))
+        }
+        _ => false,
+    };
+    plan.exists(|node| Ok(chooses(node))).unwrap_or(false)
 }
 
 /// Whether a plan could return different rows if it ran again on the same tables, or locks rows.

@@ -12,8 +12,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Subquery, lit};
 use quire_optimizer::{contains_node, has_expression, may_fail};
 use quire_walk::{PlanWalk, Walk};
 
-use crate::lower::query::correlation::{outer_references, plan_varies, subquery_of};
-use crate::planner::subqueries::not_decorrelated::is_correlated;
+use crate::lower::query::correlation::{is_correlated, outer_references, plan_varies, subquery_of};
 use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, is_call};
 use crate::planner::subqueries::subquery_call::{Kind, UNWANTED, WANTED, call, runs_subquery};
 

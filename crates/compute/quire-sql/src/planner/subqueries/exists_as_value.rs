@@ -1,22 +1,22 @@
 //! Rewrites EXISTS and IN where they are used as values: `SELECT id, EXISTS (SELECT …) FROM t`.
 //!
 //! The planner turns them into joins only in a filter. In a select list they become row counts, which it can compute for all outer rows at
-//! once.
+//! once. But an EXISTS that is correlated by more than equalities stays, and becomes a call: its count would try all pairs.
 //!
 //! In a condition an EXISTS stays a join, which would read all rows of its query. So an uncorrelated EXISTS is limited to one row.
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DFSchemaRef, Result, ScalarValue};
+use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, Exists, InSubquery};
-use datafusion::logical_expr::logical_plan::{Distinct, FetchType, SkipType, Subquery};
+use datafusion::logical_expr::logical_plan::{Distinct, FetchType, Filter, SkipType, Subquery};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit, when};
-use quire_optimizer::{contains_node, has_expression};
+use quire_optimizer::{contains_expression, contains_node, has_expression};
 use quire_walk::PlanWalk;
 
-use crate::lower::query::correlation::{as_subquery, outer_references};
+use crate::lower::query::correlation::{as_subquery, is_chosen_unequal, is_correlated, outer_references, plan_varies, subquery_of};
 use crate::planner::passes::node_expressions::{from_within, rewritten};
 
 /// The name of the constant column that an uncorrelated EXISTS selects.
@@ -44,8 +44,9 @@ pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
             Expr::Exists(Exists { ref subquery, .. }) | Expr::InSubquery(InSubquery { ref subquery, .. }) if !can_be_counted(subquery)? => {
                 Ok(Transformed::no(expr))
             }
+            Expr::Exists(ref exists) if inputs.iter().any(|schema| seeks_unequal_partner(exists, schema)) => Ok(Transformed::no(expr)),
             Expr::Exists(Exists { subquery, negated }) => {
-                let exists = some(rows_of(&subquery)?)?;
+                let exists = some(rows_of(&subquery.subquery)?)?;
                 Ok(Transformed::yes(if negated { !exists } else { exists }))
             }
             Expr::InSubquery(within) => Ok(Transformed::yes(is_among(within, inputs)?)),
@@ -76,7 +77,7 @@ fn is_independent(subquery: &Subquery) -> bool {
 
 /// Limits an EXISTS subquery to a single constant row.
 fn first_row(subquery: Subquery) -> Result<Subquery> {
-    let plan = LogicalPlanBuilder::from(rows_of(&subquery)?).limit(0, Some(1))?.project([lit(true).alias(FOUND)])?.build()?;
+    let plan = LogicalPlanBuilder::from(rows_of(&subquery.subquery)?).limit(0, Some(1))?.project([lit(true).alias(FOUND)])?.build()?;
     Ok(Subquery { subquery: Arc::new(plan), ..subquery })
 }
 
@@ -102,10 +103,23 @@ fn can_be_counted(subquery: &Subquery) -> Result<bool> {
     Ok(counts)
 }
 
+/// Whether an EXISTS is correlated by more than equalities, and the batched runs of a call would be a semi join.
+pub(super) fn seeks_unequal_partner(exists: &Exists, schema: &DFSchema) -> bool {
+    let plan = exists.subquery.subquery.as_ref();
+    is_correlated(&exists.subquery, schema) && is_chosen_unequal(plan) && matches!(deciding_filter(plan), Ok(Some(_)))
+}
+
+/// Returns the filter that decides whether a subquery has a row, if a semi join with the filter's input can answer that for all outer rows.
+pub(super) fn deciding_filter(plan: &LogicalPlan) -> Result<Option<Filter>> {
+    let LogicalPlan::Filter(filter) = rows_of(plan)? else { return Ok(None) };
+    let has_subquery = contains_expression(plan, |expr| subquery_of(expr).is_some())?;
+    let can_be_joined = !has_subquery && !plan_varies(plan)? && outer_references(&filter.input)?.is_empty();
+    Ok(can_be_joined.then_some(filter))
+}
+
 /// Strips the projections, sorts, DISTINCTs and limits from the top of a subquery. They do not affect whether it has a row, and would
 /// prevent a join.
-fn rows_of(subquery: &Subquery) -> Result<LogicalPlan> {
-    let mut plan = subquery.subquery.as_ref();
+fn rows_of(mut plan: &LogicalPlan) -> Result<LogicalPlan> {
     loop {
         plan = match plan {
             LogicalPlan::Projection(projection) if !projection.expr.iter().any(Expr::is_volatile) => projection.input.as_ref(),

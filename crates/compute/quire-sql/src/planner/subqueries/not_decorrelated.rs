@@ -17,16 +17,16 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, JoinType, Result};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, FetchType, Join, SkipType, Subquery};
-use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Filter, LogicalPlan, Operator, lit};
 use quire_functions::functions::sql_error;
 use quire_optimizer::{contains_node, has_expression, varies};
 use quire_walk::{PlanWalk, Walk};
 
 use crate::SqlError;
-use crate::lower::query::correlation::plan_varies;
+use crate::lower::query::correlation::{is_chosen_unequal, is_correlated, plan_varies};
 use crate::lower::query::lock_rows::locks_rows;
 use crate::planner::passes::node_expressions::{rewritten, with_plan};
+use crate::planner::subqueries::exists_as_value::seeks_unequal_partner;
 use crate::planner::subqueries::not_decorrelated::failing::{SubqueryUse, behind_correlation, fails_on_other_rows};
 use crate::planner::subqueries::per_row_subqueries::{State, as_call, calls_below, lateral_on_condition, lateral_subquery};
 use crate::planner::subqueries::scalar_subqueries::has_a_row;
@@ -44,8 +44,12 @@ pub(crate) fn apply(plan: LogicalPlan, state: &State) -> Result<Transformed<Logi
             return lateral_on_condition(join, state)?.map(Transformed::yes).ok_or_else(refused);
         }
         let is_filter = matches!(node, LogicalPlan::Filter(_));
+        let is_selected = matches!(node, LogicalPlan::Projection(_));
         let certain = rewritten(node, |expr, around| match expr {
             Expr::Exists(exists) if is_certain(&exists) => Ok(Transformed::yes(lit(!exists.negated))),
+            Expr::Exists(ref exists) if is_selected && around.iter().any(|schema| seeks_unequal_partner(exists, schema)) => {
+                as_call(expr, state)
+            }
             Expr::ScalarSubquery(ref subquery) if !is_filter && around.iter().any(|schema| is_value_misread(subquery, schema)) => {
                 as_call(expr, state)
             }
@@ -73,7 +77,9 @@ fn has_any(plan: &LogicalPlan) -> Result<bool> {
         };
         let is_value_misread = |subquery: &Subquery| node.inputs().iter().any(|input| is_value_misread(subquery, input.schema()));
         let has_one = |expr: &Expr| match expr {
-            Expr::Exists(exists) => is_certain(exists),
+            Expr::Exists(exists) => {
+                is_certain(exists) || matches!(node, LogicalPlan::Projection(list) if seeks_unequal_partner(exists, list.input.schema()))
+            }
             Expr::ScalarSubquery(subquery) => is_value_misread(subquery),
 
             _ => false,
@@ -161,12 +167,6 @@ fn is_in_misread(within: &InSubquery, negated: bool, place: ConditionPosition, s
             ConditionPosition::Alternative => negated,
             ConditionPosition::Within => true,
         }
-}
-
-/// Whether a subquery has outer references, all of them to columns of `schema`.
-pub(super) fn is_correlated(subquery: &Subquery, schema: &DFSchema) -> bool {
-    let is_around = |expr: &Expr| matches!(expr, Expr::OuterReferenceColumn(_, column) if schema.has_column(column));
-    !subquery.outer_ref_columns.is_empty() && subquery.outer_ref_columns.iter().all(is_around)
 }
 
 /// Whether an EXISTS subquery always returns a row.
@@ -300,17 +300,6 @@ fn groups_unequal(plan: &LogicalPlan) -> bool {
         _ => false,
     };
     plan.exists(|node| Ok(is_grouped(node))).unwrap_or(false)
-}
-
-fn is_chosen_unequal(plan: &LogicalPlan) -> bool {
-    let is_equality = |condition: &Expr| matches!(condition, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if left.contains_outer() != right.contains_outer());
-    let chooses = |node: &LogicalPlan| match node {
-        LogicalPlan::Filter(filter) => {
-            split_conjunction(&filter.predicate).into_iter().any(|condition| condition.contains_outer() && !is_equality(condition))
-        }
-        _ => false,
-    };
-    plan.exists(|node| Ok(chooses(node))).unwrap_or(false)
 }
 
 /// Whether an aggregate groups by ROLLUP, CUBE or GROUPING SETS.

@@ -18,6 +18,7 @@ use quire_walk::Walk;
 
 use crate::lower::query::correlation::outer_references;
 use crate::planner::passes::sorted_rows::sorted;
+use crate::planner::subqueries::exists_as_value::deciding_filter;
 use crate::planner::subqueries::found_by_runs::{finds_few, folds};
 
 /// The name of the column that numbers the executions of a correlated subquery, when they are batched into one plan.
@@ -61,6 +62,14 @@ impl<'a> BatchedRuns<'a> {
     /// Builds a plan that returns the number of each outer row for which a correlated subquery has a row. Returns `None` if the subquery
     /// has a node that cannot be batched.
     pub(super) fn any_row(mut self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
+        // A semi join stops at a run's first row, however many it has.
+        if let Some(filter) = deciding_filter(plan)?
+            && !contains_expression(plan, calls_function_on_row)?
+        {
+            let condition = self.of_run(&filter.predicate)?;
+            let found = LogicalPlanBuilder::from(self.runs).join_on(Arc::unwrap_or_clone(filter.input), JoinType::LeftSemi, [condition])?;
+            return found.project([named(RUN)])?.sort(by_run(vec![]))?.build().map(Some);
+        }
         let Some(rows) = self.step(plan)? else { return Ok(None) };
         LogicalPlanBuilder::from(rows).aggregate([named(RUN)], Vec::<Expr>::new())?.sort(by_run(vec![]))?.build().map(Some)
     }
