@@ -48,13 +48,17 @@ impl<'a> Order<'a> {
 pub(crate) struct Items<'a> {
     values: ArrayRef,
     nulls: Option<NullBuffer>,
-    /// The offsets of each row's array elements; `None` if each row has exactly one value.
+    /// The offsets of each row's array elements, or those of one array for all rows; `None` if each row has exactly one value.
     offsets: Option<&'a [i32]>,
 }
 
 impl Items<'_> {
     fn of_row(&self, row: usize) -> Range<usize> {
-        self.offsets.map_or(row..row + 1, |at| (at[row] - at[0]) as usize..(at[row + 1] - at[0]) as usize)
+        match self.offsets {
+            None => row..row + 1,
+            Some([first, end]) => 0..(end - first) as usize,
+            Some(at) => (at[row] - at[0]) as usize..(at[row + 1] - at[0]) as usize,
+        }
     }
 
     fn is_null(&self, at: usize) -> bool {

@@ -31,11 +31,20 @@ use Kind::{Any, Int4};
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let int4 = ResultType::Is(Int4);
     vec![
-        Function::udf("array_position", vec![form(&[Kind::Array, Any], int4, position), form(&[Kind::Array, Any, Int4], int4, position)]),
-        Function::udf("array_positions", vec![form(&[Kind::Array, Any], ResultType::List(Int4), positions)]),
+        Function::udf(
+            "array_position",
+            vec![
+                form(&[Kind::Array, Any], int4, position).sharing_arrays(),
+                form(&[Kind::Array, Any, Int4], int4, position).sharing_arrays(),
+            ],
+        ),
+        Function::udf("array_positions", vec![form(&[Kind::Array, Any], ResultType::List(Int4), positions).sharing_arrays()]),
         Function::udf("array_remove", vec![form(&[Kind::Array, Any], ResultType::By(list_then_item), remove)]),
         Function::udf("array_replace", vec![form(&[Kind::Array, Any, Any], ResultType::By(list_then_items), replace)]),
-        Function::udf("width_bucket", [form(&[Any, Kind::Array], int4, reached)].into_iter().chain(bucket_forms()).collect()),
+        Function::udf(
+            "width_bucket",
+            [form(&[Any, Kind::Array], int4, reached).sharing_arrays()].into_iter().chain(bucket_forms()).collect(),
+        ),
     ]
 }
 
@@ -43,8 +52,8 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 pub(crate) fn operators() -> Vec<ScalarUDF> {
     let truth = ResultType::Is(Kind::Bool);
     vec![
-        Function::udf("quire_array_overlaps", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, true))]),
-        Function::udf("quire_array_contains", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, false))]),
+        Function::udf("quire_array_overlaps", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, true)).sharing_arrays()]),
+        Function::udf("quire_array_contains", vec![form(&[Kind::Array, Kind::Array], truth, |call| sets(call, false)).sharing_arrays()]),
         quantifier::<true>("quire_any"),
         quantifier::<false>("quire_all"),
     ]
@@ -66,11 +75,12 @@ fn position(call: &Call) -> Result<ArrayRef> {
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
-        if arrays.lists.is_null(row) {
+        let at = call.row_of(0, row);
+        if arrays.lists.is_null(at) {
             out.push(Ok(None));
             continue;
         }
-        let first = first_of(&arrays, row, "searching for elements in")?;
+        let first = first_of(&arrays, at, "searching for elements in")?;
         let start = match starts {
             Some(starts) if starts.is_null(row) => {
                 return Err(sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "initial position must not be null")));
@@ -89,11 +99,12 @@ fn positions(call: &Call) -> Result<ArrayRef> {
     let mut builder = ListBuilder::new(Int32Builder::new()).with_field(Field::new("item", DataType::Int32, true));
     for row in call.each_row() {
         let row = row?;
-        if arrays.lists.is_null(row) {
+        let at = call.row_of(0, row);
+        if arrays.lists.is_null(at) {
             builder.append_null();
             continue;
         }
-        let first = first_of(&arrays, row, "searching for elements in")?;
+        let first = first_of(&arrays, at, "searching for elements in")?;
         builder.append_value(pairs.matches(row).enumerate().filter(|(_, is_it)| *is_it).map(|(i, _)| Some(first + i as i32)));
     }
     Ok(Arc::new(builder.finish()))
@@ -105,23 +116,25 @@ fn reached(call: &Call) -> Result<ArrayRef> {
     let refused = || no_function_of("width_bucket", call.fields);
     let ty = meet(&item, call.fields[0].data_type()).ok_or_else(refused)?;
     let (arrays, values) = (list_as(call, 1, &ty)?, canonical_array(&values_as(&call.arrays[0], &ty, call.time_context)?));
+    let thresholds = canonical_array(arrays.lists.values());
+    let compare = make_comparator(&thresholds, &values, SortOptions::default())?;
+    let places: Vec<usize> = (0..thresholds.len()).collect();
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
-        if arrays.lists.is_null(row) || values.is_null(row) {
+        let at = call.row_of(1, row);
+        if arrays.lists.is_null(at) || values.is_null(row) {
             out.push(Ok(None));
             continue;
         }
-        let thresholds = canonical_array(&arrays.lists.value(row));
-        if arrays.shape(row).dimensions().len() > 1 {
+        let own = &places[arrays.lists.value_offsets()[at] as usize..][..arrays.lists.value_length(at) as usize];
+        if arrays.shape(at).dimensions().len() > 1 {
             return Err(sql_error(SqlError::new(sqlstate::ARRAY_SUBSCRIPT_ERROR, "thresholds must be one-dimensional array")));
         }
-        if thresholds.null_count() > 0 {
+        if thresholds.null_count() > 0 && own.iter().any(|place| thresholds.is_null(*place)) {
             return Err(sql_error(SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "thresholds array must not contain NULLs")));
         }
-        let compare = make_comparator(&thresholds, &values, SortOptions::default())?;
-        let places: Vec<usize> = (0..thresholds.len()).collect();
-        out.push(Ok(Some(places.partition_point(|place| compare(*place, row).is_le()) as i32)));
+        out.push(Ok(Some(own.partition_point(|place| compare(*place, row).is_le()) as i32)));
     }
     int4s(out.into_iter())
 }
@@ -165,7 +178,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
     let mut out = vec![];
     for row in call.each_row() {
         let row = row?;
-        if one.is_null(row) || other.is_null(row) {
+        if one.is_null(call.row_of(0, row)) || other.is_null(call.row_of(1, row)) {
             out.push(Ok(None));
             continue;
         }
@@ -177,7 +190,7 @@ fn sets(call: &Call, any: bool) -> Result<ArrayRef> {
 /// Builds the function for `x op ANY (array)` or `x op ALL (array)`. A quoted array literal takes the value's type.
 fn quantifier<const ANY: bool>(name: &'static str) -> ScalarUDF {
     let over = |takes| form(takes, ResultType::Is(Kind::Bool), |call| quantified(call, ANY));
-    let forms = vec![over(&[Kind::Text, Any, Kind::Array])];
+    let forms = vec![over(&[Kind::Text, Any, Kind::Array]).sharing_arrays()];
     Function::simplified(name, forms, |args, info| with_constant(args, info, ANY), |args| with_one_array(args, ANY))
 }
 
@@ -205,14 +218,15 @@ fn quantified(call: &Call, any: bool) -> Result<ArrayRef> {
     let (mut out, mut compiled) = (vec![], regexp::RegexCache::new(call));
     for row in call.each_row() {
         let row = row?;
-        if lists.is_null(row) {
+        let at = call.row_of(2, row);
+        if lists.is_null(at) {
             out.push(Ok(None));
             continue;
         }
         let op = call.text(0).value(row);
         out.push(Ok(match comparison(op) {
             Some(holds) => decided(pairs.orders(row).map(|order| order.map(holds)), any),
-            None if is_text(&ty) => decided(by_patterns(value.slice(row, 1), &lists.value(row), op, &mut compiled)?.iter(), any),
+            None if is_text(&ty) => decided(by_patterns(value.slice(row, 1), &lists.value(at), op, &mut compiled)?.iter(), any),
             None => return Err(refused()),
         }));
     }

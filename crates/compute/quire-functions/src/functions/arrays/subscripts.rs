@@ -24,11 +24,14 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 fn item() -> ScalarUDF {
-    Function::udf("quire_item", vec![variadic(&[Kind::Array, Int8], PINNED, items).also_serving(&[Kind::Array, Int4])])
+    Function::udf("quire_item", vec![variadic(&[Kind::Array, Int8], PINNED, items).also_serving(&[Kind::Array, Int4]).sharing_arrays()])
 }
 
 fn slice() -> ScalarUDF {
-    Function::udf("quire_slice", vec![variadic(&[Kind::Array, Text, Int8], PINNED, slices).also_serving(&[Kind::Array, Text, Int4])])
+    Function::udf(
+        "quire_slice",
+        vec![variadic(&[Kind::Array, Text, Int8], PINNED, slices).also_serving(&[Kind::Array, Text, Int4]).sharing_arrays()],
+    )
 }
 
 fn items(call: &Call) -> Result<ArrayRef> {
@@ -39,16 +42,18 @@ fn items(call: &Call) -> Result<ArrayRef> {
         2 if arrays.are_plain() => {
             let numbers = call.int8(1);
             let item = |row: usize| {
-                let is_known = lists.is_valid(row) && numbers.is_valid(row);
-                let is_within = is_known && (1..=i64::from(lists.value_length(row))).contains(&numbers.value(row));
-                is_within.then(|| from(row) + numbers.value(row) as u64 - 1)
+                let at = call.row_of(0, row);
+                let is_known = lists.is_valid(at) && numbers.is_valid(row);
+                let is_within = is_known && (1..=i64::from(lists.value_length(at))).contains(&numbers.value(row));
+                is_within.then(|| from(at) + numbers.value(row) as u64 - 1)
             };
             (0..call.rows).map(item).collect()
         }
         _ => {
             let item = |row: usize| {
                 let numbers: Option<Vec<i64>> = (1..call.arrays.len()).map(|i| number(call, i, row)).collect();
-                arrays.shape(row).place(&numbers?).map(|place| from(row) + place as u64)
+                let at = call.row_of(0, row);
+                arrays.shape(at).place(&numbers?).map(|place| from(at) + place as u64)
             };
             (0..call.rows).map(item).collect()
         }
@@ -66,10 +71,11 @@ fn slices(call: &Call) -> Result<ArrayRef> {
     let (mut shapes, mut lengths, mut valid, mut picked) = (vec![], vec![], vec![], vec![]);
     for row in call.each_row() {
         let row = row?;
-        let is_known = call.arrays.iter().all(|argument| argument.is_valid(row));
+        let at = call.row_of(0, row);
+        let is_known = call.arrays[0].is_valid(at) && call.arrays[1..].iter().all(|argument| argument.is_valid(row));
         let before = picked.len();
-        let from = arrays.lists.value_offsets()[row] as u64;
-        let shape = if is_known { part(&arrays.shape(row), &bounds(call, row), from, &mut picked) } else { Shape::default() };
+        let from = arrays.lists.value_offsets()[at] as u64;
+        let shape = if is_known { part(&arrays.shape(at), &bounds(call, row), from, &mut picked) } else { Shape::default() };
         shapes.push(shape);
         lengths.push(picked.len() - before);
         valid.push(is_known);

@@ -17,8 +17,8 @@ use super::long_constant::repeated;
 use super::result_limits::CallMemory;
 use super::session::time_context_of;
 
-/// One invocation of a scalar function on a batch: the argument arrays, all of one length, with their fields; the result's field; the
-/// session's time context; and the memory reservation for the result.
+/// One invocation of a scalar function on a batch: the argument arrays, of one length unless [shared](invoke_sharing), with their fields;
+/// the result's field; the session's time context; and the memory reservation for the result.
 pub(crate) struct Call<'a> {
     pub(crate) arrays: Vec<ArrayRef>,
     pub(crate) fields: &'a [FieldRef],
@@ -27,6 +27,14 @@ pub(crate) struct Call<'a> {
     pub(crate) zone: &'a str,
     pub(crate) time_context: &'a TimeContext<'a>,
     pub(crate) room: &'a CallMemory<'a>,
+}
+
+impl Call<'_> {
+    /// Returns where the argument `i` has the value of a row. A constant that is [not repeated](invoke_sharing) has one row for all.
+    #[inline]
+    pub(crate) fn row_of(&self, i: usize, row: usize) -> usize {
+        if self.arrays[i].len() == 1 { 0 } else { row }
+    }
 }
 
 type Coerce = fn(&[DataType]) -> Option<Vec<DataType>>;
@@ -120,6 +128,17 @@ pub(crate) fn invoke(
     volatility: Volatility,
     run: impl Fn(Call<'_>) -> Result<ArrayRef>,
 ) -> Result<ColumnarValue> {
+    invoke_sharing(args, volatility, &|_| false, run)
+}
+
+/// Runs a scalar function's body as [`invoke`] does, but does not repeat a constant for each row if `is_shared` holds for its position. The
+/// body reads such an argument by [`Call::row_of`].
+pub(crate) fn invoke_sharing(
+    args: &ScalarFunctionArgs,
+    volatility: Volatility,
+    is_shared: &dyn Fn(usize) -> bool,
+    run: impl Fn(Call<'_>) -> Result<ArrayRef>,
+) -> Result<ColumnarValue> {
     let scalars = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
     let constant = scalars && !args.args.is_empty() && volatility != Volatility::Volatile;
     let rows = if constant { 1 } else { args.number_rows };
@@ -128,16 +147,16 @@ pub(crate) fn invoke(
     // Arrays and rows are made one by one.
     let own = if has_views_within(returns.data_type()) { with_few_buffers } else { with_own_items };
     let part = |from: usize, rows: usize| -> Result<ArrayRef> {
-        let argument = |value: &ColumnarValue| match value {
+        let argument = |i: usize| match &args.args[i] {
             ColumnarValue::Array(array) => Ok(own(&array.slice(from, rows))?),
-            constant => repeated(constant, rows),
+            constant => repeated(constant, if is_shared(i) { 1 } else { rows }),
         };
-        let arrays = args.args.iter().map(argument).collect::<Result<Vec<_>>>()?;
+        let arrays = (0..args.args.len()).map(argument).collect::<Result<Vec<_>>>()?;
         Ok(own(&until_cancelled(|| {
             run(Call { arrays, fields, returns, rows, zone: time_context.zone(), time_context: &time_context, room: &room })
         })?)?)
     };
-    let at_once = rows_at_once(&args.args);
+    let at_once = rows_at_once(&args.args, is_shared);
     if constant {
         let value = part(0, 1)?;
         if !value.data_type().is_nested() {
@@ -158,8 +177,8 @@ pub(crate) fn until_cancelled(kernel: impl FnOnce() -> Result<ArrayRef>) -> Resu
     quire_kit::cancel::interruptible(kernel).unwrap_or_else(|_| Err(sql_error(SqlError::cancelled())))
 }
 
-fn rows_at_once(args: &[ColumnarValue]) -> usize {
-    let lists = args.iter().map(|value| match value {
+fn rows_at_once(args: &[ColumnarValue], is_shared: &dyn Fn(usize) -> bool) -> usize {
+    let lists = (0..args.len()).filter(|i| !is_shared(*i)).map(|i| match &args[i] {
         ColumnarValue::Scalar(list @ (ScalarValue::List(_) | ScalarValue::LargeList(_) | ScalarValue::FixedSizeList(_))) => list.size(),
         _ => 0,
     });

@@ -27,7 +27,7 @@ use quire_values::TimeContext;
 use super::call_name::call_name;
 use super::column_builders::Row;
 use super::distinct_texts::once_for_each;
-use super::native::{Call, invoke, is_decimal, is_int, plain, sql_error};
+use super::native::{Call, invoke_sharing, is_decimal, is_int, plain, sql_error};
 use super::session::time_context_of;
 
 /// The type given to an untyped NULL that is passed for a decimal parameter.
@@ -192,13 +192,15 @@ pub(crate) struct Form {
     many: bool,
     /// Whether computing a row takes far longer than hashing its text, so that repeated texts are computed once.
     is_costly: bool,
+    /// Whether a constant array is passed as one row, instead of a copy for each row.
+    shares_arrays: bool,
     gives: ResultType,
     run: Run,
 }
 
 /// Returns a function overload with these parameter types, this result type and this body.
 pub(crate) fn form(takes: &'static [Kind], gives: ResultType, run: Run) -> Form {
-    Form { takes, also_serves: vec![], many: false, is_costly: false, gives, run }
+    Form { takes, also_serves: vec![], many: false, is_costly: false, shares_arrays: false, gives, run }
 }
 
 /// Returns a function overload that runs once for each distinct text of a batch, for bodies that take hundreds of nanoseconds for a text.
@@ -218,6 +220,11 @@ impl Form {
     pub(crate) fn also_serving(mut self, types: &'static [Kind]) -> Form {
         self.also_serves.push(types);
         self
+    }
+
+    /// Gives a function overload its constant arrays as one row each. The body reads all its arrays by [`Call::row_of`].
+    pub(crate) fn sharing_arrays(self) -> Form {
+        Form { shares_arrays: true, ..self }
     }
 
     fn kind(&self, position: usize) -> Option<Kind> {
@@ -344,8 +351,9 @@ impl ScalarUDFImpl for Function {
             return Ok(value);
         }
         let args = with_constants_cast(form, args)?;
+        let is_shared = |i: usize| form.shares_arrays && form.kind(i) == Some(Kind::Array);
         let run = |args: &ScalarFunctionArgs| {
-            invoke(args, self.signature.volatility, |mut call| {
+            invoke_sharing(args, self.signature.volatility, &is_shared, |mut call| {
                 for (i, array) in call.arrays.iter_mut().enumerate() {
                     let kind =
                         form.kind(i).ok_or_else(|| DataFusionError::Internal("a form has a type for each of its arguments".into()))?;
@@ -429,7 +437,7 @@ impl Call<'_> {
 }
 
 /// Applies `f` to each row of one argument. A NULL argument yields NULL.
-pub(crate) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, f: impl Fn(A) -> Row<R>) -> impl Iterator<Item = Row<R>> {
+pub(crate) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, mut f: impl FnMut(A) -> Row<R>) -> impl Iterator<Item = Row<R>> {
     a.into_iter().map(move |a| match a {
         Some(a) => f(a),
         None => Ok(None),
@@ -440,7 +448,7 @@ pub(crate) fn each1<A, R>(a: impl IntoIterator<Item = Option<A>>, f: impl Fn(A) 
 pub(crate) fn each2<A, B, R>(
     a: impl IntoIterator<Item = Option<A>>,
     b: impl IntoIterator<Item = Option<B>>,
-    f: impl Fn(A, B) -> Row<R>,
+    mut f: impl FnMut(A, B) -> Row<R>,
 ) -> impl Iterator<Item = Row<R>> {
     a.into_iter().zip(b).map(move |pair| match pair {
         (Some(a), Some(b)) => f(a, b),
