@@ -1,9 +1,8 @@
 //! Operations that modify `jsonb` values: `||`, `-`, `#-`, `jsonb_set` and the like.
 
 use quire_error::{SqlError, sqlstate};
-use quire_types::json::{Kind, items, kind, members, nesting, nth, plain, quoted};
+use quire_types::json::{Kind, items, kind, members, nesting, plain, quoted};
 
-use super::find::{Key, member};
 use super::parse::{DEPTH_MAX, stack_depth};
 use super::write::{array, key_order, object};
 
@@ -173,7 +172,7 @@ impl Setting<'_> {
     fn in_array(&self, value: &str, step: &str, level: usize) -> ChangeResult {
         let mut held: Vec<&str> = items(value).collect();
         let count = held.len() as i64;
-        let Some(place) = whole(step) else {
+        let Some(place) = array_index(step) else {
             let message = format!("path element at position {} is not an integer: \"{step}\"", level + 1);
             return Err(SqlError::new(sqlstate::INVALID_TEXT_REPRESENTATION, message));
         };
@@ -217,7 +216,7 @@ impl Setting<'_> {
     /// for others. A NULL element ends the path.
     fn missing(&self, level: usize) -> ChangeResult {
         let steps: Vec<&str> = self.path[level..].iter().map_while(Option::as_deref).collect();
-        steps.into_iter().rev().try_fold(self.new.to_string(), |inner, step| match whole(step) {
+        steps.into_iter().rev().try_fold(self.new.to_string(), |inner, step| match array_index(step) {
             Some(place) => {
                 let mut held = vec![];
                 pad(&mut held, place.into())?;
@@ -247,7 +246,7 @@ fn pad(held: &mut Vec<&str>, place: i64) -> Result<(), SqlError> {
 }
 
 /// Parses an element of a JSON path as an array index. Like C's `strtol`, it skips leading white space.
-fn whole(step: &str) -> Option<i32> {
+pub fn array_index(step: &str) -> Option<i32> {
     step.trim_start_matches(crate::is_blank).parse().ok()
 }
 
@@ -265,15 +264,4 @@ pub fn without_nulls(value: &str) -> String {
         }
         _ => value.to_string(),
     }
-}
-
-/// Returns the part of a JSON value at a path. `ordered` is true for `jsonb`, whose keys are sorted.
-pub fn at_path<'a>(value: &'a str, path: &[Option<String>], ordered: bool) -> Option<&'a str> {
-    path.iter().try_fold(value, |value, step| {
-        let step = step.as_deref()?;
-        match kind(value) {
-            Kind::Array => nth(value, whole(step)?.into()),
-            _ => member(value, &Key::of(step), ordered),
-        }
-    })
 }

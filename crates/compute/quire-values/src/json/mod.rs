@@ -20,7 +20,7 @@ mod order;
 pub use order::{collated_sort_key, contains, first_key_of, sort_key, with_fewest_digits};
 
 mod change;
-pub use change::{Change, at_path, concatenated, delete_at, delete_keys, delete_path, set, without_nulls};
+pub use change::{Change, array_index, concatenated, delete_at, delete_keys, delete_path, set, without_nulls};
 
 mod path;
 pub(crate) use path::path_text;

@@ -92,7 +92,7 @@ impl Paths {
 pub(crate) fn each_path<'c, R>(
     call: &'c Call,
     path: usize,
-    f: impl Fn(usize, &'c str, &[Option<String>]) -> Row<R>,
+    mut f: impl FnMut(usize, &'c str, &[Option<String>]) -> Row<R>,
 ) -> Result<impl Iterator<Item = Row<R>>> {
     let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[path])?);
     let has_null = move |row: usize| call.arrays.iter().any(|array| array.is_null(row));

@@ -9,10 +9,11 @@ use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::json::{self, Key, at_path, items, kind, member, members, nth};
+use quire_values::json::{self, items, kind, members};
 
+use super::lookups::Lookups;
 use crate::functions::base::array_arguments::Paths;
-use crate::functions::base::column_builders::{Row, int4s};
+use crate::functions::base::column_builders::int4s;
 use crate::functions::base::native::Call;
 use crate::functions::base::overloads::{Function, Kind, ResultType, each1, each2, form};
 
@@ -23,13 +24,12 @@ const ROWS_OF: &str = "quire_rows_of_";
 
 pub(crate) fn udfs() -> Vec<ScalarUDF> {
     let texts = ResultType::List(Text);
-    let length = |call: &Call| int4s(each1(call.text(0), length));
     let type_of = |call: &Call| call.texts(each1(call.text(0), |value| Ok(Some(kind(quire_values::trimmed(value)).name()))));
     let of = |name, gives, run| Function::udf(name, vec![form(&[Json], gives, run)]);
     let of_jsonb = |name, gives, run| Function::udf(name, vec![form(&[Jsonb], gives, run)]);
     vec![
-        of("json_array_length", ResultType::Is(Int4), length),
-        of_jsonb("jsonb_array_length", ResultType::Is(Int4), length),
+        of("json_array_length", ResultType::Is(Int4), lengths),
+        of_jsonb("jsonb_array_length", ResultType::Is(Int4), lengths),
         of("json_typeof", ResultType::Is(Text), type_of),
         of_jsonb("jsonb_typeof", ResultType::Is(Text), type_of),
         of("quire_rows_of_json_array_elements", texts, |call| elements(call, false)),
@@ -104,6 +104,11 @@ fn is_ordered(call: &Call) -> bool {
     SqlType::of_field(&call.fields[0]) == Some(SqlType::Jsonb)
 }
 
+/// Starts the lookups in the documents of a call's first argument.
+fn lookups_of<'a>(call: &'a Call<'a>) -> Lookups<'a> {
+    if is_ordered(call) { Lookups::in_jsonb(call.room) } else { Lookups::in_json(call.room) }
+}
+
 /// Returns an extracted JSON part as JSON, or if `as_text` as text: a string without its quotes, and NULL for `null`.
 pub(crate) fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
     match part {
@@ -117,47 +122,46 @@ pub(crate) fn leave(part: Option<&str>, as_text: bool) -> Option<Cow<'_, str>> {
 }
 
 fn by_key(call: &Call, as_text: bool) -> Result<ArrayRef> {
-    let ordered = is_ordered(call);
+    let mut lookups = lookups_of(call);
     let (documents, keys) = (call.text(0), call.text(1));
-    // Usually all rows have the same key.
-    let mut last = None;
     call.texts((0..call.rows).map(|row| {
         if documents.is_null(row) || keys.is_null(row) {
             return Ok(None);
         }
-        Ok(leave(member(quire_values::trimmed(documents.value(row)), Key::again(&mut last, keys.value(row)), ordered), as_text))
+        Ok(leave(lookups.member(quire_values::trimmed(documents.value(row)), keys.value(row))?, as_text))
     }))
 }
 
 fn by_index(call: &Call, as_text: bool) -> Result<ArrayRef> {
     let is_jsonb = is_ordered(call);
+    let mut lookups = lookups_of(call);
     call.texts(each2(call.text(0), call.int4(1), |value, place| {
         let value = quire_values::trimmed(value);
         // PostgreSQL treats a `jsonb` scalar as an array of one element.
         let is_single = is_jsonb && !matches!(kind(value), json::Kind::Array | json::Kind::Object);
-        let found = if is_single { matches!(place, 0 | -1).then_some(value) } else { nth(value, place.into()) };
+        let found = if is_single { matches!(place, 0 | -1).then_some(value) } else { lookups.element(value, place)? };
         Ok(leave(found, as_text))
     }))
 }
 
 fn by_path(call: &Call, as_text: bool) -> Result<ArrayRef> {
-    let ordered = is_ordered(call);
+    let mut lookups = lookups_of(call);
     let (documents, mut paths) = (call.text(0), Paths::of(&call.arrays[1])?);
     call.texts((0..call.rows).map(|row| {
         let Some(path) = paths.at(row)?.filter(|_| documents.is_valid(row)) else { return Ok(None) };
-        Ok(leave(at_path(quire_values::trimmed(documents.value(row)), path, ordered), as_text))
+        Ok(leave(lookups.at_path(quire_values::trimmed(documents.value(row)), path)?, as_text))
     }))
 }
 
 fn by_arguments(call: &Call) -> Result<ArrayRef> {
-    let ordered = is_ordered(call);
+    let mut lookups = lookups_of(call);
     let as_text = SqlType::of_field(call.returns) == Some(SqlType::Text);
     call.texts((0..call.rows).map(|row| {
         if call.arrays.iter().any(|a| a.is_null(row)) {
             return Ok(None);
         }
         let steps: Vec<_> = (1..call.arrays.len()).map(|i| Some(call.text(i).value(row).to_string())).collect();
-        Ok(leave(at_path(quire_values::trimmed(call.text(0).value(row)), &steps, ordered), as_text))
+        Ok(leave(lookups.at_path(quire_values::trimmed(call.text(0).value(row)), &steps)?, as_text))
     }))
 }
 
@@ -165,13 +169,16 @@ fn refused<T>(message: impl Into<String>) -> std::result::Result<T, SqlError> {
     Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message))
 }
 
-fn length(value: &str) -> Row<i32> {
-    let value = quire_values::trimmed(value);
-    match kind(value) {
-        json::Kind::Array => Ok(Some(items(value).count() as i32)),
-        json::Kind::Object => refused("cannot get array length of a non-array"),
-        _ => refused("cannot get array length of a scalar"),
-    }
+fn lengths(call: &Call) -> Result<ArrayRef> {
+    let mut lookups = lookups_of(call);
+    int4s(each1(call.text(0), |value| {
+        let value = quire_values::trimmed(value);
+        match kind(value) {
+            json::Kind::Array => Ok(Some(lookups.element_count(value)? as i32)),
+            json::Kind::Object => refused("cannot get array length of a non-array"),
+            _ => refused("cannot get array length of a scalar"),
+        }
+    }))
 }
 
 /// Returns the SQL name of the called function, for errors: the kernel's name without its prefix and column suffix.

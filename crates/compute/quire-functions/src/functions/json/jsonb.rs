@@ -5,9 +5,10 @@ use arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
-use quire_values::json::{self, Change, Key, contains, items, kind, member};
+use quire_values::json::{self, Change, items, kind};
 use quire_values::keys::jsonb_keys;
 
+use super::lookups::Lookups;
 use crate::functions::base::array_arguments::{Paths, each_path};
 use crate::functions::base::column_builders::{Row, bools};
 use crate::functions::base::native::{Call, plain};
@@ -35,13 +36,15 @@ pub(crate) fn operators() -> Vec<ScalarUDF> {
         Function::udf(
             CONTAINS,
             vec![form(&[Jsonb, Jsonb], ResultType::Is(Bool), |call| {
-                bools(each2(call.text(0), call.text(1), |value, part| Ok(Some(contains(value, part)))))
+                let mut lookups = Lookups::in_jsonb(call.room);
+                bools(each2(call.text(0), call.text(1), |value, part| lookups.contains(value, part).map(Some)))
             })],
         ),
         Function::udf(
             "quire_jsonb_has",
             vec![form(&[Jsonb, Text], ResultType::Is(Bool), |call| {
-                bools(each2(call.text(0), call.text(1), |value, key| Ok(Some(has(value, key)))))
+                let mut lookups = Lookups::in_jsonb(call.room);
+                bools(each2(call.text(0), call.text(1), |value, key| has(&mut lookups, value, key).map(Some)))
             })],
         ),
         Function::udf("quire_jsonb_has_any", of_keys(Bool, |call| has_each(call, true))),
@@ -106,19 +109,25 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
 }
 
 /// Computes `value ? key`: whether an object has the key, an array has it as a string element, or a string equals it.
-fn has(value: &str, key: &str) -> bool {
-    match kind(value) {
-        json::Kind::Object => member(value, &Key::of(key), true).is_some(),
+fn has<'a>(lookups: &mut Lookups<'a>, value: &'a str, key: &str) -> std::result::Result<bool, SqlError> {
+    Ok(match kind(value) {
+        json::Kind::Object => lookups.member(value, key)?.is_some(),
         json::Kind::Array => items(value).any(|item| kind(item) == json::Kind::String && json::plain(item) == key),
         json::Kind::String => json::plain(value) == key,
         _ => false,
-    }
+    })
 }
 
 fn has_each(call: &Call, any: bool) -> Result<ArrayRef> {
+    let mut lookups = Lookups::in_jsonb(call.room);
     bools(each_path(call, 1, |_, value, keys| {
-        let mut keys = keys.iter().flatten().inspect(|_| quire_kit::cancel::checkpoint());
-        Ok(Some(if any { keys.any(|key| has(value, key)) } else { keys.all(|key| has(value, key)) }))
+        for key in keys.iter().flatten() {
+            quire_kit::cancel::checkpoint();
+            if has(&mut lookups, value, key)? == any {
+                return Ok(Some(any));
+            }
+        }
+        Ok(Some(!any))
     })?)
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod json_parts;
 pub(crate) mod json_path;
 pub(crate) mod json_vectors;
 pub(crate) mod jsonb;
+mod lookups;
 pub(crate) mod path_conditions;
 mod strict_aggregates;
 
