@@ -6,8 +6,6 @@ KNOWN = {
     "scalar_band",
     # A large join runs to its end before ORDER BY and LIMIT choose among its rows.
     "join_ordered_limit",
-    # An array is copied for each row that it is paired with.
-    "join_array_of_group",
+    # An array is copied for each row that it is paired with, if the subscript varies.
     "subscripts",
-    "unnest_with_length",
 }

@@ -67,6 +67,7 @@ mod dependent_keys;
 mod distinct_counts;
 mod distinct_sets;
 mod eager_aggregation;
+mod early_measures;
 mod empty_queries;
 mod estimated_plan;
 mod excluded_branches;

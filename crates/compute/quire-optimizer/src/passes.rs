@@ -17,6 +17,7 @@ use crate::contains::contains_expression;
 use crate::dependent_keys::DependentKeys;
 use crate::distinct_counts::DistinctCounts;
 use crate::eager_aggregation::{EagerAggregation, TotalsOfGroups};
+use crate::early_measures::EarlyMeasures;
 use crate::estimate::Estimator;
 use crate::excluded_branches::ExcludedBranches;
 use crate::existence_joins::ExistenceJoins;
@@ -61,7 +62,9 @@ pub fn optimizer_rules(defaults: Vec<Rule>, tables: Arc<dyn TableStatistics>) ->
     first.extend(own.iter().cloned());
     let all = first.iter().chain(&last).cloned().collect();
     first.push(Arc::new(RemainingSubqueries(Optimizer::with_rules(all))));
-    let last = with_split_aggregates(last, &tables);
+    let mut last = with_split_aggregates(last, &tables);
+    let place = last.iter().position(|rule| rule.name() == "common_sub_expression_eliminate").expect("DataFusion has this rule");
+    last.insert(place + 1, Arc::new(EarlyMeasures));
     let merged: Rule = Arc::new(MergedAggregates(Estimator::new(tables.clone())));
     let existence: Rule = Arc::new(ExistenceJoins(Estimator::new(tables)));
     first.into_iter().chain(again).chain(own).chain(keys).chain(last).chain([existence, merged]).collect()
