@@ -307,6 +307,33 @@ async fn a_broadcast_beyond_the_memory_limit_costs_only_time() -> Result<()> {
     cluster.stop().await
 }
 
+/// Each node's half of the table is above its memory limit. The join is a full one, so that both sides are shuffled: a broadcast does not
+/// spill.
+#[tokio::test]
+async fn joins_and_groupings_spill_on_each_node() -> Result<()> {
+    let mut cluster = named(2).compute_flag("--memory-limit", "32MiB").storage_flag("--seal-parts", "2").start().await?;
+    let client = cluster.connect(0).await?;
+    let columns = "md5(g::text) AS k, md5((-g)::text) || md5((g + 1)::text) || md5((g * 2)::text) AS v";
+    client.batch_execute(&format!("CREATE TABLE t AS SELECT {columns} FROM generate_series(1, 600000) g")).await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["2"]).await?;
+    client.batch_execute("SET quire.target_partitions = 1; SET quire.distribute = always").await?;
+    let join = "SELECT count(concat(a.v, b.v)) FROM t a FULL JOIN t b ON a.k = b.k";
+    let grouping = "SELECT count(k) FROM (SELECT k FROM t GROUP BY k, v HAVING count(*) = 1) q";
+    for query in [join, grouping] {
+        let before = metric(&mut cluster, 1, "quire_distributed_tasks_total").await?;
+        assert_eq!(lines(&client, query).await?, ["600000"], "{query}");
+        ensure!(metric(&mut cluster, 1, "quire_distributed_tasks_total").await? > before, "{query} is not distributed");
+    }
+    for node in [0, 1] {
+        ensure!(metric(&mut cluster, node, "quire_sql_merged_joins_total").await? > 0, "the join has not spilled on node {node}");
+    }
+    // No metric counts the groupings that spill.
+    client.batch_execute("SET temp_file_limit = '2MB'").await?;
+    ensure!(sqlstate(&client, grouping).await? == "53400");
+    ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? == 0, "a query ran again on one node");
+    cluster.stop().await
+}
+
 #[tokio::test]
 async fn after_the_first_row_a_draining_node_ends_its_task_and_a_dead_one_is_an_error() -> Result<()> {
     let (mut cluster, client) = three_nodes().await?;

@@ -308,11 +308,11 @@ async fn get(address: std::net::SocketAddr, path: &str) -> Result<(u16, String)>
 // --- scarcity -----------------------------------------------------------------------------------
 
 /// A file system of a few megabytes, unmounted when dropped.
-struct SmallDisk(tempfile::TempDir);
+pub(crate) struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     /// Mounts a tmpfs of this size. Returns `None` if the user may not mount.
-    fn mount(megabytes: u32) -> Result<Option<SmallDisk>> {
+    pub(crate) fn mount(megabytes: u32) -> Result<Option<SmallDisk>> {
         let directory = tempfile::tempdir()?;
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"]).arg(directory.path());
@@ -320,7 +320,7 @@ impl SmallDisk {
         Ok(mounted.then(|| SmallDisk(directory)))
     }
 
-    fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.0.path()
     }
 }
@@ -335,7 +335,7 @@ impl Drop for SmallDisk {
 }
 
 /// Writes the file `ballast` so that only `leave_bytes` remain free on its disk.
-fn take_space(ballast: &Path, leave_bytes: u64) -> Result<()> {
+pub(crate) fn take_space(ballast: &Path, leave_bytes: u64) -> Result<()> {
     let directory = ballast.parent().context("a file is in a directory")?;
     let output = Command::new("df").args(["--output=avail", "-B1"]).arg(directory).output()?;
     let free: u64 = String::from_utf8(output.stdout)?.lines().nth(1).context("df")?.trim().parse()?;
