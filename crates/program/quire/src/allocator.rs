@@ -7,6 +7,7 @@ use std::hint::black_box;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
@@ -69,7 +70,23 @@ pub(crate) fn start_purging(bound: ByteSize) {
 /// Starts purging for a compute node, whose process has buffers and plans beside the pages and rows that `limit` counts. With a full page
 /// cache, a bound of `limit` itself would purge all the time, and each freed page would be zeroed again.
 pub(crate) fn start_purging_above_limit(limit: ByteSize) {
-    start_purging(limit + ByteSize(limit.as_u64() / 8) + ByteSize::mib(128));
+    start_purging(ByteSize(limit.as_u64() + limit.as_u64() / 16 + UNCOUNTED_BYTES));
+}
+
+/// The memory that a compute node's process needs beside its limit.
+const UNCOUNTED_BYTES: u64 = 128 << 20;
+/// The receiver of the resident bytes that no purge returns.
+static ON_USED: OnceLock<Box<dyn Fn(u64) + Send + Sync>> = OnceLock::new();
+
+/// Tells `make_up_for` from now on by how much the process's one page cache should shrink, so that the process stays near `limit`.
+///
+/// Gaps between allocations add about a quarter to the size of cached pages. The cache gives up twice the excess, because the excess
+/// itself falls as the cache shrinks.
+pub(crate) fn report_overhead(limit: ByteSize, make_up_for: impl Fn(usize) + Send + Sync + 'static) {
+    let step = (limit.as_u64() / 32).max(1);
+    let report = move |used: u64| make_up_for((2 * used.saturating_sub(limit.as_u64() + UNCOUNTED_BYTES) / step * step) as usize);
+    let is_first = ON_USED.set(Box::new(report)).is_ok();
+    assert!(is_first, "a process has one node whose cache follows its size");
 }
 
 /// The shortest interval between two measurements of resident memory. A thread touches about 50 MB in this time.
@@ -87,9 +104,14 @@ const MEASURES_MAX: u32 = 20;
 fn purge_above(bound: u64) -> io::Result<Infallible> {
     // The resident bytes after the last purge, and the measurements above the bound since then.
     let (mut left, mut measures) = (0, 0);
+    let report = |used: u64| ON_USED.get().into_iter().for_each(|receiver| receiver(used));
     loop {
         thread::sleep(MEASURE_INTERVAL);
         let now = resident_bytes()?;
+        if now < left {
+            left = now;
+            report(left);
+        }
         if now <= bound {
             thread::sleep(MEASURE_INTERVAL * ((bound - now) / HEADROOM_BYTES).min(9) as u32);
             continue;
@@ -98,6 +120,7 @@ fn purge_above(bound: u64) -> io::Result<Infallible> {
         if now > left + bound / GROWTH || measures == MEASURES_MAX {
             purge_now();
             (left, measures) = (resident_bytes()?, 0);
+            report(left);
         }
     }
 }

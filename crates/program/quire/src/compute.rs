@@ -53,7 +53,10 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
     let trust = args.node.open()?;
     let certificate = trust.clone().map(|trust| certs::expiry::watch(trust, signals.stop.clone()));
     let Member { listen, storage, peer, serving, .. } = args;
+    let limit = memory.limit();
     let node = start(NodeOptions { listen, storage, trust, peer, role, memory, serving, access }, signals).await?;
+    let engine = Arc::downgrade(&node.engine);
+    allocator::report_overhead(limit, move |bytes| engine.upgrade().into_iter().for_each(|engine| engine.shrink_page_cache(bytes)));
     if let Some(address) = args.http {
         // The first queries would compete with the thread that touches memory.
         let has_memory = http::ready(move || {

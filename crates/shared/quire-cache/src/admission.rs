@@ -1,7 +1,7 @@
 //! Decides which pages of scans enter the memory tier.
 //!
-//! A small scan's pages always enter. A larger scan's pages take free memory if the whole scan fits in the tier, and evict other pages only
-//! if another scan has missed them a short while ago. A scan of more than the memory therefore leaves the tier as it is.
+//! A small scan's pages always enter. The pages of a larger scan that fits in the tier take free memory, and evict other pages only if
+//! another scan has missed them a short while ago. A scan of more than the memory leaves the tier as it is.
 
 use std::collections::HashMap;
 
@@ -41,6 +41,9 @@ impl Admission {
         let scan_bytes = scan.bytes as usize;
         if scan_bytes <= room.capacity / SMALL_ONE_IN || scan_bytes <= room.capacity && room.is_free_for(page_bytes) {
             return true;
+        }
+        if scan_bytes > room.capacity {
+            return false;
         }
         // Both maps together cover no more than the tier holds, so a page that is in them would have been a hit.
         let last_scan = self.newer.insert(page, scan.id).or_else(|| self.older.get(&page).copied());

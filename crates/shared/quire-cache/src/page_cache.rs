@@ -172,6 +172,8 @@ struct Inner {
 /// The present capacity of the memory tier, in bytes.
 struct Capacity {
     whole: usize,
+    /// The memory that the process uses beyond what is counted, and that pages make up for.
+    overhead: usize,
     /// The part that the Bloom filters leave to pages.
     pages: usize,
     /// The capacity that foyer's cache has. It follows `pages` only when that makes a difference.
@@ -226,7 +228,7 @@ impl PageCache {
             admission: Mutex::default(),
             packed: dir.filter(|_| options.has_scans).map(|dir| PackedTier::new(dir.clone(), packed_bytes)),
             filters: Mutex::default(),
-            capacity: Mutex::new(Capacity { whole: memory_bytes, pages: memory_bytes, applied: memory_bytes }),
+            capacity: Mutex::new(Capacity { whole: memory_bytes, overhead: 0, pages: memory_bytes, applied: memory_bytes }),
             inserted: Mutex::default(),
             disk,
             source,
@@ -248,13 +250,20 @@ impl PageCache {
         self.divide_memory();
     }
 
+    /// Makes the memory tier so much smaller than its capacity, down to a sixteenth of the capacity with which it was opened.
+    pub fn make_up_for(&self, overhead: usize) {
+        self.inner.capacity.lock().overhead = overhead;
+        self.divide_memory();
+    }
+
     /// Gives the pages the memory that the Bloom filters leave.
     fn divide_memory(&self) {
         let mut capacity = self.inner.capacity.lock();
         let filters = self.inner.filters.lock().bytes();
         metrics::gauge!("quire_cache_filter_bytes", "cache" => self.inner.name).set(filters as f64);
         // A resize starts a thread for each shard, so it goes in steps.
-        capacity.pages = capacity.whole.saturating_sub(filters.next_multiple_of(1 << 20));
+        let least = capacity.whole.min(self.inner.memory_bytes_max as usize / MEMORY_PER_BUFFER);
+        capacity.pages = capacity.whole.saturating_sub(capacity.overhead).max(least).saturating_sub(filters.next_multiple_of(1 << 20));
         self.inner.apply_capacity(&mut capacity, 0);
     }
 

@@ -125,7 +125,9 @@ async fn memory_stays_within_its_budget() {
     for n in 0..200 {
         cache.decoded(read(n), decode).await.unwrap();
     }
-    assert!(cache.memory_bytes() <= 3 << 20, "{}", cache.memory_bytes());
+    assert!((1 << 20..=3 << 20).contains(&cache.memory_bytes()), "{}", cache.memory_bytes());
+    cache.make_up_for(3 << 19);
+    assert!(cache.memory_bytes() <= 1 << 19, "{}", cache.memory_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]

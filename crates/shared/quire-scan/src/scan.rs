@@ -17,7 +17,7 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
-use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, ScanExtent, SegmentId, SegmentMeta};
+use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, SegmentId, SegmentMeta};
 
 use crate::key_ranges::TakenMorsel;
 use crate::mask::{PredicateStatistics, Survivors, select};
@@ -41,6 +41,7 @@ pub(crate) mod tests;
 mod unordered_rows;
 
 use documents::ByParts;
+use extent::Extent;
 pub use first_rows::FirstRows;
 use member_bounds::MemberBounds;
 pub use output::Output;
@@ -76,8 +77,7 @@ pub struct Scan {
     /// The index of the next morsel to hand out, or of the next key range in an ordered scan.
     next: AtomicUsize,
     ahead: PrefetchProgress,
-    /// The size of the scan, which is estimated when a page is first missed.
-    extent: OnceLock<ScanExtent>,
+    extent: Extent,
     pushed: Option<PushdownState>,
     /// The pages that this scan has fetched and counted, by segment, row group and column position. A prefetched page must not be counted
     /// again as a memory hit.
@@ -185,7 +185,7 @@ impl Scan {
             morsels,
             next: AtomicUsize::new(0),
             ahead: PrefetchProgress::default(),
-            extent: OnceLock::new(),
+            extent: Extent::default(),
             moved: Mutex::default(),
             read_row_groups: AtomicUsize::new(0),
             survived_row_groups: AtomicUsize::new(0),

@@ -1,7 +1,7 @@
 //! A scan tells the cache its size with each page that it misses, so that a scan of more than the memory does not evict other pages.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arrow::array::ArrayRef;
 use quire_types::{ColumnDef, ScanExtent, SegmentMeta};
@@ -13,7 +13,18 @@ use crate::{ScanError, Tier};
 /// The size up to which a scan's estimate includes the row groups that statistics exclude.
 const UNPRUNED_BYTES_MAX: u64 = 4 << 20;
 
+/// A scan that may end early, or find its rows by an index, counts as at most this many times as large as what it has read so far.
+const EXTENT_PER_READ: u64 = 64;
+
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+
+/// What a scan knows of its size. Each part is computed when a page is first missed.
+#[derive(Default)]
+pub(super) struct Extent {
+    id: OnceLock<u64>,
+    /// The estimates before and after runtime filters have arrived.
+    bytes: [OnceLock<u64>; 2],
+}
 
 impl Scan {
     /// Reads a row group's column that is not in memory.
@@ -32,14 +43,17 @@ impl Scan {
     }
 
     fn extent(&self) -> ScanExtent {
-        *self.extent.get_or_init(|| {
-            let mut bytes = self.bytes_of(&|_, _| true);
-            if bytes > UNPRUNED_BYTES_MAX {
-                // The scan meets an error of pruning again, and reports it then.
-                bytes = self.bytes_of(&|segment, row_group| !matches!(self.is_pruned_by_columns(segment, row_group), Ok(true)));
-            }
-            ScanExtent { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), bytes }
-        })
+        let estimate = || match self.bytes_of(&|_, _| true) {
+            small @ ..=UNPRUNED_BYTES_MAX => small,
+            // The scan meets an error of pruning again, and reports it then.
+            _ => self.bytes_of(&|segment, row_group| !matches!(self.is_pruned_by_columns(segment, row_group), Ok(true))),
+        };
+        let mut bytes = *self.extent.bytes[usize::from(self.dynamic && self.ahead.is_reading())].get_or_init(estimate);
+        if self.spec.limit.is_some() || self.spec.first.is_some() || self.spec.top.is_some() || self.index_used.get().is_some() {
+            let read = self.counters.bytes_disk.load(Ordering::Relaxed) + self.counters.bytes_remote.load(Ordering::Relaxed);
+            bytes = bytes.min(EXTENT_PER_READ * read);
+        }
+        ScanExtent { id: *self.extent.id.get_or_init(|| NEXT_ID.fetch_add(1, Ordering::Relaxed)), bytes }
     }
 
     /// Estimates the decoded size of the scan's pages in some row groups: their stored size, and a byte for each value.

@@ -49,6 +49,13 @@ pub(super) struct PrefetchProgress {
     in_flight: AtomicUsize,
 }
 
+impl PrefetchProgress {
+    /// Whether the scan has begun to read rows, which it does once its runtime filters have arrived.
+    pub(super) fn is_reading(&self) -> bool {
+        self.reached.load(Ordering::Relaxed) > 0
+    }
+}
+
 impl Scan {
     /// Prefetches the scan's first pages before any rows are requested. A join reads one side after the other, and would otherwise wait for
     /// storage on each. Cached pages are only checked for.

@@ -1,13 +1,11 @@
 //! The rows that a planned DELETE finds. Its query reads only the columns that the deletion needs, and NULLs stand for the others.
 
 use arrow::array::new_null_array;
-use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, HiddenColumn, Id, Source};
 use quire_operators::errors::datafusion_error;
-use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ConstraintKind, TableDef, bytes_of_rows};
+use quire_types::{ConstraintKind, TableDef};
 
 use crate::SqlError;
 use crate::dml::constraints::index_keys::unique_keys;
@@ -16,11 +14,6 @@ use crate::dml::query_rows::BatchStream;
 use crate::dml::triggers::firing::has_triggers;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
-
-/// The most batches of the query that are locked together, and the size from which no more are added. Each request for locks is a round
-/// trip, which takes longer than finding the rows of one batch.
-const JOINED_BATCHES_MAX: usize = 16;
-const JOINED_BYTES_MAX: usize = 2 << 20;
 
 /// Returns the ascending positions of the columns whose values a DELETE needs. Returns `None` for other statements, and if it needs all.
 ///
@@ -63,21 +56,12 @@ pub(crate) struct DeletedRows {
 
 impl DeletedRows {
     pub(super) fn new(found: BatchStream, table: &TableDef, positions: Vec<usize>) -> DeletedRows {
-        DeletedRows { found: found.fuse().boxed(), positions, nulls: RecordBatch::new_empty(table.arrow_schema_nullable()) }
+        DeletedRows { found, positions, nulls: RecordBatch::new_empty(table.arrow_schema_nullable()) }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>, SqlError> {
-        let mut batches: Vec<RecordBatch> = vec![];
-        let mut bytes = 0;
-        while batches.len() < JOINED_BATCHES_MAX && bytes < JOINED_BYTES_MAX {
-            let Some(batch) = self.found.next().await else { break };
-            let batch = batch.map_err(datafusion_error)?;
-            bytes += bytes_of_rows(&batch);
-            batches.push(batch);
-        }
-        let Some(first) = batches.first() else { return Ok(None) };
-        let found = concat_batches(first.schema_ref(), &batches).map_err(arrow_error)?;
-        self.with_all_columns(&found).map(Some)
+        let found = self.found.next().await.transpose().map_err(datafusion_error)?;
+        found.map(|found| self.with_all_columns(&found)).transpose()
     }
 
     fn with_all_columns(&mut self, found: &RecordBatch) -> Result<RecordBatch, SqlError> {

@@ -1,10 +1,12 @@
 //! Runs a change's query and returns its rows as batches: by a row program, by a plan, or in stages.
 
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
 use quire_binder::StagedQuery;
 use quire_binder::tree::Change;
 use quire_operators::errors::datafusion_error;
+use quire_types::bytes_of_rows;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::{change_query, delete_query};
@@ -13,6 +15,11 @@ use crate::dml::batches::staged_rows::{StagedRows, staged_queries};
 use crate::dml::query_rows::{BatchStream, planned_rows, program_rows};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
+
+/// The most batches of a planned query that are locked together, and the size from which no more are added. Each request for locks is a
+/// round trip, which takes longer than finding the rows of one batch.
+const JOINED_BATCHES_MAX: usize = 16;
+const JOINED_BYTES_MAX: usize = 4 << 20;
 
 /// The rows of the query of an UPDATE, a DELETE or a MERGE.
 pub(crate) enum Batches {
@@ -94,9 +101,25 @@ pub(super) async fn find_rows(
         Some(positions) => delete_query(cx, change, positions)?,
         None => change_query(cx, change)?,
     };
-    let found = planned_rows(cx, query, transaction).await?;
+    let found = joined(planned_rows(cx, query, transaction).await?);
     Ok(match needed {
         Some(positions) => Batches::Deleted(Box::new(DeletedRows::new(found, &change.table(), positions))),
         None => Batches::Stream(found),
     })
+}
+
+/// Concatenates consecutive batches.
+fn joined(found: BatchStream) -> BatchStream {
+    let next = |mut found: stream::Fuse<BatchStream>| async move {
+        let mut batches: Vec<RecordBatch> = vec![];
+        let mut bytes = 0;
+        while batches.len() < JOINED_BATCHES_MAX && bytes < JOINED_BYTES_MAX {
+            let Some(batch) = found.next().await.transpose()? else { break };
+            bytes += bytes_of_rows(&batch);
+            batches.push(batch);
+        }
+        let Some(first) = batches.first() else { return Ok(None) };
+        Ok(Some((concat_batches(first.schema_ref(), &batches)?, found)))
+    };
+    stream::try_unfold(found.fuse(), next).boxed()
 }

@@ -89,6 +89,11 @@ impl Engine {
         .boxed()
     }
 
+    /// Keeps the page cache so many bytes below the memory that queries leave, for memory of the process that nothing counts.
+    pub fn shrink_page_cache(&self, bytes: usize) {
+        self.source.cache().make_up_for(bytes);
+    }
+
     /// Returns the service through which other nodes send the tasks of their queries to this node.
     pub fn task_port(&self) -> TaskPort {
         TaskPort(self.tasks.clone())
