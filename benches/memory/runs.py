@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import math
+import time
 from dataclasses import asdict, dataclass, field
 
 import harness
@@ -110,9 +111,9 @@ def profile_figures(quire: Quire, sql: str) -> list[float]:
 
 def compare(pair: Pair, name: str, sql: str, repeats: int) -> Comparison:
     """Runs it on both systems in turn, and prints its line of the table."""
-    last = profile_figures(pair.quire, "SELECT coalesce(max(id), -1) FROM quire_profiles")[0]
+    began = time.time()
     turns = [(measure(pair.quire, sql), measure(pair.duckdb, sql)) for _ in range(repeats)]
-    sums = f"SELECT coalesce(sum(spilled_bytes), 0), coalesce(sum(bytes_remote), 0) FROM quire_profiles WHERE id > {last:.0f}"
+    sums = f"SELECT coalesce(sum(spilled_bytes), 0), coalesce(sum(bytes_remote), 0) FROM quire_profiles WHERE ended > to_timestamp({began})"
     spilled, fetched = (total / repeats / MIB for total in profile_figures(pair.quire, sums))
     ours, theirs = (median_run(list(runs)) for runs in zip(*turns, strict=True))
     comparison = Comparison(name, ours, theirs, spilled, fetched)
