@@ -239,6 +239,12 @@ impl TableProvider for QuireTable {
         Some(&self.constraints)
     }
 
+    /// Only the choice of a query's batch size asks here, and needs to know nothing of a table without wide columns.
+    fn statistics(&self) -> Option<Statistics> {
+        let statistics = QuireTable::statistics(self);
+        statistics.column_statistics.iter().any(|column| column.byte_size.get_value().is_some()).then(|| Statistics::clone(&statistics))
+    }
+
     fn table_type(&self) -> TableType {
         TableType::Base
     }

@@ -10,9 +10,8 @@ use datafusion::common::stats::Precision;
 use datafusion::common::{ColumnStatistics, ScalarValue, Statistics};
 use parking_lot::Mutex;
 use quire_scan::{OwnRows, datum_scalar};
-use quire_types::{
-    ColumnDef, ColumnId, Datum, DeltaMeta, PAGE_BYTES_MAX, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView,
-};
+use quire_segment::Footer;
+use quire_types::{ColumnDef, ColumnId, Datum, DeltaMeta, PageMeta, RowId, SegmentMeta, SqlType, TableDef, TableId, TableView};
 
 /// The most tables whose column summaries are cached, at some kilobytes each.
 const TABLES_MAX: usize = 10_000;
@@ -22,8 +21,8 @@ const LIKE_A_KEY: f64 = 0.5;
 /// The mean size from which a column's values count as wide. Only such a column's size is reported, which lowers a query's batch size.
 const WIDE_BYTES_MIN: u64 = 128;
 
-/// A row group that has fewer rows and is not its segment's last has ended because its widest page was full.
-const SHORT_ROWS_MAX: u32 = 8192;
+/// The most segments of a table whose footers are parsed to estimate the size of its values.
+const SAMPLED_SEGMENTS_MAX: usize = 4;
 
 /// A cache of column summaries for each table, valid until its manifest changes. Adding up thousands of pages and sketches takes longer
 /// than planning.
@@ -164,7 +163,8 @@ impl ManifestStatistics {
         if let Some(held) = self.tables.lock().get(&table.id).filter(|held| same(held)) {
             return held.summaries.clone();
         }
-        let summaries = Arc::new(table.columns.iter().map(|column| Summary::of(column, &view.segments)).collect::<Vec<_>>());
+        let sample = sample(&view.segments);
+        let summaries = Arc::new(table.columns.iter().map(|column| Summary::of(column, &view.segments, &sample)).collect::<Vec<_>>());
         let columns = table.columns.iter().map(|c| (c.id, c.ty)).collect();
         let mut tables = self.tables.lock();
         if tables.len() >= TABLES_MAX {
@@ -175,16 +175,20 @@ impl ManifestStatistics {
     }
 }
 
-/// Estimates the size of a column's values in a segment: their stored size, or more if their width has made the row groups short.
-fn column_bytes(segment: &SegmentMeta, column: ColumnId) -> u64 {
-    let Some(ordinal) = segment.column_ordinal(column) else { return 0 };
-    let stored = segment.row_groups.iter().map(|group| u64::from(group.pages[ordinal].length)).sum();
-    match segment.row_groups.as_slice() {
-        [first, _, ..] if first.rows < SHORT_ROWS_MAX && first.pages.iter().all(|page| page.length <= first.pages[ordinal].length) => {
-            (PAGE_BYTES_MAX as u64 / u64::from(first.rows.max(1)) * segment.rows).max(stored)
-        }
-        _ => stored,
-    }
+/// Returns some evenly spread segments with their footers. A scan reports a footer that cannot be parsed.
+fn sample(segments: &[Arc<SegmentMeta>]) -> Vec<(&SegmentMeta, Footer)> {
+    let sampled = segments.iter().step_by(segments.len().div_ceil(SAMPLED_SEGMENTS_MAX).max(1));
+    sampled.filter_map(|segment| Some((segment.as_ref(), Footer::parse(segment).ok()?))).collect()
+}
+
+/// Estimates the size of a column's values in all segments: their stored size, by how much the sampled segments compress them.
+fn column_bytes(column: ColumnId, segments: &[Arc<SegmentMeta>], sample: &[(&SegmentMeta, Footer)]) -> u64 {
+    let stored = |segment: &SegmentMeta| -> f64 {
+        (0..segment.row_groups.len()).filter_map(|group| segment.page_read(group, column)).map(|page| f64::from(page.length)).sum()
+    };
+    let uncompressed: u64 = sample.iter().filter_map(|(of, footer)| Some(footer.uncompressed_bytes(of.column_ordinal(column)?))).sum();
+    let compression = uncompressed as f64 / sample.iter().map(|(segment, _)| stored(segment)).sum::<f64>().max(1.0);
+    (segments.iter().map(|segment| stored(segment)).sum::<f64>() * compression.max(1.0)) as u64
 }
 
 fn has_exact_bounds(ty: SqlType) -> bool {
@@ -223,7 +227,7 @@ impl Summary {
         summary
     }
 
-    fn of(column: &ColumnDef, segments: &[Arc<SegmentMeta>]) -> Summary {
+    fn of(column: &ColumnDef, segments: &[Arc<SegmentMeta>], sample: &[(&SegmentMeta, Footer)]) -> Summary {
         let sketches = segments.iter().filter_map(|s| s.column_ordinal(column.id).map(|o| s.columns[o].sketch.as_ref()));
         let pages = || segments.iter().flat_map(|s| s.row_groups.iter().filter_map(|g| g.pages.get(s.column_ordinal(column.id)?)));
         // Where a page does not tell, nothing is known of the whole.
@@ -242,7 +246,7 @@ impl Summary {
             distinct: quire_segment::distinct_estimate(sketches),
             complete: segments.iter().all(|s| s.column_ordinal(column.id).is_some()),
             nulls: pages().map(|page| u64::from(page.nulls)).sum(),
-            bytes: segments.iter().map(|segment| column_bytes(segment, column.id)).sum(),
+            bytes: column_bytes(column.id, segments, sample),
             min: bound(|page| page.min.as_ref(), std::cmp::Ordering::Less),
             max: bound(|page| page.max.as_ref(), std::cmp::Ordering::Greater),
         }

@@ -24,6 +24,10 @@ impl Room {
     pub(crate) fn is_free_for(self, page_bytes: usize) -> bool {
         self.used + page_bytes <= self.capacity - self.capacity / SMALL_ONE_IN
     }
+
+    pub(crate) fn counts_as_small(self, scan: ScanExtent) -> bool {
+        scan.bytes as usize <= self.capacity / SMALL_ONE_IN
+    }
 }
 
 /// The pages that scans have missed lately, each with the id of the last such scan.
@@ -39,7 +43,7 @@ impl Admission {
     /// Notes that a scan has missed a page, and returns whether the memory tier should keep the page.
     pub(crate) fn admits(&mut self, page: PageId, page_bytes: usize, scan: ScanExtent, room: Room) -> bool {
         let scan_bytes = scan.bytes as usize;
-        if scan_bytes <= room.capacity / SMALL_ONE_IN || scan_bytes <= room.capacity && room.is_free_for(page_bytes) {
+        if room.counts_as_small(scan) || scan_bytes <= room.capacity && room.is_free_for(page_bytes) {
             return true;
         }
         if scan_bytes > room.capacity {

@@ -424,10 +424,11 @@ impl PageCache {
         Some(array)
     }
 
-    /// Caches a page that was decoded for a scan. The packed tier gets the page unless the page has found free memory.
+    /// Caches a page that was decoded for a scan. The packed tier gets the page unless a small scan has found free memory.
     fn keep_scanned(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) {
         let is_admitted = self.inner.admits(page, array, scan);
-        if let Some(packed) = self.inner.packed.as_ref().filter(|_| !is_admitted || !self.inner.room().is_free_for(weight(array))) {
+        let room = self.inner.room();
+        if let Some(packed) = self.inner.packed.as_ref().filter(|_| !room.counts_as_small(scan) || !room.is_free_for(weight(array))) {
             packed.put(page, array);
         }
         if is_admitted {

@@ -92,6 +92,11 @@ impl Footer {
         &self.sorted_by
     }
 
+    /// Returns the size of a column's pages before compression. `ordinal` is the column's place in the segment.
+    pub fn uncompressed_bytes(&self, ordinal: usize) -> u64 {
+        self.reader.metadata().row_groups().iter().map(|group| group.column(ordinal).uncompressed_size().max(0) as u64).sum()
+    }
+
     /// Returns the order and the range of the segment's keys, if it was written for a clustered table.
     pub fn key_span(&self) -> Option<&KeySpan> {
         self.key_span.as_ref()

@@ -61,7 +61,9 @@ fn add_of_change(change: &Change, found: &mut Vec<KeyedRelation>) {
             change.from.iter().for_each(|item| add_of_item(item, filter, found));
         }
         (Action::Insert(insert, _), _) if insert.query.is_none() && insert.rows.len() == 1 => {
-            let Some(table) = partitioned_table(&change.target) else { return };
+            // The target of an INSERT is marked ONLY, although its rows go to partitions.
+            let Source::Table(target) = &change.target.source else { return };
+            let Some(table) = Some(&target.def.0).filter(|table| table.is_partitioned()) else { return };
             let given = insert.columns.iter().zip(&insert.rows[0]).filter(|(_, value)| is_fixed(value));
             let conditions = given.map(|(position, value)| KeyCondition {
                 column: table.columns[*position].name.clone(),

@@ -11,7 +11,6 @@ pub(crate) mod ephemeral_relations;
 pub(crate) mod footprint;
 pub(crate) mod joint;
 pub(crate) mod locks;
-pub(crate) mod log_limits;
 pub(crate) mod logical_messages;
 pub(crate) mod named_statements;
 pub(crate) mod old_snapshots;

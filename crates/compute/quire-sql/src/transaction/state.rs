@@ -1,5 +1,7 @@
 //! `Transaction`: the snapshot that an open transaction reads, and the changes that it will commit to the log.
 
+pub(crate) mod log_limits;
+
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 

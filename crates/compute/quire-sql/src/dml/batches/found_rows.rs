@@ -1,5 +1,7 @@
 //! Runs a change's query and returns its rows as batches: by a row program, by a plan, or in stages.
 
+pub(super) mod deleted_rows;
+
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use futures::stream::{self, StreamExt};
@@ -10,7 +12,7 @@ use quire_types::bytes_of_rows;
 
 use crate::SqlError;
 use crate::dml::batches::change_queries::{change_query, delete_query};
-use crate::dml::batches::deleted_rows::{DeletedRows, needed_columns};
+use crate::dml::batches::found_rows::deleted_rows::{DeletedRows, needed_columns};
 use crate::dml::batches::staged_rows::{StagedRows, staged_queries};
 use crate::dml::query_rows::{BatchStream, planned_rows, program_rows};
 use crate::planner::statement_context::StatementContext;

@@ -7,7 +7,6 @@ pub(crate) mod changed_partitions;
 pub(super) mod changed_rows;
 pub(crate) mod changed_views;
 pub(crate) mod conflicting_rows;
-pub(super) mod deleted_rows;
 pub(crate) mod found_partitions;
 pub(crate) mod found_rows;
 pub(super) mod functions_beside_writer;

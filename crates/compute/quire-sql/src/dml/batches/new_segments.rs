@@ -19,8 +19,8 @@ use quire_types::{COMMIT_BYTES_MAX, SEGMENT_ROWS, SegmentId, SegmentMeta, TableD
 
 use crate::SqlError;
 use crate::base::errors::client_error;
-use crate::transaction::log_limits::BufferLimits;
 use crate::transaction::state::Transaction;
+use crate::transaction::state::log_limits::BufferLimits;
 
 /// The most rows of one table that a commit sends in the log. From about this size, uploading a segment is cheaper.
 pub(super) const LOG_ROWS_MAX: usize = 16_384;

@@ -17,8 +17,8 @@ use crate::dml::batches::writer_setup::open_writer;
 use crate::dml::statement_end::finish_write;
 use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
-use crate::transaction::log_limits::ALL_KEYS_MAX;
 use crate::transaction::state::Transaction;
+use crate::transaction::state::log_limits::ALL_KEYS_MAX;
 
 /// The most memory that buffered rows of all partitions may take, even if the pool has more. Above it, the largest buffers are flushed.
 const WAITING_BYTES_MAX: usize = 256 << 20;

@@ -40,7 +40,7 @@ pub(crate) async fn change_rows(
 }
 
 /// Updates the columns `set` of the found rows, or deletes the rows if `set` is `None`. Each found row has the row id, the table's columns
-/// and the new values. A DELETE may have NULLs in the columns that it [does not need](super::deleted_rows).
+/// and the new values. A DELETE may have NULLs in the columns that it [does not need](super::found_rows::deleted_rows).
 async fn change_found(
     cx: &mut WriteContext,
     statement: &Arc<Change>,

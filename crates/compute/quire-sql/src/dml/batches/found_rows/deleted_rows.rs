@@ -44,8 +44,8 @@ pub(super) fn needed_columns(cx: &StatementContext, change: &Change, transaction
     Ok((needed.len() < table.columns.len()).then_some(needed))
 }
 
-/// Gives the result of a [`delete_query`](super::change_queries::delete_query) the columns of a
-/// [`change_query`](super::change_queries::change_query).
+/// Gives the result of a [`delete_query`](crate::dml::batches::change_queries::delete_query) the columns of a
+/// [`change_query`](crate::dml::batches::change_queries::change_query).
 pub(crate) struct DeletedRows {
     found: BatchStream,
     /// The positions of the table's columns that the query reads.
