@@ -236,7 +236,11 @@ async fn a_small_partition_leaves_the_index_to_a_large_one() -> Result<()> {
         INSERT INTO parted SELECT id, CASE WHEN id < 50 THEN 2 ELSE 1 END, embedding FROM doc";
     client.batch_execute(setup).await?;
     finds(&client, "SELECT id FROM parted WHERE part = 1 ORDER BY embedding <-> $q LIMIT 10", 10).await?;
-    finds(&client, "SELECT id FROM parted WHERE part > 1 ORDER BY embedding <-> $q LIMIT 10", 10).await
+    // The small partition alone is searched exactly.
+    let query = at(ROWS + 1, "SELECT id FROM parted WHERE part = 2 ORDER BY embedding <-> $q LIMIT 10");
+    let found = lines(&client, &query).await?;
+    ensure!(found.len() == 10 && found == exact(&client, &query).await?, "{found:?}");
+    Ok(())
 }
 
 #[tokio::test]
