@@ -1,7 +1,7 @@
 //! The packed tier: decoded pages on disk, for scans whose pages do not stay in memory.
 //!
-//! A scan reads such a page on its own thread, straight into the buffer that it then uses. That takes a tenth of the time of the encoded
-//! tier, which hands each page to three threads, copies it, and leaves it to be decoded. The files have no names, and end with the process.
+//! A scan reads such a page on its own thread, straight into the buffer that it then uses. The encoded tier instead hands each page to
+//! several threads, copies it, and leaves it to be decoded. The files have no names, and end with the process.
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
