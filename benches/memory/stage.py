@@ -3,8 +3,10 @@
 import argparse
 import contextlib
 import json
+import os
 import pathlib
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -13,7 +15,7 @@ from typing import Any
 import harness
 from harness import Cluster
 from load import checksums
-from tpch import engines, load, memory
+from tpch import engines, load, memory, schema
 from tpch.compare import Row
 from tpch.systems import Library, Lost, Quire
 
@@ -77,17 +79,31 @@ def session(args: argparse.Namespace, cluster: Cluster, database: str = "quire")
     return quire
 
 
+@contextlib.contextmanager
+def generated(args: argparse.Namespace, csv: pathlib.Path) -> Iterator[None]:
+    """The tables as named pipes in `csv`, each to be read once. Files would take more of the disk than both databases."""
+    csv.mkdir()
+    for table in schema.TABLES:
+        os.mkfifo(csv / f"{table}.csv")
+    command = [args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", csv]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL) as generator:
+        try:
+            yield
+            harness.expect("the status of quire tpch generate", generator.wait(), 0)
+        finally:
+            generator.kill()
+            shutil.rmtree(csv)
+
+
 def load_both(args: argparse.Namespace, data: pathlib.Path) -> int:
     """Returns the storage node's port, which its log remembers."""
     csv = args.work / "csv"
-    harness.tool(args.quire, "tpch", "generate", "--scale", f"{args.scale:g}", "--out", csv)
-    with contextlib.closing(DuckDb(Settings("duckdb-file", args.threads, csv, data), args.timeout)) as duckdb:
+    with generated(args, csv), contextlib.closing(DuckDb(Settings("duckdb-file", args.threads, csv, data), args.timeout)) as duckdb:
         print(f"load: DuckDB: {load.shown(duckdb.load())}", flush=True)
-    with cluster_in(args, data / "quire", []) as cluster, contextlib.closing(session(args, cluster)) as quire:
+    with generated(args, csv), cluster_in(args, data / "quire", []) as cluster, contextlib.closing(session(args, cluster)) as quire:
         print(f"load: Quire: {load.shown(quire.load())}", flush=True)
         cluster.wait_sealed(load.REST_SECONDS_MAX)
         memory.rest(cluster.pids, load.REST_SECONDS_MAX)
-    shutil.rmtree(csv)
     return cluster.port
 
 
