@@ -70,14 +70,13 @@ impl LockTable {
         self.sets.get_mut(&(table, number)).expect("the caller has just found the set").rows.add(rows);
     }
 
-    /// Returns the hashes of a table's keys that others than `owner` hold or await in a mode that `mode` waits for. Only `among` are
-    /// examined, unless that is empty.
+    /// Returns the hashes of a table's keys that others than `owner` hold or await in a mode that `mode` waits for, or await in a mode that
+    /// waits for `mode`, as an inserter does. Only `among` are examined, unless that is empty.
     pub(crate) fn contended_keys(&self, owner: OwnerId, table: TableId, mode: LockMode, among: &[u64]) -> Vec<u64> {
         let is_contended = |hash: &u64| {
             let Some(lock) = self.locks.get(&LockName::Key(table, *hash)) else { return false };
-            let holds = lock.holds.iter().map(|hold| (hold.owner, hold.mode));
-            let waits = lock.waits.iter().map(|wait| (wait.asked.owner, wait.mode));
-            holds.chain(waits).any(|(other, held)| other != owner && mode.waits_for(held))
+            lock.holds.iter().any(|hold| hold.owner != owner && mode.waits_for(hold.mode))
+                || lock.waits.iter().any(|wait| wait.asked.owner != owner && (mode.waits_for(wait.mode) || wait.mode.waits_for(mode)))
         };
         self.examined_keys(owner, table, among).into_iter().filter(is_contended).collect()
     }

@@ -227,6 +227,16 @@ fn a_set_of_rows_examines_neither_its_owners_keys_nor_more_than_it_names() {
 }
 
 #[test]
+fn a_set_of_rows_is_told_of_all_who_wait_for_the_keys_of_its_owner() {
+    let mut locks = Locks::new();
+    for hash in 1..=3 {
+        assert_eq!(locks.take(1, row(hash), Delete), Granted);
+    }
+    assert_eq!([locks.take(2, row(1), Update), locks.take(3, row(2), Insert)], [Waits, Waits]);
+    assert_eq!(locks.0.contended_keys(owner(1), TableId(1), Delete, &[1, 2, 3]), [1, 2]);
+}
+
+#[test]
 fn rows_under_many_savepoints_take_few_sets_and_none_is_freed_too_soon() {
     let mut locks = Locks::new();
     let set_of = |locks: &Locks, id: u64| locks.0.conflicting_set(owner(2), (row(id), Update), |rows| rows.contains(RowId(id)));
