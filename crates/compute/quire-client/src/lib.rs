@@ -43,6 +43,7 @@ mod leader_link;
 
 mod lock_state;
 pub use lock_state::connection::LostLocks;
+pub use lock_state::folds::FoldableLock;
 pub use lock_state::values::{AdvisoryLock, ListedLock, LockOutcome, LockSession, LocksLost};
 
 mod snapshots;

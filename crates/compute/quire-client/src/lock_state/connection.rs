@@ -132,19 +132,32 @@ pub(crate) struct Owner {
 /// them again must not release it.
 #[derive(Debug, Default)]
 pub(crate) struct UncertainLocks {
-    locks: BTreeSet<(LockName, LockMode)>,
-    by_mark: BTreeMap<u64, Vec<(LockName, LockMode)>>,
+    /// The savepoint number of each lock.
+    locks: BTreeMap<(LockName, LockMode), u64>,
+    by_mark: BTreeMap<u64, BTreeSet<(LockName, LockMode)>>,
 }
 
 impl UncertainLocks {
     pub(crate) fn add(&mut self, lock: (LockName, LockMode), mark: u64) {
-        if self.locks.insert(lock) {
-            self.by_mark.entry(mark).or_default().push(lock);
+        let first = *self.locks.entry(lock).or_insert(mark);
+        self.by_mark.entry(first).or_default().insert(lock);
+    }
+
+    pub(crate) fn remove(&mut self, name: LockName, mode: LockMode) {
+        let Some(mark) = self.locks.remove(&(name, mode)) else { return };
+        let others = self.by_mark.get_mut(&mark).expect("each lock is listed under its savepoint number");
+        others.remove(&(name, mode));
+        if others.is_empty() {
+            self.by_mark.remove(&mark);
         }
     }
 
+    pub(crate) fn mark_of(&self, name: LockName, mode: LockMode) -> Option<u64> {
+        self.locks.get(&(name, mode)).copied()
+    }
+
     pub(crate) fn contains(&self, lock: &(LockName, LockMode)) -> bool {
-        self.locks.contains(lock)
+        self.locks.contains_key(lock)
     }
 
     /// Whether the leader may have granted this lock in any mode.

@@ -3,4 +3,5 @@
 
 pub(crate) mod connection;
 pub(crate) mod delegated_keys;
+pub(crate) mod folds;
 pub(crate) mod values;

@@ -16,6 +16,7 @@ use crate::error::ClientError;
 use crate::leader_link::snapshot_requests::LeaderLink;
 use crate::lock_state::connection::{Attachment, Connection, Grant, Owner, REQUEST_LOCKS_MAX};
 use crate::lock_state::delegated_keys;
+use crate::lock_state::folds::{Fold, FoldableLock};
 use crate::lock_state::values::{ListedLock, LockSession, milliseconds};
 use crate::locks::attachment;
 
@@ -297,6 +298,55 @@ impl TransactionLocks {
         patience: LockWaitOptions<'_>,
     ) -> Result<AcquiredLocks, LockError> {
         self.take_all(&[WantedLock::new(LockName::RowSet(table, 0), mode)], Some(WantedRows { ids: rows, keys }), patience).await
+    }
+
+    /// Replaces those of `locks` that the transaction holds with bitmaps of their rows, in one request that waits for no lock. Names stay
+    /// if the leader refuses their bitmap, or another transaction waits for them. `open_marks` has, in ascending order, the savepoint
+    /// numbers to which the transaction can still roll back.
+    pub async fn fold(&self, locks: &[FoldableLock], open_marks: &[u64]) -> Result<(), ClientError> {
+        let _asking = self.asking.lock().await;
+        let asked = self.with(|connection| {
+            if !connection.is_attached {
+                return None;
+            }
+            let folds = connection.owners.get(&self.wire.number)?.plan_folds(locks, open_marks);
+            connection.before_asking(&self.link.locks.numbers, &[]);
+            let answers: Vec<_> = folds.iter().map(|fold| self.submit_fold(connection, fold)).collect();
+            Some((connection.attachment(), folds, answers))
+        });
+        let Some((attachment, folds, answers)) = asked.flatten() else { return Ok(()) };
+        self.link.ask_leader(None).await?;
+        let mut needless = vec![];
+        for (fold, answer) in folds.iter().zip(answers) {
+            let Ok(answer) = answer.await else { break };
+            self.with(|connection| match answer.status() {
+                // A bitmap from an earlier epoch was not reclaimed.
+                _ if connection.attachment() != attachment => {}
+                Status::Done => needless.extend(self.owner(connection).note_fold(fold, &answer.contended)),
+                Status::Queued | Status::QueuedForSet => connection.push(Operation::GiveUp(self.wire.number)),
+                _ => {}
+            });
+        }
+        self.release(needless);
+        Ok(())
+    }
+
+    /// Queues the request for a fold's bitmap, and returns the channel for its answer.
+    fn submit_fold(&self, connection: &mut Connection, fold: &Fold) -> oneshot::Receiver<v1::LockAnswer> {
+        let request = self.link.locks.numbers.fetch_add(1, Ordering::Relaxed) + 1;
+        let mut take = v1::TakeLocks {
+            request,
+            owner: Some(self.wire),
+            mark: fold.mark,
+            locks: vec![(LockName::RowSet(fold.table, 0), fold.mode).into()],
+            policy: Policy::NoWait.into(),
+            ..Default::default()
+        };
+        WantedRows { ids: &fold.rows, keys: &fold.names }.add_to(&mut take);
+        connection.push(Operation::Take(take));
+        let (answered, answer) = oneshot::channel();
+        connection.answers.insert(request, answered);
+        answer
     }
 
     async fn take_all(
