@@ -64,7 +64,9 @@ impl LockedRows {
         let mut has_moved = !is_shared && self.upgrade(id, rows, locked_at);
         if is_set || self.listed.len() + rows.len() > LISTED_MAX {
             // A statement might as well have reached all its rows at its end.
-            let (_, statement, lsn) = self.others.entry(id).or_insert((mark, self.statement, locked_at));
+            let (first_mark, statement, lsn) = self.others.entry(id).or_insert((mark, self.statement, locked_at));
+            // A postponed lock comes late.
+            *first_mark = mark.min(*first_mark);
             has_moved |= *statement != self.statement && *lsn < locked_at;
             *lsn = locked_at.max(*lsn);
         } else {
