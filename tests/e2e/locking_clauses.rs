@@ -1,7 +1,7 @@
 //! Which rows locking clauses lock, and what they do about rows that a session on another compute node has locked.
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, blocked, lines};
+use quire_tests::{Cluster, Quire, blocked, lines, program};
 use tokio_postgres::Client;
 
 const JOBS: &str = "CREATE TABLE jobs (id int PRIMARY KEY, state text NOT NULL DEFAULT 'new');
@@ -140,7 +140,7 @@ async fn skip_locked_gives_the_first_free_rows() -> Result<()> {
 }
 
 #[tokio::test]
-async fn rows_beyond_the_locks_by_name_conflict_like_the_first() -> Result<()> {
+async fn rows_beyond_the_limit_on_key_locks_conflict_like_the_first() -> Result<()> {
     let setup = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 66000), 0";
     let (_quire, one, two) = two_nodes(setup).await?;
     let lock = |id: i32| format!("SELECT FROM t WHERE id = {id} FOR UPDATE NOWAIT");
@@ -159,6 +159,85 @@ async fn rows_beyond_the_locks_by_name_conflict_like_the_first() -> Result<()> {
     }
     one.batch_execute("COMMIT").await?;
     ensure!(lines(&two, "SELECT sum(n) FROM t").await? == ["65800"]);
+    Ok(())
+}
+
+/// A loop that updates the rows `from..=to` of the table `t`, each in an exception block of its own.
+fn update_in_blocks(from: i32, to: i32) -> String {
+    format!(
+        "DO $$ BEGIN FOR i IN {from}..{to} LOOP
+            BEGIN UPDATE t SET n = 1 WHERE id = i; EXCEPTION WHEN division_by_zero THEN NULL; END;
+        END LOOP; END $$"
+    )
+}
+
+/// Starts two compute nodes, and a transaction on the first that has updated the first 66,000 rows of the table `t` one by one.
+async fn with_many_locks() -> Result<(Cluster, Client)> {
+    let cluster = Cluster::builder().storage_nodes(1).compute_nodes(2).start().await?;
+    let holder = cluster.connect(0).await?;
+    holder.batch_execute("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 90000), 0").await?;
+    holder.batch_execute("BEGIN; DO $$ BEGIN FOR i IN 1..66000 LOOP UPDATE t SET n = 1 WHERE id = i; END LOOP; END $$").await?;
+    Ok((cluster, holder))
+}
+
+/// Counts the round trips to the leader that the sessions of the first compute node have waited for.
+async fn round_trips(cluster: &mut Cluster) -> Result<u64> {
+    Ok(program::metric(&cluster.compute(0).metrics().await?, "quire_client_snapshot_callers_sum", &[]))
+}
+
+#[tokio::test]
+async fn rows_whose_locks_are_folded_cost_no_more_round_trips() -> Result<()> {
+    let (mut cluster, holder) = with_many_locks().await?;
+    let update = holder.prepare("UPDATE t SET n = 1 WHERE id = $1").await?;
+    let before = round_trips(&mut cluster).await?;
+    for id in 66001..=66200_i32 {
+        holder.execute(&update, &[&id]).await?;
+    }
+    let after_statements = round_trips(&mut cluster).await?;
+    ensure!(after_statements - before < 250, "200 statements take {} round trips", after_statements - before);
+    holder.batch_execute(&update_in_blocks(66201, 76200)).await?;
+    let of_loop = round_trips(&mut cluster).await? - after_statements;
+    ensure!(of_loop < 2000, "a loop over 10,000 rows takes {of_loop} round trips");
+    holder.batch_execute("COMMIT").await?;
+    ensure!(lines(&holder, "SELECT sum(n) FROM t").await? == ["76200"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn folded_locks_keep_their_waiters_modes_and_savepoints() -> Result<()> {
+    let (cluster, holder) = with_many_locks().await?;
+    let early = cluster.connect(1).await?;
+    let inserter = cluster.connect(1).await?;
+    let other = cluster.connect(1).await?;
+    holder.batch_execute("UPDATE t SET n = 1 WHERE id = 89001; DELETE FROM t WHERE id = 89002").await?;
+    holder.batch_execute("SELECT FROM t WHERE id = 89003 FOR SHARE").await?;
+    let early_pid = lines(&early, "SELECT pg_backend_pid()").await?.concat();
+    let early_update = blocked(&early, "UPDATE t SET n = n + 1 WHERE id = 89001 RETURNING n", &holder).await?;
+    let insert = blocked(&inserter, "INSERT INTO t VALUES (89002, 7) RETURNING n", &holder).await?;
+
+    // The first fold has rows from both sides of the savepoint.
+    holder.batch_execute(&format!("{}; SAVEPOINT s; {}", update_in_blocks(66001, 67000), update_in_blocks(67001, 76000))).await?;
+    let lock = |id: i32, strength: &str| format!("SELECT FROM t WHERE id = {id} FOR {strength} NOWAIT");
+    for id in [66000, 67000, 67001, 72000, 76000, 89003] {
+        ensure!(code(&other, &lock(id, "UPDATE")).await == "55P03", "row {id}");
+    }
+    holder.batch_execute("ROLLBACK TO s").await?;
+    for (id, strength, expected) in [
+        (67000, "SHARE", "55P03"),
+        (67000, "KEY SHARE", "00000"),
+        (67001, "UPDATE", "00000"),
+        (72000, "UPDATE", "00000"),
+        (76000, "UPDATE", "00000"),
+        (89003, "SHARE", "00000"),
+        (89003, "UPDATE", "55P03"),
+    ] {
+        ensure!(code(&other, &lock(id, strength)).await == expected, "row {id} FOR {strength}");
+    }
+
+    ensure!(lines(&holder, &format!("SELECT pg_backend_pid() = ANY (pg_blocking_pids({early_pid}))")).await? == ["t"]);
+    let late_update = blocked(&other, "UPDATE t SET n = n + 1 WHERE id = 66500 RETURNING n", &holder).await?;
+    holder.batch_execute("COMMIT").await?;
+    ensure!(early_update.rows().await? == ["2"] && late_update.rows().await? == ["2"] && insert.rows().await? == ["7"]);
     Ok(())
 }
 

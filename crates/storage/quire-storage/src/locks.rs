@@ -29,7 +29,7 @@ use row_sets::LockedSet;
 
 /// The maximum number of advisory locks per session, which take some megabytes of the leader's memory. A request for more is refused.
 const ADVISORY_LOCKS_MAX: usize = 10_000;
-/// The maximum number of locks per transaction, which take about 150 MB. Compute nodes switch to bitmap row locks long before that, except
+/// The maximum number of locks per transaction, which take about 150 MB. Compute nodes switch to bitmap row locks before that, except
 /// with SKIP LOCKED.
 const LOCKS_MAX: usize = 1 << 19;
 

@@ -406,7 +406,7 @@ impl Session {
         }
         // As in PostgreSQL the error releases the locks, not the ROLLBACK that follows it.
         if let (Block::Failed, Some(savepoint)) = (&self.block, self.savepoints.last()) {
-            savepoint.transaction.locks().release_since(savepoint.mark);
+            savepoint.transaction.locks().release_since(*savepoint.mark);
         }
         self.advisory_locks.interrupt();
         self.release_advisory_locks();

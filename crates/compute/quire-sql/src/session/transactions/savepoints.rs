@@ -48,7 +48,7 @@ impl Session {
         let cursors = self.statement.cursors.lock().iter().map(|(name, cursor)| (name.clone(), Arc::downgrade(&cursor.rows))).collect();
         let settings = self.statement.settings.lock().clone();
         let advisory_locks = self.advisory_locks.savepoint();
-        let mark = transaction.locks().new_mark();
+        let mark = transaction.locks().open_savepoint();
         self.savepoints.push(Savepoint { name, transaction, settings, cursors, advisory_locks, mark });
         Ok(())
     }
@@ -76,7 +76,7 @@ impl Session {
     pub(crate) fn roll_back_to_index(&mut self, at: usize) {
         self.savepoints.truncate(at + 1);
         let Savepoint { transaction, settings, cursors, advisory_locks, mark, .. } = &self.savepoints[at];
-        transaction.locks().release_since(*mark);
+        transaction.locks().release_since(**mark);
         self.advisory_locks.roll_back(*advisory_locks);
         self.block = Block::Open(Box::new(transaction.clone()));
         self.statement.settings.lock().restore(settings.clone());

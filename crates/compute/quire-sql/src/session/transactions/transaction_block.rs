@@ -1,6 +1,6 @@
 //! The types for a session's transaction block and savepoints, and tests for the statements that begin and end a block.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use quire_settings::settings::Settings;
 use quire_syntax::statements::{Command, PgStatement};
@@ -49,7 +49,7 @@ pub(crate) struct Savepoint {
     /// The position in the transaction's advisory locks to which a rollback to the savepoint returns.
     pub(crate) advisory_locks: usize,
     /// The savepoint's number, with which the table and row locks taken since the savepoint are tagged.
-    pub(crate) mark: u64,
+    pub(crate) mark: Arc<u64>,
 }
 
 /// Whether a statement is accepted in a failed transaction block: COMMIT, ROLLBACK or ROLLBACK TO.

@@ -16,8 +16,8 @@ use quire_types::{KeyAssert, LockMode, LockName, RowId, TableDef, TableId};
 use crate::SqlError;
 use crate::transaction::scope::Scope;
 
-/// The number of locks beyond which a transaction locks all rows by bitmaps, and locks no more keys. Unlocked keys are rechecked if the
-/// commit conflicts.
+/// The number of locks beyond which a transaction folds its further locks on rows into bitmaps, and locks no more keys. Unlocked keys are
+/// rechecked if the commit conflicts.
 pub(crate) const KEY_LOCKS_MAX: usize = 65_536;
 
 /// Returns the lock name for each value of a unique key.

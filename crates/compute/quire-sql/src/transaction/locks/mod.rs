@@ -4,6 +4,7 @@ pub(crate) mod advisory_calls;
 pub(crate) mod advisory_counts;
 pub(crate) mod advisory_locks;
 pub(super) mod drawn_keys;
+pub(super) mod folded_locks;
 pub(crate) mod key_locks;
 pub(super) mod locked_rows;
 pub(crate) mod postponed_locks;

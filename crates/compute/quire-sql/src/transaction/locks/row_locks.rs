@@ -35,6 +35,9 @@ use crate::transaction::scope::Scope;
 const FEW_ROWS_MAX: usize = 16;
 /// The number of locks beyond which a transaction locks further rows by bitmaps instead of by name, unless those rows are few.
 const NAMES_MAX: usize = 4096;
+/// The number of locks beyond which even few rows are locked by bitmaps at once, because too many names could not be
+/// [folded](super::folded_locks). It lies between the most keys that ON CONFLICT locks and the leader's limit.
+const FEW_ROWS_NAMES_MAX: usize = 3 << 17;
 /// The number of extra candidate rows in a SKIP LOCKED request, beyond those it needs.
 const SPARE_ROWS: usize = 256;
 
@@ -139,17 +142,24 @@ impl Scope {
         if !are_few {
             locks.begin_large();
         }
-        let is_set = locks.count() + rows.len() > if are_few { KEY_LOCKS_MAX } else { NAMES_MAX };
+        let count = locks.count() + rows.len();
+        let is_set = count > if are_few { FEW_ROWS_NAMES_MAX } else { NAMES_MAX };
+        let mut foldable = vec![];
         if self.shares_rows(table) {
             let mut wanted: SmallVec<[WantedLock; 1]> = SmallVec::new();
             if !is_set {
                 wanted.extend(found.wanted(mode)?.into_iter().flatten());
+                if count > KEY_LOCKS_MAX {
+                    Box::pin(self.fold_locks(source)).await?;
+                    foldable = locks.new_among(&wanted);
+                }
                 locks.confirm(&wanted);
                 let may_postpone = if_locked == IfLocked::Wait && mode != LockMode::ForKeyShare && self.postpones_locks();
                 if wanted.iter().all(|lock| locks.holds(lock.name, mode)) {
                     wanted.clear();
                 } else if may_postpone && self.changed(found, mode, source).await?.is_empty() {
                     wanted.into_iter().for_each(|lock| locks.postpone(lock, &self.view, None));
+                    locks.fold_later(&foldable);
                     return Ok(vec![]);
                 }
             } else if let Some(contended) = Box::pin(self.lock_set(found, &rows, mode, if_locked)).await? {
@@ -160,6 +170,7 @@ impl Scope {
         let changed = self.changed(found, mode, source).await?;
         let Some(first) = changed.first() else {
             self.note_locked(table, &rows, mode, is_set);
+            locks.fold_later(&foldable);
             return Ok(changed);
         };
         if self.is_repeatable {
@@ -366,9 +377,13 @@ impl Locks {
         }
     }
 
-    /// Marks locks as needed, so that those taken in advance are not released at the end of the statement.
+    /// Marks locks as needed, so that those taken in advance are not released at the end of the statement. A transaction that nears
+    /// the leader's limit keeps no more of them.
     pub(crate) fn confirm(&self, wanted: &[WantedLock]) {
-        if let Some(mut state) = self.state() {
+        if let Some(mut state) = self.state()
+            && !state.taken_ahead.is_empty()
+            && self.count() <= FEW_ROWS_NAMES_MAX
+        {
             state.taken_ahead.retain(|(name, _)| !wanted.iter().any(|lock| lock.name == *name));
         }
     }

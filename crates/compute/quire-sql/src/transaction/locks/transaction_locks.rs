@@ -4,15 +4,16 @@
 //! transaction keeps the newest such view, and uses it to check keys and to see whether a row has changed since it was found. If a row has,
 //! a statement at READ COMMITTED is *restarted*: it runs again on that view, and keeps its locks.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arrow::record_batch::RecordBatch;
 use foldhash::HashSet;
 use parking_lot::{Mutex, MutexGuard};
 use quire_client::{
-    AcquiredLocks, IfLocked, ListedLock, LockError, LockSession, LockWaitOptions, StorageClient, TransactionLocks, View, WantedLock,
+    AcquiredLocks, FoldableLock, IfLocked, ListedLock, LockError, LockSession, LockWaitOptions, StorageClient, TransactionLocks, View,
+    WantedLock,
 };
 use quire_error::sqlstate;
 use quire_kit::clock::{self, Instant};
@@ -139,6 +140,10 @@ pub(crate) struct State {
     pub(crate) rows: LockedRows,
     pub(crate) postponed: PostponedLocks,
     pub(crate) drawn_keys: DrawnKeys,
+    /// The locks on rows that await the next [fold](super::folded_locks), in the order of their savepoint numbers.
+    pub(super) unfolded: Vec<FoldableLock>,
+    /// The numbers of the transaction's savepoints, each alive for as long as its savepoint.
+    pub(super) savepoints: Vec<Weak<u64>>,
     referenced: ReferencedKeys,
     /// Whether the transaction must still hold its locks in order to commit.
     pub(crate) are_needed: bool,
@@ -465,6 +470,7 @@ impl Locks {
             state.rows.forget_since(mark);
             state.postponed.forget_since(mark);
             state.drawn_keys.forget_since(mark);
+            while state.unfolded.pop_if(|lock| lock.mark >= mark).is_some() {}
             state.taken_ahead.clear();
         }
     }
