@@ -284,6 +284,23 @@ impl Partition {
 }
 
 impl Join {
+    /// Whether the inputs can swap roles. NOT IN exists only with its subquery on the probe side.
+    fn may_swap(&self) -> bool {
+        self.not_in.is_none()
+    }
+
+    /// Returns the join that gives the same rows, in another order, if the inputs swap roles.
+    fn swapped(&self) -> Join {
+        Join {
+            kind: self.kind.swap(),
+            build_keys: self.probe_keys.clone(),
+            probe_keys: self.build_keys.clone(),
+            filter: self.filter.as_ref().map(JoinFilter::swap),
+            columns: self.columns.iter().map(|column| ColumnIndex { index: column.index, side: column.side.negate() }).collect(),
+            ..self.clone()
+        }
+    }
+
     /// Whether the join returns the probe rows that have no match.
     fn keeps_unmatched_probe_rows(&self) -> bool {
         matches!(self.kind, JoinType::Right | JoinType::Full | JoinType::RightAnti | JoinType::RightMark)

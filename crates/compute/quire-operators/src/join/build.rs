@@ -24,7 +24,7 @@ pub(super) struct BuildSide {
     /// For each row, a later row of its chain or `NONE`, such that all rows in between have had a match. It is empty unless the join needs
     /// only one match for each build row, and has to walk chains for that.
     skips: Vec<AtomicU32>,
-    /// The number of partitions that have not finished probing these rows.
+    /// The number of partitions that have not finished probing these rows. It matters only if the join ends with build rows.
     pub(super) probing: AtomicUsize,
     pub(super) memory: MemoryReservation,
 }

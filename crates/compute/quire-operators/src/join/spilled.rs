@@ -1,18 +1,21 @@
 //! A hash join whose build side does not fit in memory.
 //!
-//! Both inputs are divided into spilled parts by their keys, and each pair of parts is joined alone. A build part that does not fit is
-//! divided again. If most of its rows stay together, as those of one frequent key do, the part is loaded in blocks, and each block meets
-//! all probe rows of the part.
+//! Both inputs are divided into spilled parts by their keys, and each pair of parts is joined alone. If a build part does not fit but its
+//! probe rows do, the two swap roles, so a frequent key's rows are read once and never indexed. Otherwise the pair is divided again. If
+//! most build rows stay together, they are loaded in blocks, and each block meets all probe rows of the part.
+//!
+//! Partitions with the same build side share a part while it is in memory. Each joins its own probe rows, since an operator above may rely
+//! on their partitioning, unless the join ends with build rows.
 //!
 //! Where an operator above may rely on the order of the probe rows, these rows are numbered, and the output is sorted by that number.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 
 use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use async_stream::try_stream;
-use datafusion::common::{JoinSide, Result};
+use datafusion::common::{DataFusionError, JoinSide, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation, UnboundedMemoryPool};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, PhysicalSortExpr};
@@ -20,14 +23,14 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::joins::utils::ColumnIndex;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::{StreamExt, TryStreamExt};
-use parking_lot::Mutex;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use parking_lot::{Mutex, RwLock};
 
 use super::build::{BuildSide, concatenated};
 use super::keys::{Bounds, Codes, evaluated};
 use super::probe::{EarlierMatches, Probe};
 use super::runtime_filter::Report;
-use super::{Join, Partition};
+use super::{Join, Partition, SharedResult};
 use crate::sort::Sort;
 use crate::spill::parts::{Part, PartWriter};
 use crate::spill::{Spill, SpilledBatch, count_rows, read_in_order};
@@ -38,7 +41,7 @@ const INDEX_BYTES_PER_ROW: usize = 64;
 /// A join's build side in spill files.
 pub(super) struct SpilledSide {
     layout: Layout,
-    parts: Vec<Part>,
+    parts: Vec<Arc<BuildPart>>,
     /// The probe rows of the partitions that have read their input, and the number of the other partitions. If a join ends with build rows,
     /// the last partition joins the probe rows of all.
     probed: Mutex<(Vec<Part>, usize)>,
@@ -161,6 +164,8 @@ impl SpilledSide {
         if let Some(report) = report {
             report.send_bounds(join, (!matches_null).then_some(bounds));
         }
+        let memory = Arc::new(partition.reservation());
+        let parts: Vec<_> = parts.into_iter().map(|part| Arc::new(BuildPart::new(part, 0, true, memory.clone()))).collect();
         Ok(SpilledSide { probed: Mutex::new((vec![vec![]; parts.len()], probing)), layout, parts })
     }
 
@@ -174,7 +179,7 @@ impl SpilledSide {
         };
         let probed = layout.spill(&partition, input, &mut note).await?;
         let probed = if join.ends_with_build_rows() { self.leave_to_last(probed) } else { probed };
-        let pairs = self.parts.iter().cloned().zip(probed).map(|(build, probe)| Pair { build, probe, level: 0, may_divide: true });
+        let pairs = self.parts.iter().cloned().zip(probed).map(|(build, probe)| Pair { build, probe });
 
         let mut of_parts =
             Join { build_keys: self.layout.spilled_keys.clone(), probe_keys: layout.spilled_keys.clone(), ..Join::clone(&join) };
@@ -197,37 +202,141 @@ impl SpilledSide {
     }
 }
 
-/// A part of the build side, with the probe rows that may match it.
-struct Pair {
-    build: Part,
-    probe: Part,
+/// A spilled part of the build side. The partitions that probe it share the work on it, but none depends on another to be polled.
+struct BuildPart {
+    batches: Part,
     level: u64,
     may_divide: bool,
+    /// The one reservation of all loaded parts of the build side.
+    memory: Arc<MemoryReservation>,
+    /// The part in memory, while some partition probes it. The partition that loads it holds the lock.
+    loaded: RwLock<Weak<LoadedPart>>,
+    /// The parts of the next level. Whichever partition awaits them goes on dividing.
+    divided: OnceLock<SharedResult<Vec<Arc<BuildPart>>>>,
+}
+
+/// A build part in memory. It gives its bytes back to the reservation when the last partition has left it.
+struct LoadedPart {
+    side: Arc<BuildSide>,
+    memory: Arc<MemoryReservation>,
+    bytes: usize,
+}
+
+impl Drop for LoadedPart {
+    fn drop(&mut self) {
+        self.memory.shrink(self.bytes);
+    }
+}
+
+impl BuildPart {
+    fn new(batches: Part, level: u64, may_divide: bool, memory: Arc<MemoryReservation>) -> BuildPart {
+        BuildPart { batches, level, may_divide, memory, loaded: RwLock::new(Weak::new()), divided: OnceLock::new() }
+    }
+
+    /// Whether some partition loads or probes the part.
+    fn is_in_use(&self) -> bool {
+        self.loaded.try_read().is_none_or(|loaded| loaded.strong_count() > 0)
+    }
+
+    /// Returns the whole part in memory, or `None` if it does not fit. It is read only if no other partition has it.
+    fn load(&self, partition: &Partition, schema: &SchemaRef) -> Result<Option<Arc<LoadedPart>>> {
+        let mut slot = self.loaded.write();
+        if let Some(loaded) = slot.upgrade() {
+            return Ok(Some(loaded));
+        }
+        let bytes = bytes_to_load(&self.batches);
+        if bytes > 0 && self.memory.try_grow(bytes).is_err() {
+            return Ok(None);
+        }
+        let side = load(partition, schema, &self.batches).inspect_err(|_| self.memory.shrink(bytes))?;
+        let loaded = Arc::new(LoadedPart { side: Arc::new(side), memory: self.memory.clone(), bytes });
+        *slot = Arc::downgrade(&loaded);
+        Ok(Some(loaded))
+    }
+
+    /// Returns the parts of the next level, which are written only once for all partitions.
+    fn divide(&self, partition: &Partition, layout: &Layout) -> SharedResult<Vec<Arc<BuildPart>>> {
+        let start = || {
+            let partition = partition.clone();
+            let layout = layout.clone();
+            let batches = self.batches.clone();
+            let memory = self.memory.clone();
+            let level = self.level + 1;
+            let divided = async move {
+                let rows = count_rows(&batches);
+                let parts = layout.divide_again(&partition, batches, level).await.map_err(Arc::new)?;
+                let parts = parts.into_iter().map(|part| {
+                    let may_divide = 2 * count_rows(&part) <= rows;
+                    Arc::new(BuildPart::new(part, level, may_divide, memory.clone()))
+                });
+                Ok::<Vec<Arc<BuildPart>>, Arc<DataFusionError>>(parts.collect())
+            };
+            divided.boxed().shared()
+        };
+        self.divided.get_or_init(start).clone()
+    }
+}
+
+/// A part of the build side, with the probe rows that may match it.
+struct Pair {
+    build: Arc<BuildPart>,
+    probe: Part,
+}
+
+impl Pair {
+    fn may_give_rows(&self, join: &Join) -> bool {
+        let has_build_rows = !self.build.batches.is_empty();
+        if self.probe.is_empty() {
+            has_build_rows && join.ends_with_build_rows()
+        } else {
+            has_build_rows || join.keeps_unmatched_probe_rows()
+        }
+    }
+}
+
+/// Takes the pair to join next. One whose build part is in use comes first, so a partition that is behind catches up with the others.
+fn take_next(pairs: &mut Vec<Pair>) -> Option<Pair> {
+    let position = pairs.iter().rposition(|pair| pair.build.is_in_use());
+    position.map(|position| pairs.remove(position)).or_else(|| pairs.pop())
 }
 
 fn join_pairs(partition: Partition, layouts: [Layout; 2], mut pairs: Vec<Pair>) -> SendableRecordBatchStream {
     let [build_layout, probe_layout] = layouts;
-    let join = partition.join.clone();
-    let schema = join.schema.clone();
+    let schema = partition.join.schema.clone();
     let rows = try_stream! {
-        while let Some(Pair { build, probe, level, may_divide }) = pairs.pop() {
-            if (build.is_empty() || probe.is_empty() && !join.ends_with_build_rows()) && (probe.is_empty() || !join.keeps_unmatched_probe_rows()) {
+        while let Some(pair) = take_next(&mut pairs) {
+            if !pair.may_give_rows(&partition.join) {
                 continue;
             }
-            let memory = partition.reservation();
-            let mut count = reserve_block(&build, &memory);
-            if count < build.len() && may_divide {
-                drop(memory);
-                let rows = count_rows(&build);
-                let builds = build_layout.divide_again(&partition, build, level + 1).await?;
-                let probes = probe_layout.divide_again(&partition, probe, level + 1).await?;
-                for (build, probe) in builds.into_iter().zip(probes) {
-                    pairs.push(Pair { may_divide: 2 * count_rows(&build) <= rows, build, probe, level: level + 1 });
+            let Pair { build, probe } = pair;
+            let loaded = build.load(&partition, &build_layout.schema)?;
+            if let Some(loaded) = loaded {
+                let mut probing = Probe::new(&partition, loaded.side.clone(), read_in_order(probe_layout.schema.clone(), probe), None);
+                while let Some(batch) = probing.next().await? {
+                    yield batch;
                 }
                 continue;
             }
-            let mut earlier = (count < build.len()).then(|| EarlierMatches::new(count_rows(&probe)));
-            let mut rest = build.as_slice();
+            let memory = partition.reservation();
+            if partition.join.may_swap() && memory.try_grow(bytes_to_load(&probe)).is_ok() {
+                let swapped = Partition { join: Arc::new(partition.join.swapped()), ..partition.clone() };
+                let side = load(&swapped, &probe_layout.schema, &probe)?;
+                let input = read_in_order(build_layout.schema.clone(), build.batches.clone());
+                let mut probing = Probe::new(&swapped, Arc::new(side), input, None);
+                while let Some(batch) = probing.next().await? {
+                    yield batch;
+                }
+                continue;
+            }
+            if build.may_divide && build.batches.len() > 1 {
+                let builds = build.divide(&partition, &build_layout).await.map_err(DataFusionError::Shared)?;
+                let probes = probe_layout.divide_again(&partition, probe, build.level + 1).await?;
+                pairs.extend(builds.into_iter().zip(probes).map(|(build, probe)| Pair { build, probe }));
+                continue;
+            }
+            let mut count = reserve_block(&build.batches, &memory);
+            let mut earlier = (count < build.batches.len()).then(|| EarlierMatches::new(count_rows(&probe)));
+            let mut rest = build.batches.as_slice();
             loop {
                 let (block, later) = rest.split_at(count);
                 let side = load(&partition, &build_layout.schema, block)?;
@@ -248,17 +357,18 @@ fn join_pairs(partition: Partition, layouts: [Layout; 2], mut pairs: Vec<Pair>) 
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }
 
-/// Reserves the memory to concatenate and index the first of some build batches, and returns how many these are: at least one, if any.
-fn reserve_block(batches: &[SpilledBatch], memory: &MemoryReservation) -> usize {
-    let bytes = |batch: &SpilledBatch| 2 * batch.bytes + INDEX_BYTES_PER_ROW * batch.rows;
-    if memory.try_resize(batches.iter().map(bytes).sum()).is_ok() {
-        return batches.len();
-    }
-    memory.resize(bytes(&batches[0]));
-    1 + batches[1..].iter().take_while(|batch| memory.try_grow(bytes(batch)).is_ok()).count()
+/// Returns the most memory that it takes to concatenate and index batches.
+fn bytes_to_load(batches: &[SpilledBatch]) -> usize {
+    batches.iter().map(|batch| 2 * batch.bytes + INDEX_BYTES_PER_ROW * batch.rows).sum()
 }
 
-/// Reads and indexes build batches whose memory is reserved.
+/// Reserves the memory to concatenate and index the first of some build batches, and returns how many these are: at least one.
+fn reserve_block(batches: &[SpilledBatch], memory: &MemoryReservation) -> usize {
+    memory.resize(bytes_to_load(&batches[..1]));
+    1 + batches[1..].chunks(1).take_while(|batch| memory.try_grow(bytes_to_load(batch)).is_ok()).count()
+}
+
+/// Reads and indexes batches whose memory is reserved.
 fn load(partition: &Partition, schema: &SchemaRef, batches: &[SpilledBatch]) -> Result<BuildSide> {
     let _timer = partition.time.timer();
     let rows = concatenated(schema, batches.iter().map(SpilledBatch::read).collect::<Result<_>>()?)?;

@@ -250,6 +250,61 @@ async fn every_kind_and_key_gives_datafusions_rows_with_any_memory() {
     }
 }
 
+/// Returns rows of which every other has the key 2, and a few have none.
+fn skewed(count: i64) -> Vec<Row> {
+    let key = |row: i64| if row % 2 == 0 { Some(2) } else { (row % 99 != 0).then_some(row) };
+    (0..count).map(|row| (key(row), Some(0), Some((row % 5) as i32))).collect()
+}
+
+/// Runs a join with so much memory, and returns how many rows it has written to files.
+async fn spilled_rows(left: &[Row], right: &[Row], memory_bytes: usize) -> usize {
+    let join = HashJoin::of(&operator(left, right, PLAIN)).unwrap().unwrap();
+    let context = context(64, memory_bytes);
+    rows_of(&|partition| join.run(partition, context.clone(), 64)).await.unwrap();
+    join.metrics().spilled_rows().unwrap()
+}
+
+#[tokio::test]
+async fn a_frequent_key_swaps_roles_with_its_few_probe_rows() {
+    let left = skewed(2000);
+    let right = [with_keys(-50..300), with_keys(0..5), vec![(None, None, None)]].concat();
+    for kind in KINDS {
+        for has_filter in [false, true] {
+            compare(&left, &right, Shape { kind, has_filter, memory_bytes: 100_000, ..PLAIN }, 64).await;
+        }
+        compare(&left, &[], Shape { kind, memory_bytes: 100_000, ..PLAIN }, 64).await;
+    }
+    let not_in = Shape { kind: JoinType::LeftAnti, is_not_in: true, memory_bytes: 100_000, ..PLAIN };
+    assert!(compare(&left, &right[..350], not_in, 64).await > 0);
+    assert!(spilled_rows(&left, &right, 100_000).await <= left.len() + right.len());
+}
+
+#[tokio::test]
+async fn a_build_part_is_divided_once_for_all_partitions() {
+    let rows = with_keys(0..10_000);
+    assert!((20_001..45_000).contains(&spilled_rows(&rows, &rows, 20_000).await));
+}
+
+#[tokio::test]
+async fn partitions_share_a_loaded_part_and_none_waits_for_another() {
+    let rows = with_keys(0..10_000);
+    let join = HashJoin::of(&operator(&rows, &rows, PLAIN)).unwrap().unwrap();
+    let context = context(64, 100_000);
+    let mut streams: Vec<_> = (0..PARTITIONS).map(|partition| join.run(partition, context.clone(), 64).unwrap()).collect();
+    let mut found = 0;
+    let mut reserved = vec![];
+    for stream in &mut streams {
+        found += stream.try_next().await.unwrap().unwrap().num_rows();
+        reserved.push(context.memory_pool().reserved());
+    }
+    assert!(reserved[0] > 0 && reserved.iter().all(|bytes| *bytes == reserved[0]), "{reserved:?}");
+    for stream in streams {
+        found += all(stream).await.unwrap().num_rows();
+    }
+    assert_eq!(found, rows.len());
+    assert_eq!(context.memory_pool().reserved(), 0);
+}
+
 #[tokio::test]
 async fn not_in_sees_the_nulls_of_all_parts() {
     let with_null = |rows: &[Row]| [rows, &[(None, None, None)]].concat();
