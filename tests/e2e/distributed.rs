@@ -459,3 +459,25 @@ async fn slow_storage_loads_pages_before_it_is_asked_for_their_rows() -> Result<
     client.batch_execute("COMMIT").await?;
     cluster.stop().await
 }
+
+#[tokio::test]
+async fn a_side_that_is_not_small_against_the_memory_limit_is_shuffled() -> Result<()> {
+    let builder = named(2).compute_flag("--memory-limit", "64MiB");
+    let mut cluster = builder.storage_flag("--seal-rows", "50").storage_flag("--seal-parts", "2").start().await?;
+    let client = cluster.connect(0).await?;
+    let tables = "CREATE TABLE many AS SELECT md5(g::text) AS k, repeat(md5((-g)::text), 3) AS v FROM generate_series(1, 600000) g;
+        CREATE TABLE wide AS SELECT md5(g::text) AS k, repeat(md5((-g)::text), 64) AS v FROM generate_series(1, 4000) g;
+        CREATE TABLE few AS SELECT md5(g::text) AS k, md5((-g)::text) AS v FROM generate_series(1, 4000) g";
+    client.batch_execute(tables).await?;
+    cluster.sealed().await?;
+    until_lines(&client, "SELECT count(*) FROM quire_nodes", &["2"]).await?;
+    client.batch_execute("SET quire.target_partitions = 1; SET quire.distribute = always").await?;
+    for (side, is_broadcast, rows) in [("few", true, "4000"), ("wide", false, "4000"), ("many", false, "600000")] {
+        let query = format!("SELECT count(*) FILTER (WHERE a.v <= b.v OR b.v <= a.v) FROM {side} a JOIN many b ON a.k = b.k");
+        let plan = lines(&client, &format!("EXPLAIN {query}")).await?.join("\n");
+        ensure!(plan.contains("Broadcast") == is_broadcast && (is_broadcast || plan.contains("Shuffle")), "{plan}");
+        ensure!(lines(&client, &query).await? == [rows], "{query}");
+        ensure!(metric(&mut cluster, 0, "quire_distributed_fallbacks_total").await? == 0, "{query} ran again on one node");
+    }
+    cluster.stop().await
+}

@@ -8,7 +8,9 @@ use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, internal_err};
+use datafusion::config::ConfigOptions;
 use datafusion::execution::context::QueryPlanner;
+use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{SendableRecordBatchStream, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -30,6 +32,7 @@ use datafusion_distributed::{
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_client::Peer;
+use quire_operators::wide_rows::stored_bytes;
 use quire_walk::Walk;
 
 use crate::coordinator::{CoordinatorExec, Progress, Query};
@@ -39,6 +42,14 @@ use crate::{Arc, Expr, Node, Plan, expected_rows, owners};
 
 /// The most estimated groups that are merged on the coordinator, which saves a stage.
 const FEW_GROUPS: usize = 1024;
+/// The most rows of a join's side that is broadcast to all nodes. The other side then stays where it is, and its scans get the join's keys.
+const BROADCAST_ROWS_MAX: usize = 2_000_000;
+const BROADCAST_BYTES_MAX: usize = 128 << 20;
+/// A broadcast is expected to take at most the memory for queries divided by this number. Its rows stay in memory until the query ends, a
+/// query may have several, and estimates are rough.
+const BROADCASTS_IN_MEMORY: usize = 16;
+/// The bytes that a row is taken to have apart from its wide columns, if some of its columns have no fixed size.
+const NARROW_ROW_BYTES: usize = 64;
 
 /// The result of cutting a plan into distributed stages.
 pub enum CutOutcome {
@@ -50,6 +61,17 @@ pub enum CutOutcome {
 }
 
 impl Node {
+    /// Sets the sizes below which the planner shares a hash join's build side among all partitions. Such a side is broadcast, and a larger
+    /// one is shuffled, which can spill. The planner knows only the number of rows that have texts, so these count as the widest of `plan`.
+    pub fn limit_broadcasts(&self, plan: &LogicalPlan, options: &mut ConfigOptions) -> Result<()> {
+        let memory_bytes = if let MemoryLimit::Finite(bytes) = self.runtime.memory_pool.memory_limit() { bytes } else { usize::MAX };
+        let bytes_max = BROADCAST_BYTES_MAX.min(memory_bytes / BROADCASTS_IN_MEMORY);
+        let row_bytes = NARROW_ROW_BYTES + stored_bytes(plan)?;
+        options.optimizer.hash_join_single_partition_threshold = bytes_max;
+        options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX.min(bytes_max / row_bytes);
+        Ok(())
+    }
+
     /// Splits a plan into the stages of a distributed query on the nodes in `team`. The plan must have at least two partitions, and must
     /// not yet have passed the optimizer rules that run for each execution. `local` is the same query planned for this node alone. A scan
     /// of fewer than `rows_min` rows does not make its stage use all nodes.

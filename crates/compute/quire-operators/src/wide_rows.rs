@@ -36,7 +36,7 @@ pub fn config_for(plan: &LogicalPlan, session: &dyn PlannerSession) -> Result<Op
 }
 
 /// Returns the most bytes that a row of one of a plan's tables has in the columns that are read and whose size is known.
-fn stored_bytes(plan: &LogicalPlan) -> Result<usize> {
+pub fn stored_bytes(plan: &LogicalPlan) -> Result<usize> {
     let mut bytes = 0;
     plan.apply_throughout(|node| {
         if let LogicalPlan::TableScan(scan) = node

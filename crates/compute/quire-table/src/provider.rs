@@ -239,7 +239,7 @@ impl TableProvider for QuireTable {
         Some(&self.constraints)
     }
 
-    /// Only the choice of a query's batch size asks here, and needs to know nothing of a table without wide columns.
+    /// Only the choices of a query's batch size and broadcasts ask here, and need to know nothing of a table without wide columns.
     fn statistics(&self) -> Option<Statistics> {
         let statistics = QuireTable::statistics(self);
         statistics.column_statistics.iter().any(|column| column.byte_size.get_value().is_some()).then(|| Statistics::clone(&statistics))

@@ -33,10 +33,6 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// With `quire.distribute = auto`, the minimum number of rows in a table for the query stage that scans it to use other nodes.
 const TABLE_ROWS_MIN: u64 = 2 * ROW_GROUP_ROWS as u64;
-/// The maximum number of rows in a join side that is broadcast to all nodes. The other side then stays where it is, and its scans get the
-/// join's keys.
-const BROADCAST_ROWS_MAX: usize = 2_000_000;
-const BROADCAST_BYTES_MAX: usize = 128 << 20;
 
 /// Why a query runs on its session's node alone.
 pub(crate) enum Local {
@@ -163,8 +159,7 @@ async fn cut(
     options.extensions.insert(Cutting::default());
     // A plan with one partition has no exchange to cut at.
     options.execution.target_partitions = options.execution.target_partitions.max(2);
-    options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
-    options.optimizer.hash_join_single_partition_threshold = BROADCAST_BYTES_MAX;
+    node.limit_broadcasts(if let Origin::New(Some(optimized)) = &origin { optimized.as_ref() } else { &logical }, options)?;
     // A build side runs in a stage of its own, which the filters of other joins do not reach.
     if let Some(rules) = options.extensions.get_mut::<OptimizerOptions>() {
         rules.filtered_builds = false;
