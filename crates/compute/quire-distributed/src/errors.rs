@@ -35,7 +35,10 @@ impl Failure {
                 SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(reason.clone()).into()
             }
             DataFusionError::External(status) if status.is::<Status>() => Failure::Lost { node, reason: first_cause(status.as_ref()) },
-            root => Failure::Refused { node, reason: root.to_string() },
+            root => {
+                let reason = root.to_string();
+                spill_limit_in(&reason).map_or(Failure::Refused { node, reason }, Failure::from)
+            }
         })
     }
 
@@ -57,6 +60,13 @@ impl Failure {
             }
         }
     }
+}
+
+/// Finds an exceeded limit of spill files in an error's text. The library puts a shuffle above the task's own operators, so its errors
+/// arrive without the encoding.
+fn spill_limit_in(text: &str) -> Option<SqlError> {
+    let code = sqlstate::CONFIGURATION_LIMIT_EXCEEDED;
+    text.split_once(&format!("{code}: ")).map(|(_, message)| SqlError::new(code, message.to_string()))
 }
 
 /// Returns the message of the innermost cause of an error. A gRPC status would print its causes in Rust's debug notation.
@@ -93,6 +103,13 @@ impl From<Failure> for DataFusionError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shuffle_beyond_the_limit_of_spill_files_is_no_refusal() {
+        let exceeded = SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, "temporary file size exceeds temp_file_limit (2048kB)");
+        let received = DataFusionError::IoError(std::io::Error::other(exceeded.to_string()));
+        assert_eq!(Failure::of_call(1, &received).into_sql(|_| String::new()), exceeded);
+    }
 
     #[test]
     fn the_detail_of_a_lost_node_is_a_sentence() {
