@@ -20,6 +20,7 @@ use quire_error::{SqlError, sqlstate};
 use quire_types::{bytes_of_rows, compact};
 
 use crate::errors::datafusion_error;
+use crate::tally::{CACHED, HELD, Tallies};
 use crate::waiting_rows::WriteMemory;
 
 /// The number of a statement's first batches that are not counted against the memory limit if they are small, so that a lookup by key takes
@@ -35,6 +36,10 @@ const SMALL_TABLE_BYTES_MAX: usize = 1 << 20;
 
 /// Memory accounting for the rows that the sessions of a compute node hold outside of query operators.
 pub struct HeldRows {
+    /// Counts the rows and keys of statements and transactions that are never denied memory.
+    pub tallies: Tallies,
+    /// Counts the caches beside the page cache.
+    pub caches: Tallies,
     pool: Arc<dyn MemoryPool>,
     reservation: MemoryReservation,
     /// The limit on the rows that temporary tables and statements hold outside of query operators; more fails as out of memory. It is seven
@@ -68,6 +73,8 @@ impl HeldRows {
             MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
         };
         Arc::new(HeldRows {
+            tallies: Tallies::new(HELD, pool),
+            caches: Tallies::new(CACHED, pool),
             pool: pool.clone(),
             reservation: MemoryConsumer::new("Temporary tables and rows held by statements").register(pool),
             bytes_max: limit / 8 * 7,

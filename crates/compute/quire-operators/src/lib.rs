@@ -43,6 +43,7 @@ pub mod errors;
 pub mod held_rows;
 pub mod phases;
 pub mod spill_limits;
+pub mod tally;
 pub mod task_context;
 pub mod waiting_rows;
 pub mod wide_rows;

@@ -1,6 +1,7 @@
 //! One memory limit for the page cache and for queries: decoded pages get the memory that queries do not use.
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::{FairSpillPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
@@ -8,6 +9,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use parking_lot::Mutex;
 use quire_cache::PageCache;
+use quire_operators::tally::{CACHED, HELD};
 
 /// The page cache always keeps 1/`PAGES_MIN` of the memory limit, because a scan needs room to read ahead.
 const PAGES_MIN: usize = 16;
@@ -20,6 +22,10 @@ const EXCHANGED_MAX: usize = 8;
 /// A memory pool that shrinks the page cache when queries reserve memory, and grows the cache again when they release it.
 pub(crate) struct Budget {
     queries: FairSpillPool,
+    /// The tallies of statements and transactions. They are kept out of `queries`, which would deny memory because of them.
+    held: AtomicUsize,
+    /// The tallies of caches.
+    cached: AtomicUsize,
     cache: PageCache,
     limit: usize,
     /// The bytes that one partition of an exchange may buffer once half of the memory limit is in use.
@@ -37,7 +43,7 @@ impl Budget {
         let pages_max = pages_max.min(limit);
         let queries = FairSpillPool::new(limit - pages_max.min(limit / PAGES_MIN));
         let exchanged_max = limit / EXCHANGED_MAX / partitions.max(1);
-        let budget = Budget { queries, cache, limit, exchanged_max, pages_max, pages: Mutex::new(0) };
+        let budget = Budget { queries, held: 0.into(), cached: 0.into(), cache, limit, exchanged_max, pages_max, pages: Mutex::new(0) };
         budget.fit();
         budget
     }
@@ -47,11 +53,22 @@ impl Budget {
     fn fit(&self) {
         let step = (self.limit / STEP).max(1);
         let left = self.limit.saturating_sub(self.queries.reserved().max(1)) / step * step;
-        let room = left.clamp(self.pages_max.min(self.limit / PAGES_MIN), self.pages_max);
+        // Tallies are rounded apart, so that they do not use up the first step.
+        let tallied = (self.held.load(Ordering::Relaxed) + self.cached.load(Ordering::Relaxed)) / step * step;
+        let room = left.saturating_sub(tallied).clamp(self.pages_max.min(self.limit / PAGES_MIN), self.pages_max);
         let mut pages = self.pages.lock();
         if *pages != room {
             self.cache.resize_memory(room);
             *pages = room;
+        }
+    }
+
+    /// Returns the sum and the gauge of the tallies that a reservation belongs to, or `None` if it is no tally's.
+    fn tallies_of(&self, reservation: &MemoryReservation) -> Option<(&AtomicUsize, metrics::Gauge)> {
+        match reservation.consumer().name() {
+            HELD => Some((&self.held, metrics::gauge!("quire_sql_held_bytes"))),
+            CACHED => Some((&self.cached, metrics::gauge!("quire_sql_cached_bytes"))),
+            _ => None,
         }
     }
 }
@@ -82,12 +99,22 @@ impl MemoryPool for Budget {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        self.queries.grow(reservation, additional);
+        if let Some((sum, gauge)) = self.tallies_of(reservation) {
+            sum.fetch_add(additional, Ordering::Relaxed);
+            gauge.increment(additional as f64);
+        } else {
+            self.queries.grow(reservation, additional);
+        }
         self.fit();
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        self.queries.shrink(reservation, shrink);
+        if let Some((sum, gauge)) = self.tallies_of(reservation) {
+            sum.fetch_sub(shrink, Ordering::Relaxed);
+            gauge.decrement(shrink as f64);
+        } else {
+            self.queries.shrink(reservation, shrink);
+        }
         self.fit();
     }
 
@@ -106,7 +133,7 @@ impl MemoryPool for Budget {
     }
 
     fn reserved(&self) -> usize {
-        self.queries.reserved()
+        self.queries.reserved() + self.held.load(Ordering::Relaxed)
     }
 
     fn memory_limit(&self) -> MemoryLimit {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use quire_cache::{CacheOptions, PageCache};
+use quire_operators::tally::{CACHED, HELD, Tallies};
 use quire_types::{ColumnId, PageError, PageId, PageRead, PageSource, SegmentId, TableId, Term, page_checksum};
 
 use crate::session::engine::memory_pool::Budget;
@@ -86,6 +87,16 @@ async fn pages_have_what_queries_leave_in_whole_steps() {
     assert_eq!(shared.room(), 33);
     one.shrink(5 * MIB);
     assert_eq!((shared.room(), shared.pool.reserved()), (38, 25 * MIB + MIB / 2));
+}
+
+#[tokio::test]
+async fn tallies_take_room_from_pages_and_deny_nothing() {
+    let shared = shared(LIMIT).await;
+    let tallies = [HELD, CACHED].map(|name| Tallies::new(name, &shared.pool).hold(10 * MIB));
+    assert_eq!((shared.room(), shared.pool.reserved()), (43, 10 * MIB));
+    shared.query().try_grow(60 * MIB).unwrap();
+    drop(tallies);
+    assert_eq!((shared.room(), shared.pool.reserved()), (63, 0));
 }
 
 #[tokio::test]
