@@ -106,6 +106,7 @@ mod storage_bounds;
 mod storage_group;
 mod stored_indexes;
 mod table_locks;
+mod tallies;
 mod tpch_refresh;
 mod traces;
 mod transactions;

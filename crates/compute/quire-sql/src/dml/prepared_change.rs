@@ -197,7 +197,9 @@ impl PreparedChange {
             }
         };
         drop(pin);
-        transaction.drop_dead_rows(&cx.engine.held_rows).map(|()| response)
+        transaction.drop_dead_rows(&cx.engine.held_rows)?;
+        transaction.count_rows(&cx.engine.held_rows.tallies);
+        Ok(response)
     }
 
     async fn run_last(

@@ -32,8 +32,8 @@ pub(crate) const KEYS_MAX: usize = 65_536;
 const DEAD_ROWS_MIN: usize = 256;
 const COPIED_BYTES_MIN: usize = 256 << 10;
 
-/// The size beyond which a transaction's buffered rows count against the memory limit. Rows are written out only between a session's
-/// statements, so those of functions and triggers accumulate until then.
+/// The size beyond which a table's buffered rows need a reservation, which may be denied; up to it they are only tallied. Rows are written
+/// out only between a session's statements, so those of functions and triggers accumulate until then.
 pub(crate) const UNCOUNTED_WRITE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of deleted rows that a commit lists by id. More are sent as a bitmap, if the log supports that.
 const LISTED_ROWS_MAX: u64 = 4096;

@@ -1,5 +1,6 @@
 //! `Transaction`: the snapshot that an open transaction reads, and the changes that it will commit to the log.
 
+mod counted_memory;
 pub(crate) mod log_limits;
 
 use std::collections::{BTreeMap, HashSet};
@@ -13,6 +14,7 @@ use quire_error::sqlstate;
 use quire_node::notifications::ListenCommand;
 use quire_operators::errors::scan_error;
 use quire_operators::held_rows::HeldRows;
+use quire_operators::tally::Tally;
 use quire_settings::transaction_modes::Modes;
 use quire_table::indexes::stored_keys::KeyRows;
 use quire_table::page_reader::PageColumns;
@@ -70,6 +72,8 @@ pub(crate) struct Transaction {
     pub(super) catalog_epoch: u64,
     pub(super) changes: Arc<Vec<CatalogChange>>,
     pub(super) writes: Writes,
+    /// Counts the buffered rows against the memory limit.
+    row_memory: Tally,
     /// The snapshot of the transaction's first statement that wrote. The log checks the commit for conflicts since this snapshot, except
     /// for checks that have their own LSN.
     pub(super) write_snapshot: Option<Lsn>,
@@ -159,6 +163,7 @@ impl Transaction {
             view,
             changes: Arc::default(),
             writes: Writes::default(),
+            row_memory: Tally::default(),
             write_snapshot: None,
             at_hand: false,
             locks: Locks::default(),
