@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::{Quire, program};
+use quire_tests::{Quire, lines, program};
+use tokio_postgres::Client;
 
 pub(crate) const MIB: u64 = 1 << 20;
 const HELD: &str = "quire_sql_held_bytes";
@@ -47,5 +48,40 @@ async fn the_rows_of_a_transaction_count_until_it_ends() -> Result<()> {
     until_gauge(&mut quire, HELD, MIB..2 * MIB).await?;
     drop(client);
     until_gauge(&mut quire, HELD, 0..1).await.context("a disconnect")?;
+    quire.stop().await
+}
+
+/// Runs a statement that must fail because what `subject` names would alone be more than the limit.
+async fn passes_the_limit(client: &Client, statement: &str, subject: &str) -> Result<()> {
+    let error = client.batch_execute(statement).await.err().with_context(|| format!("{statement}: it fits"))?;
+    let error = error.as_db_error().context("the server has sent no error")?;
+    ensure!(error.code().code() == "53200" && error.detail().is_some_and(|detail| detail.starts_with(subject)), "{statement}: {error:?}");
+    Ok(())
+}
+
+/// A thousand keys are a megabyte.
+#[tokio::test]
+async fn keys_count_until_their_transaction_ends() -> Result<()> {
+    let mut quire = start().await?;
+    let client = quire.connect().await?;
+    let tables = "SET quire.batch_rows = 1024; CREATE TABLE parent (k text PRIMARY KEY);
+        CREATE TABLE child (k text REFERENCES parent DEFERRABLE);
+        INSERT INTO parent SELECT repeat('x', 1000) || g FROM generate_series(0, 1) g";
+    client.batch_execute(tables).await?;
+    let insert = |rows: u32| format!("INSERT INTO child SELECT repeat('x', 1000) || g % 2 FROM generate_series(1, {rows}) g");
+    passes_the_limit(&client, &insert(80_000), "The keys").await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+
+    let deferred = format!("BEGIN; SET CONSTRAINTS ALL DEFERRED; {}", insert(40_000));
+    client.batch_execute(&deferred).await?;
+    until_gauge(&mut quire, HELD, 36 * MIB..48 * MIB).await?;
+    passes_the_limit(&client, &insert(40_000), "The keys").await?;
+    client.batch_execute("ROLLBACK").await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+
+    // The copies for the check are more than the limit.
+    client.batch_execute(&format!("{deferred}; COMMIT")).await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+    assert_eq!(lines(&client, "SELECT count(*) FROM child").await?, ["40000"]);
     quire.stop().await
 }

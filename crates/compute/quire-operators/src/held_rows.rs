@@ -26,7 +26,8 @@ use crate::waiting_rows::WriteMemory;
 /// The number of a statement's first batches that are not counted against the memory limit if they are small, so that a lookup by key takes
 /// no mutex.
 const UNCOUNTED_BATCHES_MAX: usize = 16;
-const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
+/// The size up to which a batch is small.
+pub const UNCOUNTED_BATCH_BYTES_MAX: usize = 64 << 10;
 /// The bytes counted for each buffer's array, reference counts and entry in `charged`. They outweigh a batch of one row.
 const BUFFER_OVERHEAD_BYTES: usize = 256;
 /// The unused bytes for each column that are tolerated before a batch is copied to release them.

@@ -41,6 +41,7 @@ pub mod guarded_operators;
 pub mod cancellable_rules;
 pub mod errors;
 pub mod held_rows;
+pub mod key_memory;
 pub mod phases;
 pub mod spill_limits;
 pub mod tally;

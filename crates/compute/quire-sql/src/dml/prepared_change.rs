@@ -198,8 +198,7 @@ impl PreparedChange {
         };
         drop(pin);
         transaction.drop_dead_rows(&cx.engine.held_rows)?;
-        transaction.count_rows(&cx.engine.held_rows.tallies);
-        Ok(response)
+        transaction.count_memory(&cx.engine.held_rows.tallies).map(|()| response)
     }
 
     async fn run_last(

@@ -55,7 +55,8 @@ pub(crate) async fn end_parts(cx: &mut WriteContext, parts: Parts, transaction: 
     let mut references = vec![];
     for (table, mut effects, what) in foreign_keys {
         effects.may_be_outdated();
-        let outgoing = KeyEffects { outgoing: std::mem::take(&mut effects.outgoing), ..KeyEffects::default() };
+        let outgoing =
+            KeyEffects { outgoing: std::mem::take(&mut effects.outgoing), memory: effects.memory.clone(), ..KeyEffects::default() };
         enforce_foreign_keys(cx, &table, effects, &what, transaction).await?;
         references.push((table, outgoing, what));
     }

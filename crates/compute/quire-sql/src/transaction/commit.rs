@@ -104,6 +104,7 @@ impl Transaction {
     /// Records the keys that a foreign key or exclusion constraint has checked, in case the commit must check them again.
     pub(crate) fn note_checked(&mut self, table: TableId, constraint: &str, keys: PendingKeys) {
         if !self.is_temp(table) {
+            self.checked_bytes += keys.bytes();
             self.checked.entry((table, constraint.to_string())).or_default().add(keys);
         }
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use imbl::{OrdMap, Vector};
-use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef, compact};
+use quire_operators::held_rows::UNCOUNTED_BATCH_BYTES_MAX;
+use quire_operators::tally::bytes_of_batch;
+use quire_types::{ConstraintDef, Deferrable, TableId, TriggerDef, bytes_of_rows, compact};
 
 use crate::transaction::row_events::RowEvents;
 
@@ -23,6 +25,10 @@ pub(crate) struct DeferredChecks {
     pub(crate) waiting: OrdMap<Key, PendingKeys>,
     /// The deferred constraint triggers with their events, in firing order.
     fired: Vector<(Arc<TriggerDef>, RowEvents)>,
+    /// The size of the keys in `waiting`.
+    pub(super) key_bytes: usize,
+    /// The size of the events in `fired` that may have no reservation.
+    pub(super) event_bytes: usize,
 }
 
 /// The keys that a constraint still has to check, in the constraint's column order.
@@ -37,11 +43,20 @@ pub(crate) struct PendingKeys {
 }
 
 impl PendingKeys {
+    pub(super) fn bytes(&self) -> usize {
+        self.pointed.iter().chain(&self.gone).chain(&self.added).map(bytes_of_rows).sum()
+    }
+
     pub(crate) fn add(&mut self, more: PendingKeys) {
         append(&mut self.pointed, more.pointed);
         append(&mut self.gone, more.gone);
         append(&mut self.added, more.added);
     }
+}
+
+/// Returns the size of the small batches of a trigger's events. Larger ones are reserved when they are collected.
+fn small_event_bytes(events: &RowEvents) -> usize {
+    events.old.iter().chain(&events.new).map(bytes_of_batch).filter(|bytes| *bytes <= UNCOUNTED_BATCH_BYTES_MAX).sum()
 }
 
 /// Appends batches to a list, merging small ones, so that a transaction of many statements has few batches and stays cheap to clone.
@@ -79,6 +94,7 @@ impl DeferredChecks {
     /// Queues a deferred trigger to fire for these rows.
     pub(crate) fn fires(&mut self, trigger: &Arc<TriggerDef>, events: RowEvents) {
         if events.rows() > 0 {
+            self.event_bytes += small_event_bytes(&events);
             self.fired.push_back((trigger.clone(), events));
         }
     }
@@ -87,6 +103,7 @@ impl DeferredChecks {
     pub(crate) fn take_pending_triggers(&mut self, keys: Option<&[Key]>) -> Vec<(Arc<TriggerDef>, RowEvents)> {
         let is_meant = |trigger: &TriggerDef| keys.is_none_or(|keys| keys.contains(&(trigger.table, trigger.name.clone())));
         let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.fired).into_iter().partition(|(trigger, _)| is_meant(trigger));
+        self.event_bytes = later.iter().map(|(_, events)| small_event_bytes(events)).sum();
         self.fired = later.into();
         now
     }
@@ -98,17 +115,22 @@ impl DeferredChecks {
 
     /// Queues a deferred foreign key check for the keys that new rows of the table reference.
     pub(crate) fn pointed(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
-        append(&mut self.waiting.entry((table, name.to_string())).or_default().pointed, keys);
+        self.queue(table, name, PendingKeys { pointed: keys, ..PendingKeys::default() });
     }
 
     /// Queues a deferred foreign key check for removed keys that rows of the table may still reference.
     pub(crate) fn gone(&mut self, table: TableId, name: &str, keys: RecordBatch) {
-        append(&mut self.waiting.entry((table, name.to_string())).or_default().gone, vec![keys]);
+        self.queue(table, name, PendingKeys { gone: vec![keys], ..PendingKeys::default() });
     }
 
     /// Queues a deferred check of the keys of a table's new rows.
     pub(crate) fn added(&mut self, table: TableId, name: &str, keys: Vec<RecordBatch>) {
-        append(&mut self.waiting.entry((table, name.to_string())).or_default().added, keys);
+        self.queue(table, name, PendingKeys { added: keys, ..PendingKeys::default() });
+    }
+
+    fn queue(&mut self, table: TableId, name: &str, keys: PendingKeys) {
+        self.key_bytes += keys.bytes();
+        self.waiting.entry((table, name.to_string())).or_default().add(keys);
     }
 
     pub(crate) fn is_waiting(&self) -> bool {
@@ -137,9 +159,11 @@ impl DeferredChecks {
     }
 
     pub(crate) fn take(&mut self, keys: Option<&[Key]>) -> OrdMap<Key, PendingKeys> {
-        match keys {
+        let taken = match keys {
             None => std::mem::take(&mut self.waiting),
             Some(keys) => keys.iter().filter_map(|key| self.waiting.remove_with_key(key)).collect(),
-        }
+        };
+        self.key_bytes = self.waiting.values().map(PendingKeys::bytes).sum();
+        taken
     }
 }

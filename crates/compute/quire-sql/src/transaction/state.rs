@@ -72,7 +72,7 @@ pub(crate) struct Transaction {
     pub(super) catalog_epoch: u64,
     pub(super) changes: Arc<Vec<CatalogChange>>,
     pub(super) writes: Writes,
-    /// Counts the buffered rows against the memory limit.
+    /// Counts the buffered rows and the events of deferred triggers against the memory limit.
     row_memory: Tally,
     /// The snapshot of the transaction's first statement that wrote. The log checks the commit for conflicts since this snapshot, except
     /// for checks that have their own LSN.
@@ -89,6 +89,10 @@ pub(crate) struct Transaction {
     pub(super) locked_tables: BTreeMap<TableId, Lsn>,
     /// The keys that foreign keys and exclusion constraints have checked, in case the commit must check them again.
     pub(crate) checked: OrdMap<Key, PendingKeys>,
+    /// The size of the keys in `checked`, and of those that singly written rows reference.
+    pub(crate) checked_bytes: usize,
+    /// Counts the checked and the deferred keys against the memory limit.
+    key_memory: Tally,
     /// Whether the transaction has used ON CONFLICT to decide whether to insert a row.
     pub(crate) has_upserted: bool,
     /// The transaction's read set, which is recorded at SERIALIZABLE.
@@ -171,6 +175,8 @@ impl Transaction {
             redefined: vec![],
             locked_tables: BTreeMap::new(),
             checked: OrdMap::new(),
+            checked_bytes: 0,
+            key_memory: Tally::default(),
             has_upserted: false,
             reads: Arc::default(),
             claim_counts: Arc::default(),

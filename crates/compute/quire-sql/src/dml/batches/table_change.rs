@@ -179,7 +179,12 @@ impl TableChange {
         target.source.usage.written(table.id, finished.rows, u64::from(old.is_some()));
         *transaction.write(self.what, table.id, table.version)? = finished.write;
         self.writer.effects = finished.effects;
-        finished.waiting.into_iter().for_each(|(name, keys)| self.unchecked_keys.entry(name).or_default().extend(keys));
+        for (name, batches) in finished.waiting {
+            let unchecked = self.unchecked_keys.entry(name).or_default();
+            for keys in batches {
+                unchecked.push(self.writer.effects.memory.count(keys)?);
+            }
+        }
         Ok(())
     }
 }

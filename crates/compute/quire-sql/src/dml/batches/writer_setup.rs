@@ -52,6 +52,7 @@ pub(crate) async fn open_writer(
     if !effects.is_empty() && is_replica_session(cx) {
         effects = KeyEffects { excluding: effects.excluding, ..KeyEffects::default() };
     }
+    effects.memory.held_rows = Some(cx.engine.held_rows.clone());
     let writer = TableWriter::new(Arc::new(target), write).with_effects(effects);
     Ok(writer.leaving(|constraint| transaction.deferred.is_deferred(table.id, constraint)))
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use arrow::array::BooleanArray;
-use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::compute::filter_record_batch;
 use arrow::record_batch::RecordBatch;
 use quire_client::{IfLocked, WantedLock};
 use quire_error::sqlstate;
@@ -20,7 +20,7 @@ use crate::dml::constraints::exclusions::check_exclusion_of_earlier_rows;
 use crate::dml::constraints::foreign_keys::{
     check_not_referenced, find_referenced_key, hold_referenced_keys, parent_key, referenced_table,
 };
-use crate::dml::constraints::key_effects::distinct;
+use crate::dml::constraints::key_effects::distinct_of_all;
 use crate::dml::constraints::unique_keys::check_distinct;
 use crate::dml::rules::foreign_key::missing_referenced_key;
 use crate::dml::triggers::firing::fire_deferred;
@@ -100,8 +100,10 @@ pub(super) async fn check_deferred_keys(
     let ConstraintKind::ForeignKey { columns, references, referenced, .. } = &constraint.kind else { return Ok(()) };
     let parent = referenced_table(*references, transaction)?;
     for (keys, gone) in [(waiting.pointed, false), (waiting.gone, true)] {
-        let Some(first) = keys.first() else { continue };
-        let keys = distinct(&concat_batches(&first.schema(), &keys).map_err(arrow_error)?)?;
+        if keys.is_empty() {
+            continue;
+        }
+        let keys = distinct_of_all(&keys, &cx.engine.held_rows.tallies)?;
         let there = hold_referenced_keys(cx, (&parent, referenced), &keys, "INSERT", transaction).await?;
         let missing: BooleanArray = there.iter().map(|there| Some(!there)).collect();
         let missing = filter_record_batch(&keys, &missing).map_err(arrow_error)?;

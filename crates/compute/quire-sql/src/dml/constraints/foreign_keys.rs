@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray};
-use arrow::compute::{concat_batches, filter_record_batch};
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Field, Schema};
 use arrow::record_batch::RecordBatch;
 use quire_client::IfLocked;
@@ -20,7 +20,7 @@ use crate::SqlError;
 use crate::dml::batches::changed_rows::{row_ids, table_rows};
 use crate::dml::constraints::foreign_key_values::as_values_of;
 use crate::dml::constraints::index_keys::unique_keys;
-use crate::dml::constraints::key_effects::{OutgoingKeys, distinct};
+use crate::dml::constraints::key_effects::{OutgoingKeys, distinct_of_all};
 use crate::dml::constraints::referencing_rows::{first_referenced, stage_keys};
 use crate::dml::own_queries::{compose, id_and_columns, own_rows, select};
 use crate::dml::rules::foreign_key::{missing_referenced_key, referenced_view, still_referenced};
@@ -52,8 +52,7 @@ pub(super) async fn check_new_references(
         return Ok(());
     }
     let parent = referenced_table(*references, transaction)?;
-    let schema = outgoing.pointed[0].schema();
-    let keys = distinct(&concat_batches(&schema, &outgoing.pointed).map_err(arrow_error)?)?;
+    let keys = distinct_of_all(&outgoing.pointed, &cx.engine.held_rows.tallies)?;
     let there = hold_referenced_keys(cx, (&parent, referenced), &keys, what, transaction).await?;
     transaction.note_checked(table.id, &constraint.name, PendingKeys { pointed: vec![keys.clone()], ..PendingKeys::default() });
     let Some(first) = there.iter().position(|there| !there) else { return Ok(()) };

@@ -9,6 +9,8 @@ use arrow::array::{Array, BooleanArray};
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
+use quire_operators::key_memory::{KeyMemory, count_copies};
+use quire_operators::tally::Tallies;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
 
@@ -26,6 +28,7 @@ pub(crate) struct KeyEffects {
     pub(crate) outgoing: Vec<OutgoingKeys>,
     pub(crate) incoming: Vec<IncomingKeys>,
     pub(crate) excluding: Vec<ExclusionValues>,
+    pub(crate) memory: KeyMemory,
 }
 
 /// A foreign key of the written table, with the keys that the new rows reference.
@@ -129,12 +132,12 @@ impl KeyEffects {
     /// Records the foreign key and exclusion constraint values of new rows.
     pub(crate) fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
         for excluding in &mut self.excluding {
-            excluding.added(rows)?;
+            excluding.added.push(self.memory.count(rows.project(&excluding.positions).map_err(arrow_error)?)?);
         }
         for outgoing in &mut self.outgoing {
             let keys = outgoing.required_keys(rows)?;
             if keys.num_rows() > 0 {
-                outgoing.pointed.push(keys);
+                outgoing.pointed.push(self.memory.count(keys)?);
             }
         }
         Ok(())
@@ -145,7 +148,7 @@ impl KeyEffects {
         for incoming in &mut self.incoming {
             let old = before.project(&incoming.positions).map_err(arrow_error)?;
             let new = after.map(|rows| rows.project(&incoming.positions)).transpose().map_err(arrow_error)?;
-            incoming.changed.push((old, new));
+            incoming.changed.push((self.memory.count(old)?, new.map(|keys| self.memory.count(keys)).transpose()?));
         }
         Ok(())
     }
@@ -161,7 +164,7 @@ impl KeyEffects {
             let (old_rows, new_rows) = (comparable(&old)?, comparable(&new)?);
             let is_unchanged: BooleanArray = old_rows.iter().zip(new_rows.iter()).map(|(old, new)| Some(old == new)).collect();
             if is_unchanged.true_count() > 0 {
-                incoming.changed.push((filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?, None));
+                incoming.changed.push((self.memory.count(filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?)?, None));
             }
         }
         Ok(())
@@ -194,11 +197,6 @@ impl ExclusionValues {
             all.push(ExclusionValues { constraint, positions, added: vec![], may_be_outdated: false });
         }
         Ok(all)
-    }
-
-    fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
-        self.added.push(rows.project(&self.positions).map_err(arrow_error)?);
-        Ok(())
     }
 }
 
@@ -234,9 +232,10 @@ impl RemovedKeys {
 
 /// Returns the referenced keys that updated rows (if `updated`) or deleted rows have lost, or `None` if there are none. A MERGE has rows of
 /// both kinds. Keys with a NULL are skipped, since they cannot be referenced.
-pub(crate) fn removed_referenced_keys(incoming: &IncomingKeys, updated: bool) -> Result<Option<RemovedKeys>, SqlError> {
+pub(crate) fn removed_referenced_keys(incoming: &IncomingKeys, updated: bool, tallies: &Tallies) -> Result<Option<RemovedKeys>, SqlError> {
     let changed: Vec<_> = incoming.changed.iter().filter(|(_, after)| after.is_some() == updated).collect();
     let Some((first, after)) = changed.first() else { return Ok(None) };
+    let _copies = count_copies(changed.iter().flat_map(|(before, after)| std::iter::once(before).chain(after)), tallies);
     let before: Vec<&RecordBatch> = changed.iter().map(|(before, _)| before).collect();
     let keys = concat_batches(&first.schema(), before).map_err(arrow_error)?;
     let after = match after {
@@ -267,6 +266,12 @@ pub(crate) fn removed_referenced_keys(incoming: &IncomingKeys, updated: bool) ->
 
 fn converter(keys: &RecordBatch) -> Result<RowConverter, SqlError> {
     RowConverter::new(keys.columns().iter().map(|c| SortField::new(c.data_type().clone())).collect()).map_err(arrow_error)
+}
+
+/// Returns the distinct keys of one or more batches.
+pub(super) fn distinct_of_all(keys: &[RecordBatch], tallies: &Tallies) -> Result<RecordBatch, SqlError> {
+    let _copies = count_copies(keys.iter(), tallies);
+    distinct(&concat_batches(keys[0].schema_ref(), keys).map_err(arrow_error)?)
 }
 
 /// Removes duplicate rows from a batch of keys.

@@ -56,13 +56,13 @@ async fn enforce(
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    let KeyEffects { outgoing, incoming, excluding, rows_may_move: _ } = effects;
+    let KeyEffects { outgoing, incoming, excluding, memory: _memory, rows_may_move: _ } = effects;
     for excluding in excluding {
         enforce_exclusion(cx, table, excluding, what, transaction).await?;
     }
     for incoming in incoming {
         for updated in [false, true] {
-            let Some(gone) = removed_referenced_keys(&incoming, updated)? else { continue };
+            let Some(gone) = removed_referenced_keys(&incoming, updated, &cx.engine.held_rows.tallies)? else { continue };
             enforce_removed_keys(cx, table, &incoming, &gone, what, transaction).await?;
         }
     }

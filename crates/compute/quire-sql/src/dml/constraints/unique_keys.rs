@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
+use quire_operators::key_memory::count_copies;
 use quire_table::indexes::unique_key::{UniqueKey, arrow_error};
 use quire_types::{LockMode, TableDef};
 
@@ -25,6 +26,7 @@ pub(crate) async fn check_distinct(
 ) -> Result<(), SqlError> {
     let Some(key) = unique_keys(cx, table)?.into_iter().find(|key| key.name == name) else { return Ok(()) };
     let Some(first) = keys.first() else { return Ok(()) };
+    let _copies = count_copies(keys.iter(), &cx.engine.held_rows.tallies);
     let keys = key.distinct(&concat_batches(&first.schema(), keys).map_err(arrow_error)?)?;
     let source = cx.engine.source.as_ref();
     let wanted = KeyValues { key: &key, values: keys.clone(), modes: &[LockMode::Insert] };

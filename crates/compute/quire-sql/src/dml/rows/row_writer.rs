@@ -231,7 +231,12 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    fn note_foreign_keys(&mut self, old: Option<&[RowValue]>, new: Option<&[RowValue]>, transaction: &Transaction) -> Result<(), SqlError> {
+    fn note_foreign_keys(
+        &mut self,
+        old: Option<&[RowValue]>,
+        new: Option<&[RowValue]>,
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
         let PreparedTable { def, effects, references, .. } = self.table;
         let mut changes = |positions: &[usize]| {
             let is_changed = differs(old, new, positions);
@@ -270,6 +275,7 @@ impl<'a> RowWriter<'a> {
             self.keys.referenced.push(value);
             if def.schema != TEMP_SCHEMA {
                 let values = outgoing.positions.iter().map(|position| row[*position].clone().into_owned()).collect();
+                transaction.checked_bytes += outgoing.positions.iter().map(|at| size_of::<u64>() + row[*at].heap_bytes()).sum::<usize>();
                 transaction.locks().note_referenced((def.clone(), outgoing.constraint), values)?;
             }
         }

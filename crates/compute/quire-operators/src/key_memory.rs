@@ -1,0 +1,39 @@
+//! Counts against the memory limit the keys that constraints have to check.
+
+use std::sync::Arc;
+
+use arrow::record_batch::RecordBatch;
+use quire_error::SqlError;
+use quire_types::bytes_of_rows;
+
+use crate::held_rows::HeldRows;
+use crate::tally::{Tallies, Tally, bytes_of_batch};
+
+/// The subject of the error for keys that are more than the memory limit.
+pub const WAITING_KEYS: &str = "The keys that constraints have to check";
+
+/// The bytes that a check needs for each key beside two copies of it: its offset, and its place in a hash table.
+const CHECK_OVERHEAD_BYTES: usize = 48;
+
+/// Counts the keys that a statement collects for one table against the memory limit.
+#[derive(Clone, Default)]
+pub struct KeyMemory {
+    /// The node's accounting; `None` for a statement that writes single rows, whose keys are few.
+    pub held_rows: Option<Arc<HeldRows>>,
+    tally: Tally,
+}
+
+impl KeyMemory {
+    /// Counts a batch of keys, and returns it. Fails with 53200 if the keys alone are more than the memory limit.
+    pub fn count(&mut self, keys: RecordBatch) -> Result<RecordBatch, SqlError> {
+        if let Some(held_rows) = &self.held_rows {
+            self.tally.try_add(bytes_of_batch(&keys), &held_rows.tallies, WAITING_KEYS)?;
+        }
+        Ok(keys)
+    }
+}
+
+/// Counts the copies that a check is about to make of these keys, until the tally is dropped.
+pub fn count_copies<'a>(keys: impl Iterator<Item = &'a RecordBatch>, tallies: &Tallies) -> Tally {
+    tallies.hold(keys.map(|keys| 2 * bytes_of_rows(keys) + CHECK_OVERHEAD_BYTES * keys.num_rows()).sum())
+}
