@@ -85,3 +85,20 @@ async fn keys_count_until_their_transaction_ends() -> Result<()> {
     assert_eq!(lines(&client, "SELECT count(*) FROM child").await?, ["40000"]);
     quire.stop().await
 }
+
+#[tokio::test]
+async fn rows_that_move_to_other_partitions_count() -> Result<()> {
+    let mut quire = start().await?;
+    let client = quire.connect().await?;
+    let tables = "SET quire.batch_rows = 1024; CREATE TABLE t (a int, part int, b text) PARTITION BY LIST (part);
+        CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
+        INSERT INTO t SELECT g, 1, 'x' FROM generate_series(1, 80000) g";
+    client.batch_execute(tables).await?;
+    let update = "UPDATE t SET part = 2, b = repeat(b, 1000) || a";
+    passes_the_limit(&client, update, "The rows that move").await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+    client.batch_execute(&format!("{update} WHERE a <= 20000")).await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+    assert_eq!(lines(&client, "SELECT count(*) FROM t2").await?, ["20000"]);
+    quire.stop().await
+}

@@ -6,8 +6,10 @@ use std::sync::{Arc, Weak};
 
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
+use quire_operators::tally::{Tallies, Tally, bytes_of_batch};
 use quire_types::{TableDef, TableId};
 
+use crate::SqlError;
 use crate::dml::constraints::key_effects::KeyEffects;
 use crate::dml::table_cache::TableCache;
 use crate::dml::triggers::firing::Triggers;
@@ -22,8 +24,40 @@ pub(crate) struct WriteContext {
     /// The constraint checks and AFTER triggers that the running statement has queued, if it writes in several parts, such as partitions.
     /// The statement owns the queue, so an error drops it.
     pub(super) end_queue: Option<Weak<Mutex<EndQueue>>>,
-    /// Rows that the running UPDATE has taken out of a partition because they now belong to another, in the old partition's schema.
-    pub(crate) rows_changing_partition: Vec<(Arc<TableDef>, RecordBatch)>,
+    pub(crate) rows_changing_partition: RowsChangingPartition,
+}
+
+/// Rows that an UPDATE has taken out of a partition because they now belong to another, in the old partition's schema.
+#[derive(Default)]
+pub(super) struct MovedRows {
+    pub(super) batches: Vec<(Arc<TableDef>, RecordBatch)>,
+    pub(super) memory: Tally,
+}
+
+/// Refers to the moved rows of the running UPDATE or MERGE. The statement owns them, so an error drops them.
+#[derive(Default)]
+pub(crate) struct RowsChangingPartition(Weak<Mutex<MovedRows>>);
+
+impl RowsChangingPartition {
+    /// Starts collecting a statement's moved rows, and returns their owner.
+    pub(super) fn begin(&mut self) -> Arc<Mutex<MovedRows>> {
+        let moved: Arc<Mutex<MovedRows>> = Arc::default();
+        self.0 = Arc::downgrade(&moved);
+        moved
+    }
+
+    /// Adds rows that leave the partition `part`. Fails with 53200 if the moved rows alone are more than the memory limit.
+    pub(super) fn push(&self, part: Arc<TableDef>, rows: RecordBatch, tallies: &Tallies) -> Result<(), SqlError> {
+        let moved = self.0.upgrade().ok_or_else(|| SqlError::internal("a row moves outside of a statement that collects such rows"))?;
+        let mut moved = moved.lock();
+        moved.memory.try_add(bytes_of_batch(&rows), tallies, "The rows that move to other partitions")?;
+        moved.batches.push((part, rows));
+        Ok(())
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.0 = Weak::new();
+    }
 }
 
 /// The keys of new rows that are not checked yet, by the name of the unique key.
@@ -40,7 +74,7 @@ pub(super) struct EndQueue {
 
 impl WriteContext {
     pub(crate) fn new(statement: StatementContext) -> WriteContext {
-        WriteContext { statement, table_cache: Mutex::default(), end_queue: None, rows_changing_partition: vec![] }
+        WriteContext { statement, table_cache: Mutex::default(), end_queue: None, rows_changing_partition: Default::default() }
     }
 
     pub(crate) fn into_statement(self) -> StatementContext {

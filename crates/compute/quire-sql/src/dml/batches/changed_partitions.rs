@@ -14,6 +14,7 @@ use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::tree::{Action, Change, MatchKind, MergeClause};
 use quire_operators::errors::datafusion_error;
+use quire_operators::tally::bytes_of_batch;
 use quire_table::provider::QuireTable;
 use quire_types::{LockMode, TableDef, TableId};
 use quire_walk::PlanWalk;
@@ -37,7 +38,7 @@ use crate::dml::change_kinds::{assignments, conflict_operations, merge_operation
 use crate::dml::query_rows::program_rows;
 use crate::dml::returning::{ChangeOutcome, with_joined};
 use crate::dml::statement_end::{begin_parts, end_parts, end_triggers};
-use crate::dml::write_context::WriteContext;
+use crate::dml::write_context::{MovedRows, WriteContext};
 use crate::planner::query;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::row_events::Operation;
@@ -116,7 +117,7 @@ pub(crate) async fn change_parts(
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
-    cx.rows_changing_partition.clear();
+    let moved = cx.rows_changing_partition.begin();
     if let Some(found) = &found {
         Box::pin(lock_ahead(&scope, found, if change.action == Action::Delete { LockMode::Delete } else { LockMode::Update })).await?;
     }
@@ -128,7 +129,8 @@ pub(crate) async fn change_parts(
         count += written.count;
         rows.extend(shown_as_parent(&written.rows, &part, &table)?);
     }
-    insert_moved_rows(cx, &table, (what, &mode), transaction).await?;
+    let moved = std::mem::take(&mut *moved.lock());
+    insert_moved_rows(cx, &table, moved, (what, &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
     end_parts(cx, all_parts, transaction).await?;
     Ok(ChangeOutcome { rows, ..ChangeOutcome::rows(what, count) })
@@ -187,7 +189,7 @@ pub(crate) async fn merge_parts(
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
     let mode = mode.moving_within(&table);
     let all_parts = begin_parts(cx);
-    cx.rows_changing_partition.clear();
+    let moved = cx.rows_changing_partition.begin();
     let (mut count, mut rows, each) = (0, vec![], PartChanges::new(&of_met, &mode, &parts, found));
     for (part, found) in each.parts {
         let own = change_for_part(&each.change, &part, &catalog)?;
@@ -203,7 +205,8 @@ pub(crate) async fn merge_parts(
         count += written.count;
         rows.extend(written.rows);
     }
-    insert_moved_rows(cx, &table, ("MERGE", &mode), transaction).await?;
+    let moved = std::mem::take(&mut *moved.lock());
+    insert_moved_rows(cx, &table, moved, ("MERGE", &mode), transaction).await?;
     end_triggers(cx, triggers, &operations, transaction).await?;
     end_parts(cx, all_parts, transaction).await?;
     Ok(ChangeOutcome { rows, ..ChangeOutcome::rows("MERGE", count) })
@@ -213,10 +216,14 @@ pub(crate) async fn merge_parts(
 async fn insert_moved_rows(
     cx: &mut WriteContext,
     table: &Arc<TableDef>,
+    moved: MovedRows,
     statement: (&'static str, &WriteMode),
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
-    for (part, batch) in std::mem::take(&mut cx.rows_changing_partition) {
+    let MovedRows { batches, mut memory } = moved;
+    for (part, batch) in batches {
+        // The new partition's writer counts the rows from here on.
+        memory.set(memory.bytes() - bytes_of_batch(&batch), &cx.engine.held_rows.tallies);
         let batch = as_rows_of(&batch, &part, table)?;
         Box::pin(insert_in_parts(cx, table, vec![batch], statement, None, transaction)).await?;
     }

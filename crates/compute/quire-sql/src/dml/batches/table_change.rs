@@ -359,7 +359,7 @@ async fn write_moving(
         check_beside_writer(cx, &mut change.writer, &kept, transaction).await?;
         change.writer.note_deleted(Actions::DELETE, &rows.before)?;
         change.writer.push_as(Actions::UPDATE, kept).await?;
-        cx.rows_changing_partition.push((change.table.clone(), filter_rows(after, moving)?));
+        cx.rows_changing_partition.push(change.table.clone(), filter_rows(after, moving)?, &cx.engine.held_rows.tallies)?;
         return Ok(after.clone());
     };
     change.note(Operation::Delete, Some(&rows.before), None)?;
