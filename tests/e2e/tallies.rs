@@ -102,3 +102,21 @@ async fn rows_that_move_to_other_partitions_count() -> Result<()> {
     assert_eq!(lines(&client, "SELECT count(*) FROM t2").await?, ["20000"]);
     quire.stop().await
 }
+
+/// Each answer is a megabyte.
+#[tokio::test]
+async fn the_answers_of_a_subquery_count() -> Result<()> {
+    let mut quire = start().await?;
+    let client = quire.connect().await?;
+    let tables = "SET quire.row_programs = off; SET quire.target_partitions = 1;
+        CREATE TABLE t AS SELECT g AS a FROM generate_series(1, 80) g; CREATE TABLE one AS SELECT 1 AS n";
+    client.batch_execute(tables).await?;
+    // A volatile subquery runs for one row at a time, so its function's results fit.
+    let answer = "SELECT repeat('x', (1000000 + sum(n + t.a) OVER ())::int) FROM one WHERE random() < 2";
+    let query = format!("SELECT count(v) FROM (SELECT ({answer}) AS v FROM t) q");
+    passes_the_limit(&client, &query, "The answers").await?;
+    until_gauge(&mut quire, HELD, 0..1).await?;
+    assert_eq!(lines(&client, &query.replace("FROM t)", "FROM t WHERE a <= 10)")).await?, ["10"]);
+    until_gauge(&mut quire, HELD, 0..1).await?;
+    quire.stop().await
+}

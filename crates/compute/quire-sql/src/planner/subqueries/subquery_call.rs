@@ -29,9 +29,10 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
+use quire_operators::tally::{HELD, Tallies, Tally};
 use quire_operators::task_context::task_context;
 use quire_operators::wide_rows;
-use quire_types::{concatenated, with_few_buffers};
+use quire_types::{bytes_of_rows, concatenated, with_few_buffers};
 
 use crate::SqlError;
 use crate::lower::query::correlation::{VARYING_CALL, outer_references, plan_varies};
@@ -46,6 +47,8 @@ const CALL: &str = "quire_apply";
 
 /// The size limit of a subquery call's result cache. A larger cache is cleared between batches.
 const ANSWERS_BYTES_MAX: usize = 4 << 20;
+/// The subject of the error for answers that are more than the memory limit.
+const ANSWERS: &str = "The answers of a subquery for one batch of rows";
 
 /// The minimum total row count of a subquery's tables for its runs to use several partitions. A smaller run takes less time than dividing
 /// it.
@@ -120,7 +123,9 @@ struct CallCache {
     plans: SubqueryPlans,
     /// The cached results of a correlated subquery, keyed by the arguments of the call that runs it. Empty for a volatile subquery.
     answers: HashMap<Vec<ScalarValue>, ScalarValue>,
-    bytes: usize,
+    /// The size of `answers`.
+    memory: Tally,
+    tallies: Tallies,
     batches: usize,
     /// Whether batching the subquery's runs has failed, so that they are made one by one.
     is_one_by_one: bool,
@@ -129,9 +134,10 @@ struct CallCache {
 }
 
 impl CallCache {
-    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
-        self.bytes += answer.size() + ScalarValue::size_of_vec(&given);
+    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) -> Result<()> {
+        self.memory.try_add(answer.size() + ScalarValue::size_of_vec(&given), &self.tallies, ANSWERS).map_err(sql_error)?;
         self.answers.insert(given, answer);
+        Ok(())
     }
 
     /// Runs the subquery for one set of outer values and returns its rows.
@@ -219,8 +225,8 @@ impl Apply {
             let mut kept = kept.map_or_else(|| self.new_cache(), Ok)?;
             let answers = self.of_rows(&args, &mut kept).await?;
             kept.batches += 1;
-            if kept.bytes > ANSWERS_BYTES_MAX {
-                (kept.answers, kept.bytes) = Default::default();
+            if kept.memory.bytes() > ANSWERS_BYTES_MAX {
+                (kept.answers, kept.memory) = Default::default();
             }
             self.kept.lock().push(kept);
             Ok(ColumnarValue::Array(answers))
@@ -240,7 +246,17 @@ impl Apply {
             *session.config_mut() = config;
         }
         let plans = SubqueryPlans::new(&self.plan, &self.columns, matches!(self.kind, Kind::Exists { .. }), &self.state)?;
-        Ok(CallCache { session, plans, answers: HashMap::new(), bytes: 0, batches: 0, is_one_by_one: false, values: None })
+        let tallies = Tallies::new(HELD, &session.runtime_env().memory_pool);
+        Ok(CallCache {
+            session,
+            plans,
+            answers: HashMap::new(),
+            memory: Tally::default(),
+            tallies,
+            batches: 0,
+            is_one_by_one: false,
+            values: None,
+        })
     }
 
     async fn of_rows(&self, args: &ScalarFunctionArgs, kept: &mut CallCache) -> Result<ArrayRef> {
@@ -271,13 +287,16 @@ impl Apply {
             self.find_answers(&asked, kept).await?;
         }
         let mut answers = Vec::with_capacity(args.number_rows);
+        let mut uncached = Tally::default();
         for given in &asked {
             answers.push(match given.as_ref().map(|given| (given, kept.answers.get(given))) {
                 None => ScalarValue::try_from(self.returns.data_type())?,
                 Some((_, Some(answer))) => answer.clone(),
                 Some((given, None)) => {
                     let rows = kept.run(self.outer(given)).await?;
-                    self.answer(given, &rows)?
+                    let answer = self.answer(given, &rows)?.compacted();
+                    uncached.try_add(answer.size(), &kept.tallies, ANSWERS).map_err(sql_error)?;
+                    answer
                 }
             });
         }
@@ -338,6 +357,7 @@ impl Apply {
             at_once = Box::pin(many_runs::rows(&kept.session, &self.plan, outer.collect::<Result<_>>()?, any_row)).await?;
             kept.is_one_by_one = at_once.is_none();
         }
+        let _rows = kept.tallies.hold(at_once.iter().flatten().map(bytes_of_rows).sum());
         for (number, run) in runs.into_iter().enumerate() {
             let rows = match &at_once {
                 Some(rows) => vec![rows[number].clone()],
@@ -346,7 +366,7 @@ impl Apply {
             for given in run {
                 if !kept.answers.contains_key(given) {
                     // A slice would keep the strings of all runs alive, and be counted at that size.
-                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted());
+                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted())?;
                 }
             }
         }
