@@ -8,6 +8,7 @@ use quire_tests::{Quire, lines, program};
 use tokio_postgres::Client;
 
 pub(crate) const MIB: u64 = 1 << 20;
+pub(crate) const CACHED: &str = "quire_sql_cached_bytes";
 const HELD: &str = "quire_sql_held_bytes";
 
 async fn start() -> Result<Quire> {
@@ -118,5 +119,16 @@ async fn the_answers_of_a_subquery_count() -> Result<()> {
     until_gauge(&mut quire, HELD, 0..1).await?;
     assert_eq!(lines(&client, &query.replace("FROM t)", "FROM t WHERE a <= 10)")).await?, ["10"]);
     until_gauge(&mut quire, HELD, 0..1).await?;
+    quire.stop().await
+}
+
+#[tokio::test]
+async fn the_cache_of_unsealed_rows_counts() -> Result<()> {
+    let mut quire = Quire::builder().seal_age(Duration::from_secs(3600)).start().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TABLE t (b text)").await?;
+    client.batch_execute("INSERT INTO t SELECT repeat('x', 1000) || g FROM generate_series(1, 3000) g").await?;
+    assert_eq!(lines(&client, "SELECT count(*) FROM t WHERE b LIKE 'x%'").await?, ["3000"]);
+    until_gauge(&mut quire, CACHED, 2 * MIB..8 * MIB).await?;
     quire.stop().await
 }

@@ -14,6 +14,7 @@ use arrow::record_batch::RecordBatch;
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use quire_client::View;
+use quire_operators::tally::{Tallies, Tally};
 use quire_scan::{MemoryRows, ScanError};
 use quire_types::{ColumnDef, Delta, DeltaMeta, Lsn, RowId, TableDef, TableId};
 use smallvec::SmallVec;
@@ -23,6 +24,8 @@ use crate::page_reader::widen;
 /// The most bytes of decoded delta rows (committed, but in no segment yet) that a node caches. In steady state, rows move to segments
 /// before deltas reach this size.
 const BYTES_MAX: usize = 256 << 20;
+/// The growth of the cached delta rows after which they are counted again, so that a commit of a few rows takes no further lock.
+const COUNTED_STEP_BYTES: usize = 1 << 20;
 /// The most versions of one table's definition for which decoded delta rows are cached. A further version evicts the oldest entry.
 const DEFINITIONS_MAX: usize = 4;
 
@@ -63,6 +66,10 @@ pub(crate) struct DeltaRuns {
     tables: Mutex<HashMap<TableId, Vec<Arc<TableRuns>>>>,
     /// The size of the cached delta rows when they were last measured, plus the encoded size of the batches inserted since.
     bytes: AtomicUsize,
+    /// The size of the cached delta rows when they were last counted, plus the decoded size of the rows inserted since. The encoded size
+    /// of a few rows is several times that.
+    decoded_bytes: AtomicUsize,
+    memory: Mutex<Tally>,
 }
 
 impl DeltaRuns {
@@ -96,6 +103,23 @@ impl DeltaRuns {
         }
         self.bytes.store(if is_full { bytes } else { held + bytes }, Ordering::Relaxed);
         is_full
+    }
+
+    /// Counts rows that are about to be inserted into the cache against the memory limit.
+    pub(crate) fn count(&self, rows: &RecordBatch, tallies: &Tallies) {
+        let bytes = quire_types::bytes_of_rows(rows);
+        let before = self.decoded_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if before % COUNTED_STEP_BYTES + bytes >= COUNTED_STEP_BYTES {
+            self.memory.lock().set(self.decoded_bytes.load(Ordering::Relaxed), tallies);
+        }
+    }
+
+    /// Measures the cached delta rows, and counts only those against the memory limit. Called after an eviction.
+    pub(crate) fn recount(&self, tallies: &Tallies) {
+        let tables: Vec<Arc<TableRuns>> = self.tables.lock().values().flatten().cloned().collect();
+        let bytes: usize = tables.iter().map(|runs| runs.bytes()).sum();
+        self.decoded_bytes.store(bytes, Ordering::Relaxed);
+        self.memory.lock().set(bytes, tallies);
     }
 
     /// Evicts the cached delta rows that have moved to segments as of this snapshot, and those of tables that the snapshot does not have.

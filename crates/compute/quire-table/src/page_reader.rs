@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use quire_cache::{CacheError, MemoryCache, PageCache};
 use quire_client::{StorageClient, View};
 use quire_kit::clock::{self, Instant};
+use quire_operators::held_rows::HeldRows;
 use quire_operators::phases::{self, Phase};
 use quire_scan::{ScanError, Tier};
 use quire_segment::{Footer, RowDecoder, decode_packed};
@@ -52,6 +53,8 @@ pub struct PageColumns {
     /// When the caches were last swept.
     swept: Mutex<Instant>,
     deltas: DeltaRuns,
+    /// Counts the caches of unsealed rows against the memory limit.
+    pub held_rows: Arc<HeldRows>,
     rows: RowDecoder,
     accesses: TableAccessCache,
     pub(crate) single_values: SingleValues,
@@ -72,7 +75,7 @@ pub struct PageColumns {
 }
 
 impl PageColumns {
-    pub fn new(cache: PageCache, client: StorageClient) -> Arc<PageColumns> {
+    pub fn new(cache: PageCache, client: StorageClient, held_rows: Arc<HeldRows>) -> Arc<PageColumns> {
         Arc::new_cyclic(|this| PageColumns {
             this: this.clone(),
             cache,
@@ -80,6 +83,7 @@ impl PageColumns {
             footers: Mutex::default(),
             swept: Mutex::new(clock::now()),
             deltas: DeltaRuns::default(),
+            held_rows,
             rows: RowDecoder::default(),
             accesses: TableAccessCache::default(),
             single_values: SingleValues::default(),
@@ -162,6 +166,7 @@ impl PageColumns {
         let live: HashSet<SegmentId> = view.tables.values().flat_map(|rows| rows.segments.ids()).collect();
         self.cache.retain_segments(&live);
         self.deltas.forget_sealed(&view);
+        self.deltas.recount(&self.held_rows.caches);
         self.accesses.release(|table| view.tables.contains_key(table));
         self.statistics.retain_tables(|table| view.tables.contains_key(table));
         self.footers.lock().retain(|segment, _| live.contains(segment));
@@ -282,6 +287,7 @@ impl PageColumns {
         self.sweep_if_due();
         if self.deltas.make_room(batches) {
             self.accesses.release(|_| true);
+            self.deltas.recount(&self.held_rows.caches);
         }
         let failed = |reason: String| decode_error(format!("delta of table {}", runs.def.name), reason);
         let unsealed = delta.first().expect("the batches are of this delta").first;
@@ -291,7 +297,9 @@ impl PageColumns {
                 let last = batches.iter().position(|batch| batch.first.0 + batch.rows == batches[0].first.0 + rows.num_rows() as u64);
                 let decoded =
                     last.and_then(|last| batches.split_off(..=last)).ok_or_else(|| failed("it has other rows than the log says".into()))?;
-                runs.insert(decoded, runs.widened(rows)?, unsealed)?;
+                let rows = runs.widened(rows)?;
+                self.deltas.count(&rows, &self.held_rows.caches);
+                runs.insert(decoded, rows, unsealed)?;
             }
         }
         Ok(())

@@ -73,9 +73,8 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let cache = threads::serve("open the page cache", PageCache::open(cache, pages)).await;
         let cache = cache.map_err(|e| SqlError::internal(format!("opening the page cache failed: {e}")))?;
         let cache = cache.map_err(|e| SqlError::new(sqlstate::IO_ERROR, format!("cannot open the page cache: {e}")))?;
-        let source = PageColumns::new(cache.clone(), client.clone());
         let budget =
-            Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache);
+            Budget::new(options.memory_limit_bytes as usize, options.cache_memory_bytes as usize, options.target_partitions, cache.clone());
         let consumers_shown = std::num::NonZeroUsize::new(5).expect("five is not zero");
         let pool = TrackConsumersPool::new(budget, consumers_shown);
         let runtime = RuntimeEnvBuilder::new()
@@ -85,6 +84,8 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
             .build()
             .map_err(datafusion_error)?;
         let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
+        let held_rows = HeldRows::new(&runtime.memory_pool);
+        let source = PageColumns::new(cache, client.clone(), held_rows.clone());
         propagate_cancellation();
         let functions = Functions::default();
         let template = template(&options, &runtime, &functions);
@@ -119,7 +120,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
             databases: DatabaseViews::default(),
             listeners: Arc::default(),
             target_partitions,
-            held_rows: HeldRows::new(&runtime.memory_pool),
+            held_rows,
             runtime,
             template,
             functions,
