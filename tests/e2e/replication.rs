@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use crate::peers::named;
 use crate::proxy::behind_a_proxy;
 use crate::raw::{Raw, fatal, field, message, parse, query, startup, sync, values};
+use crate::tallies::{CACHED, MIB, until_gauge};
 use crate::undo::point;
 
 /// The timeout after which a stream counts as hung.
@@ -234,4 +235,20 @@ async fn a_stream_passes_the_proxy_and_ends_with_its_node() -> Result<()> {
     cluster.compute(usize::from(session[0] == "c2")).stop().await?;
     ensure!(failure(&mut raw).await? == "57P01");
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn the_caches_of_a_sender_count_until_it_ends() -> Result<()> {
+    let mut quire = Quire::builder().seal_age(Duration::from_secs(3600)).start().await?;
+    let client = quire.connect().await?;
+    client.batch_execute(PUBLISHED).await?;
+    let mut raw = open(quire.address(), "quire").await?;
+    row(&mut raw, CREATE).await?;
+    start(&mut raw).await?;
+    client.batch_execute("INSERT INTO t SELECT g, repeat('x', 1000) || g FROM generate_series(1, 3000) g").await?;
+    transaction(&mut raw).await?;
+    until_gauge(&mut quire, CACHED, 2 * MIB..8 * MIB).await?;
+    drop(raw);
+    until_gauge(&mut quire, CACHED, 0..MIB).await?;
+    quire.stop().await
 }

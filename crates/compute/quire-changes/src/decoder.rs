@@ -189,6 +189,7 @@ impl<'a> Decoder<'a> {
         }
         self.waiting_rows = 0;
         self.stored.deltas.trim();
+        self.stored.count_memory();
         Ok(())
     }
 

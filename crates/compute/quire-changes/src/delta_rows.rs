@@ -41,6 +41,10 @@ impl DeltaRows {
         self.bytes -= gone.map(|(_, rows)| rows.len()).sum::<usize>();
     }
 
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Empties the cache if it is full.
     pub(crate) fn trim(&mut self) {
         if self.bytes > BYTES_MAX {

@@ -53,6 +53,10 @@ impl SegmentRows {
         SegmentRows { source, orders: MemoryCache::new(ORDERS_BYTES_MAX, |order| size_of_val(order.as_slice())) }
     }
 
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.orders.used_bytes()
+    }
+
     /// Reads those of the ascending `wanted` rows that the table's segments have.
     pub(crate) async fn read(
         &self,

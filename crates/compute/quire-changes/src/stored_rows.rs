@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, UInt32Array, new_empty_array};
 use arrow::compute::{interleave, take};
 use quire_client::View;
 use quire_error::SqlError;
+use quire_operators::tally::Tally;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::page_reader::PageColumns;
 use quire_types::{RowId, RowSet, TableDef, TableView};
@@ -47,11 +48,17 @@ pub(crate) struct StoredRows {
     source: Arc<PageColumns>,
     pub(crate) deltas: DeltaRows,
     segments: SegmentRows,
+    memory: Tally,
 }
 
 impl StoredRows {
     pub(crate) fn new(source: Arc<PageColumns>) -> StoredRows {
-        StoredRows { deltas: DeltaRows::default(), segments: SegmentRows::new(source.clone()), source }
+        StoredRows { deltas: DeltaRows::default(), segments: SegmentRows::new(source.clone()), memory: Tally::default(), source }
+    }
+
+    /// Counts the caches, as they are now, against the node's memory limit.
+    pub(crate) fn count_memory(&mut self) {
+        self.memory.set(self.deltas.cached_bytes() + self.segments.cached_bytes(), &self.source.held_rows.caches);
     }
 
     /// Returns the columns at `positions` of the rows with these distinct ids, in the order of the ids.
@@ -64,6 +71,7 @@ impl StoredRows {
             if !wanted.is_empty() {
                 found.extend(self.segments.read(&*self.stored(view, table).await?, table, positions, &wanted).await?);
             }
+            self.count_memory();
             if found.iter().map(|part| part.places.len()).sum::<usize>() != ids.len() {
                 return Err(SqlError::internal(format!("table {} lacks rows that the log names at LSN {}", table.name, view.lsn)));
             }

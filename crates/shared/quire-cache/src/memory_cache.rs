@@ -28,6 +28,11 @@ impl<K: Hash + Eq + Send + Sync + 'static, V: Send + Sync + 'static> MemoryCache
         MemoryCache { entries, bytes }
     }
 
+    /// Returns the size of the cached values.
+    pub fn used_bytes(&self) -> usize {
+        self.entries.usage()
+    }
+
     /// Returns the cached value for a key, if present.
     pub fn get(&self, key: &K) -> Option<Arc<V>> {
         let value = Arc::clone(&self.entries.get(key)?.value().value);
