@@ -6,7 +6,6 @@ use std::fmt;
 
 use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
-use parquet::bloom_filter::Sbbf;
 use quire_types::{ColumnId, PageRead, SegmentMeta, page_checksum};
 use twox_hash::XxHash64;
 
@@ -55,7 +54,7 @@ impl KeyHash {
 
 /// A Bloom filter over the keys that one index has in one segment.
 ///
-/// The crate `parquet` builds filters. Its own probe branches at each of a block's words, and takes twice as long as this one. A load
+/// It is Parquet's split-block filter. The crate `parquet` takes several times as long to insert a key, and twice as long to probe. A load
 /// probes the filter of every segment with every key.
 pub struct KeyFilter(Box<[[u32; 8]]>);
 
@@ -74,16 +73,31 @@ impl KeyFilter {
     /// Whether a row of the segment may have the key. False is certain.
     #[inline]
     pub fn may_have(&self, key: KeyHash) -> bool {
-        let hash = XxHash64::oneshot(0, &key.0.to_le_bytes());
-        let block = &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize];
-        let bits = block.iter().zip(SALTS).map(|(word, salt)| word >> ((hash as u32).wrapping_mul(salt) >> 27));
-        bits.fold(1, |all, bit| all & bit) == 1
+        let (block, bits) = bits_of(key, self.0.len());
+        self.0[block].iter().zip(bits).fold(1, |all, (word, bit)| all & (word >> bit)) == 1
     }
 
     /// Returns the positions of the keys that a row of the segment may have. A key without a hash passes.
     pub fn passed(&self, keys: &[Option<KeyHash>]) -> Vec<usize> {
         keys.iter().enumerate().filter(|(_, key)| key.is_none_or(|key| self.may_have(key))).map(|(at, _)| at).collect()
     }
+}
+
+/// Returns a key's block in a filter of so many blocks, and the number of the key's bit in each word of that block.
+#[inline]
+fn bits_of(key: KeyHash, blocks: usize) -> (usize, [u32; 8]) {
+    let hash = XxHash64::oneshot(0, &key.0.to_le_bytes());
+    ((((hash >> 32) * blocks as u64) >> 32) as usize, std::array::from_fn(|at| (hash as u32).wrapping_mul(SALTS[at]) >> 27))
+}
+
+/// Returns the bytes of a filter that has these keys.
+fn filter_bytes(keys: &[KeyHash]) -> Vec<u8> {
+    let mut blocks = vec![[0_u32; 8]; (keys.len() * KEY_BITS).div_ceil(8 * BLOCK_BYTES).max(1)];
+    for key in keys {
+        let (block, bits) = bits_of(*key, blocks.len());
+        blocks[block].iter_mut().zip(bits).for_each(|(word, bit)| *word |= 1 << bit);
+    }
+    blocks.as_flattened().iter().flat_map(|word| word.to_le_bytes()).collect()
 }
 
 /// The location of a Bloom filter in a segment's file.
@@ -121,7 +135,7 @@ impl EncodedFilter {
                 hashes.push(KeyHash::of(&key));
             }
         }
-        EncodedFilter::of_hashes(run.id, first.is_some(), hashes).map(Some)
+        Ok(Some(EncodedFilter::of_hashes(run.id, first.is_some(), hashes)))
     }
 
     /// Builds the filter of the columns by which a segment's rows are sorted.
@@ -130,17 +144,13 @@ impl EncodedFilter {
         if columns.len() > 1 {
             hashes.extend(KeyHash::of_rows(&columns[..1])?);
         }
-        EncodedFilter::of_hashes(id, columns.len() > 1, hashes)
+        Ok(EncodedFilter::of_hashes(id, columns.len() > 1, hashes))
     }
 
     /// Builds a filter from hashes among which equal ones are adjacent.
-    fn of_hashes(id: RunId, has_first_parts: bool, mut hashes: Vec<KeyHash>) -> Result<EncodedFilter, SegmentError> {
+    fn of_hashes(id: RunId, has_first_parts: bool, mut hashes: Vec<KeyHash>) -> EncodedFilter {
         hashes.dedup();
-        let mut bytes = vec![0; (hashes.len() * KEY_BITS).div_ceil(8).max(1).next_multiple_of(BLOCK_BYTES)];
-        let mut filter = Sbbf::new(&bytes);
-        hashes.iter().for_each(|hash| filter.insert(hash.0.to_le_bytes().as_slice()));
-        filter.write_bitset(bytes.as_mut_slice())?;
-        Ok(EncodedFilter { id, has_first_parts, bytes: bytes.into() })
+        EncodedFilter { id, has_first_parts, bytes: filter_bytes(&hashes).into() }
     }
 
     /// Returns the footer entry that locates the filter, given that it is written at offset `start` of the segment.
@@ -211,5 +221,24 @@ impl Footer {
     /// Whether the segment's writer has considered Bloom filters. Earlier versions wrote none.
     pub fn knows_filters(&self) -> bool {
         self.filters.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parquet::bloom_filter::Sbbf;
+
+    use super::*;
+
+    #[test]
+    fn a_filter_has_the_bytes_that_parquet_specifies() {
+        for count in [0_u64, 1, 12, 13, 5000] {
+            let keys: Vec<KeyHash> = (0..count).map(|key| KeyHash::of(&key.to_be_bytes())).collect();
+            let mut expected = vec![0; (keys.len() * KEY_BITS).div_ceil(8).max(1).next_multiple_of(BLOCK_BYTES)];
+            let mut filter = Sbbf::new(&expected);
+            keys.iter().for_each(|key| filter.insert(key.0.to_le_bytes().as_slice()));
+            filter.write_bitset(expected.as_mut_slice()).unwrap();
+            assert_eq!(filter_bytes(&keys), expected, "{count} keys");
+        }
     }
 }
