@@ -13,7 +13,7 @@ mod error;
 pub use error::SegmentError;
 
 mod sort;
-pub use sort::{sort_by_clustering, sorted_order};
+pub use sort::{sort_by_clustering, sorted_concatenation, sorted_order};
 
 mod encode;
 pub use encode::{EncodeOptions, EncodedSegment, Encoder, LazyRows, encode, logical_bytes};

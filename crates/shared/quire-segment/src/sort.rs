@@ -1,16 +1,19 @@
 //! Sorts rows by the clustering key.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, make_comparator};
+use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array, make_comparator};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
-use arrow::compute::{LexicographicalComparator, SortColumn, SortOptions, lexsort_to_indices, take_record_batch};
+use arrow::compute::{LexicographicalComparator, SortColumn, SortOptions, concat, lexsort_to_indices, take, take_record_batch};
 use quire_types::TableDef;
 
 use crate::SegmentError;
 
 const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
+/// The mean length from which stretches of consecutive rows are copied whole. Each slice of a text column lists its batch's buffers again.
+const STRETCH_ROWS_MIN: usize = 512;
 
 /// The rows in the order of the table's clustering key (ascending, NULLs last), and whether they already were.
 ///
@@ -21,6 +24,50 @@ pub fn sort_by_clustering(table: &TableDef, rows: RecordBatch) -> Result<(Record
         None => (rows, true),
         Some(order) => (take_record_batch(&rows, &order)?, false),
     })
+}
+
+/// Concatenates one or more batches in the order of the table's clustering key, like [`sort_by_clustering`].
+///
+/// The parts of each column are freed as soon as they are copied, so the rows are never in memory twice.
+pub fn sorted_concatenation(table: &TableDef, batches: Vec<RecordBatch>) -> Result<(RecordBatch, bool), SegmentError> {
+    let lengths: Vec<usize> = batches.iter().map(RecordBatch::num_rows).collect();
+    let parts: Vec<Vec<ArrayRef>> =
+        (0..table.columns.len()).map(|at| batches.iter().map(|rows| rows.column(at).clone()).collect()).collect();
+    drop(batches);
+    let whole = |parts: &[ArrayRef]| concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>());
+    let keys = clustering(table).into_iter().map(|at| whole(&parts[at])).collect::<Result<_, _>>()?;
+    let order = sorted_order(keys)?;
+    let stretches = order.as_ref().and_then(|order| long_stretches(order.values(), &lengths));
+    let sorted = |parts: Vec<ArrayRef>| match (&stretches, &order) {
+        (Some(stretches), _) => whole(&stretches.iter().map(|(at, rows)| parts[*at].slice(rows.start, rows.len())).collect::<Vec<_>>()),
+        (None, Some(order)) => take(&whole(&parts)?, order, None),
+        (None, None) => whole(&parts),
+    };
+    let columns = parts.into_iter().map(sorted).collect::<Result<_, _>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(lengths.iter().sum()));
+    Ok((RecordBatch::try_new_with_options(table.arrow_schema(), columns, &options)?, order.is_none()))
+}
+
+/// Divides an order into stretches of consecutive rows, each with its batch and its rows in that batch. Returns `None` if the stretches are
+/// short. They are long when the partitions of a scan have taken turns, as in a large UPDATE.
+fn long_stretches(order: &[u32], batch_lengths: &[usize]) -> Option<Vec<(usize, Range<usize>)>> {
+    let mut ends = batch_lengths.to_vec();
+    (1..ends.len()).for_each(|at| ends[at] += ends[at - 1]);
+    let mut stretches = vec![];
+    for consecutive in order.chunk_by(|row, next| row + 1 == *next) {
+        let mut rows = consecutive[0] as usize..consecutive[0] as usize + consecutive.len();
+        while !rows.is_empty() {
+            let batch = ends.partition_point(|end| *end <= rows.start);
+            let first = ends[batch] - batch_lengths[batch];
+            let end = rows.end.min(ends[batch]);
+            stretches.push((batch, rows.start - first..end - first));
+            rows.start = end;
+        }
+        if stretches.len() > order.len() / STRETCH_ROWS_MIN {
+            return None;
+        }
+    }
+    Some(stretches)
 }
 
 /// Returns the positions of rows in the order of these columns (ascending, NULLs last); `None` if the rows are in that order already.

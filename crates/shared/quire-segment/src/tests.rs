@@ -15,7 +15,10 @@ use quire_types::{
     page_checksum,
 };
 
-use crate::{EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distinct_estimate, encode, sort_by_clustering, unpack};
+use crate::{
+    EncodeOptions, EncodedSegment, Footer, decode, decode_packed, distinct_estimate, encode, sort_by_clustering, sorted_concatenation,
+    unpack,
+};
 
 mod chunks;
 mod field_ids;
@@ -190,6 +193,24 @@ fn sorted_rows_are_recognized_and_others_are_sorted() {
     let (sorted, was) = sort_by_clustering(&table, make(vec![Some(2), None, Some(1), Some(1)], vec!["a", "b", "d", "c"])).unwrap();
     assert!(!was);
     assert_eq!(sorted, make(vec![Some(1), Some(1), Some(2), None], vec!["c", "d", "a", "b"]));
+}
+
+#[test]
+fn batches_are_concatenated_in_order_whether_their_rows_are_scattered_or_not() {
+    let table = TableDef { clustering: vec![ColumnId(10)], ..table(&[SqlType::Int4, SqlType::Text]) };
+    let make = |keys: &[i32]| {
+        let texts = StringViewArray::from_iter_values(keys.iter().map(|key| format!("a text that is not inline: {key}")));
+        rows(&table, vec![Arc::new(Int32Array::from(keys.to_vec())), Arc::new(texts)])
+    };
+    let ascending: Vec<i32> = (0..12_000).collect();
+    let in_turns = [6000..9000, 0..2500, 9000..12_000, 2500..6000].into_iter().flatten().collect();
+    let scattered = ascending.iter().map(|key| key * 7 % 12_000).collect();
+    for keys in [ascending.clone(), in_turns, scattered] {
+        for batch_rows in [700, 4000, 12_000] {
+            let batches = [make(&[])].into_iter().chain(keys.chunks(batch_rows).map(make)).collect();
+            assert_eq!(sorted_concatenation(&table, batches).unwrap(), (make(&ascending), keys == ascending));
+        }
+    }
 }
 
 #[test]

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
-use arrow::compute::concat;
-use arrow::error::ArrowError;
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use quire_client::StorageClient;
 use quire_kit::{cancel, task};
 use quire_operators::held_rows::HeldRows;
 use quire_operators::waiting_rows::{UNCOUNTED_BYTES_MAX, WaitingRows, split_by_bytes};
-use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sort_by_clustering};
+use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sorted_concatenation};
 use quire_table::indexes::run_forms::Forms;
 use quire_table::indexes::unique_key::UniqueKey;
 use quire_types::{COMMIT_BYTES_MAX, SEGMENT_ROWS, SegmentId, SegmentMeta, TableDef, TableId};
@@ -130,7 +127,7 @@ pub(crate) async fn encode(
     let id = SegmentId(quire_kit::random::u64());
     let cancel = cancel::current().unwrap_or_default();
     let (encoder, keys) = task::blocking(move || -> Result<_, SqlError> {
-        let (rows, was_sorted) = sort_by_clustering(&table, concatenated(&table, batches).map_err(encode_error)?).map_err(encode_error)?;
+        let (rows, was_sorted) = sorted_concatenation(&table, batches).map_err(encode_error)?;
         let keys = keys.iter().map(|key| key.columns(&rows)).collect::<Result<Vec<_>, _>>()?;
         let runs = cancel.within(|| computed_runs(&table, &rows, &forms))?;
         let options = EncodeOptions { is_scattered: !was_sorted, ..EncodeOptions::default() };
@@ -166,16 +163,6 @@ pub(crate) async fn upload_encoded(segment: EncodedSegment<Vec<Bytes>>, client: 
     let EncodedSegment { bytes, meta } = segment;
     let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
     Ok(SegmentMeta { term, ..meta })
-}
-
-/// Concatenates batches. Frees the parts of each column as soon as they are copied, so that the rows are never in memory twice.
-fn concatenated(table: &TableDef, batches: Vec<RecordBatch>) -> Result<RecordBatch, ArrowError> {
-    let options = RecordBatchOptions::new().with_row_count(Some(batches.iter().map(RecordBatch::num_rows).sum()));
-    let parts: Vec<Vec<ArrayRef>> =
-        (0..table.columns.len()).map(|at| batches.iter().map(|rows| rows.column(at).clone()).collect()).collect();
-    drop(batches);
-    let columns = parts.into_iter().map(|parts| concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>()));
-    RecordBatch::try_new_with_options(table.arrow_schema(), columns.collect::<Result<_, _>>()?, &options)
 }
 
 fn encode_error(error: impl std::fmt::Display) -> SqlError {
