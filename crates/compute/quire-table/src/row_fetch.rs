@@ -76,7 +76,7 @@ impl RowReader {
     /// Whether a page's whole column fits in its share of the page cache, assuming that its other pages have as many bytes per row.
     pub(crate) fn fits(&self, segment: &SegmentMeta, read: PageRead) -> bool {
         let row_bytes = decoded_bytes(segment, read) / u64::from(segment.row_groups[read.page.row_group as usize].rows.max(1));
-        row_bytes.saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN
+        row_bytes.saturating_mul(self.table_rows) <= self.source.cache().capacity_bytes() / CACHE_PER_COLUMN
     }
 
     /// Whether a lookup of single values should wait for their whole page to be read. If not, a frequently used page starts loading in the
@@ -93,7 +93,7 @@ impl RowReader {
     /// Counts a lookup that has done without a page, and starts loading the page in the background if it is used often.
     pub(crate) fn note_look(&self, segment: &Arc<SegmentMeta>, page: PageId, ty: SqlType) -> Result<(), SqlError> {
         let (Some(read), source) = (segment.page_read(page.row_group as usize, page.column), &self.source) else { return Ok(()) };
-        let room = (!self.fits(segment, read)).then(|| source.cache().memory_bytes_max() / CACHE_PER_COLUMN);
+        let room = (!self.fits(segment, read)).then(|| source.cache().capacity_bytes() / CACHE_PER_COLUMN);
         if source.looks.is_whole_due(page, decoded_bytes(segment, read), room) {
             // The cache reads a page in a task of its own, which the first poll starts.
             Box::pin(source.page(segment, page.row_group as usize, page.column, ty)).now_or_never().transpose().map_err(scan_error)?;
@@ -103,7 +103,7 @@ impl RowReader {
 
     /// Whether an index fits in its share of the page cache, given the size of its leaves in one segment.
     pub(crate) fn index_fits(&self, leaf_bytes: u64, segment: &SegmentMeta) -> bool {
-        leaf_bytes.div_ceil(segment.rows.max(1)).saturating_mul(self.table_rows) <= self.source.cache().memory_bytes_max() / CACHE_PER_INDEX
+        leaf_bytes.div_ceil(segment.rows.max(1)).saturating_mul(self.table_rows) <= self.source.cache().capacity_bytes() / CACHE_PER_INDEX
     }
 
     /// Starts loading the other leaf blocks of a segment's frequently used index, if the index fits in memory. Otherwise each leaf would

@@ -490,9 +490,9 @@ impl PageCache {
         Duration::from_micros(self.inner.remote_micros.load(Ordering::Relaxed))
     }
 
-    /// Returns the memory tier's capacity as configured when the cache was opened.
-    pub fn memory_bytes_max(&self) -> u64 {
-        self.inner.memory_bytes_max
+    /// Returns the capacity that queries leave to the memory tier at present.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.inner.capacity.lock().whole as u64
     }
 
     /// Bytes of decoded pages in memory now.

@@ -275,7 +275,7 @@ impl RowReader {
     /// Counts a search that has ended at an entry of a run, and loads the entry's leaf in the background if it is searched often.
     fn note_leaf(&self, span: &Span, stored: StoredRun, rank: u32) {
         let counted = PageId { row_group: PageId::FIRST_PART + rank / COUNTED_ENTRIES, ..stored.root().page };
-        if !self.source.looks.is_whole_due(counted, LEAF_BYTES, Some(self.source.cache().memory_bytes_max() / CACHE_PER_COLUMN)) {
+        if !self.source.looks.is_whole_due(counted, LEAF_BYTES, Some(self.source.cache().capacity_bytes() / CACHE_PER_COLUMN)) {
             return;
         }
         let (source, segment) = (self.source.clone(), span.segment.clone());
