@@ -133,8 +133,12 @@ impl Run {
                 tracing::info!(node = name(*refusing), reason, "a compute node has refused a task");
                 Some("refused")
             }
-            // The single-node plan can wait for memory, and can fall back on joins that spill.
-            Failure::Sql { code, .. } => (code == sqlstate::OUT_OF_MEMORY).then_some("memory"),
+            // The single-node plan can wait for memory, and holds no rows for other nodes.
+            Failure::Sql { code, message, .. } if code == sqlstate::OUT_OF_MEMORY => {
+                tracing::info!(reason = message, "a task of a distributed query has too little memory");
+                Some("memory")
+            }
+            Failure::Sql { .. } => None,
         };
         let Some(cause) = cause.filter(|_| !self.has_given_rows) else { return Err(sql_error(failure.into_sql(name))) };
         metrics::counter!("quire_distributed_fallbacks_total", "cause" => cause).increment(1);
