@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use quire_tests::{Quire, lines, program};
-use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, NoTls};
 
 pub(crate) const MIB: u64 = 1 << 20;
 pub(crate) const CACHED: &str = "quire_sql_cached_bytes";
@@ -52,12 +53,16 @@ async fn the_rows_of_a_transaction_count_until_it_ends() -> Result<()> {
     quire.stop().await
 }
 
-/// Runs a statement that must fail because what `subject` names would alone be more than the limit.
-async fn passes_the_limit(client: &Client, statement: &str, subject: &str) -> Result<()> {
-    let error = client.batch_execute(statement).await.err().with_context(|| format!("{statement}: it fits"))?;
-    let error = error.as_db_error().context("the server has sent no error")?;
-    ensure!(error.code().code() == "53200" && error.detail().is_some_and(|detail| detail.starts_with(subject)), "{statement}: {error:?}");
-    Ok(())
+/// Runs a statement until it holds at least `bytes_min`, and cancels it. The statement must sleep once it has that much.
+async fn holds_until_cancelled(quire: &mut Quire, client: &Client, statement: &str, bytes_min: u64) -> Result<()> {
+    let cancel = async {
+        until_gauge(quire, HELD, bytes_min..u64::MAX).await?;
+        anyhow::Ok(client.cancel_token().cancel_query(NoTls).await?)
+    };
+    let (ran, cancelled) = tokio::join!(client.batch_execute(statement), cancel);
+    cancelled?;
+    ensure!(ran.as_ref().is_err_and(|error| error.code() == Some(&SqlState::QUERY_CANCELED)), "{statement}: {ran:?}");
+    until_gauge(quire, HELD, 0..1).await
 }
 
 /// A thousand keys are a megabyte.
@@ -70,20 +75,16 @@ async fn keys_count_until_their_transaction_ends() -> Result<()> {
         INSERT INTO parent SELECT repeat('x', 1000) || g FROM generate_series(0, 1) g";
     client.batch_execute(tables).await?;
     let insert = |rows: u32| format!("INSERT INTO child SELECT repeat('x', 1000) || g % 2 FROM generate_series(1, {rows}) g");
-    passes_the_limit(&client, &insert(80_000), "The keys").await?;
-    until_gauge(&mut quire, HELD, 0..1).await?;
-
     let deferred = format!("BEGIN; SET CONSTRAINTS ALL DEFERRED; {}", insert(40_000));
     client.batch_execute(&deferred).await?;
     until_gauge(&mut quire, HELD, 36 * MIB..48 * MIB).await?;
-    passes_the_limit(&client, &insert(40_000), "The keys").await?;
     client.batch_execute("ROLLBACK").await?;
     until_gauge(&mut quire, HELD, 0..1).await?;
 
-    // The copies for the check are more than the limit.
-    client.batch_execute(&format!("{deferred}; COMMIT")).await?;
+    // Keys that are more than the limit are not refused.
+    client.batch_execute(&format!("{deferred}; {}; COMMIT", insert(40_000))).await?;
     until_gauge(&mut quire, HELD, 0..1).await?;
-    assert_eq!(lines(&client, "SELECT count(*) FROM child").await?, ["40000"]);
+    assert_eq!(lines(&client, "SELECT count(*) FROM child").await?, ["80000"]);
     quire.stop().await
 }
 
@@ -95,10 +96,13 @@ async fn rows_that_move_to_other_partitions_count() -> Result<()> {
         CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
         INSERT INTO t SELECT g, 1, 'x' FROM generate_series(1, 80000) g";
     client.batch_execute(tables).await?;
-    let update = "UPDATE t SET part = 2, b = repeat(b, 1000) || a";
-    passes_the_limit(&client, update, "The rows that move").await?;
-    until_gauge(&mut quire, HELD, 0..1).await?;
-    client.batch_execute(&format!("{update} WHERE a <= 20000")).await?;
+    // The trigger of the new partition runs while the later moved rows wait.
+    let sleeper = "CREATE FUNCTION sleep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(60); RETURN NEW; END $$;
+        CREATE TRIGGER sleep BEFORE INSERT ON t2 FOR EACH ROW EXECUTE FUNCTION sleep()";
+    client.batch_execute(sleeper).await?;
+    let update = "UPDATE t SET part = 2, b = repeat(b, 1000) || a WHERE a <= 20000";
+    holds_until_cancelled(&mut quire, &client, update, 10 * MIB).await?;
+    client.batch_execute(&format!("DROP TRIGGER sleep ON t2; {update}")).await?;
     until_gauge(&mut quire, HELD, 0..1).await?;
     assert_eq!(lines(&client, "SELECT count(*) FROM t2").await?, ["20000"]);
     quire.stop().await
@@ -113,10 +117,10 @@ async fn the_answers_of_a_subquery_count() -> Result<()> {
         CREATE TABLE t AS SELECT g AS a FROM generate_series(1, 80) g; CREATE TABLE one AS SELECT 1 AS n";
     client.batch_execute(tables).await?;
     // A volatile subquery runs for one row at a time, so its function's results fit.
-    let answer = "SELECT repeat('x', (1000000 + sum(n + t.a) OVER ())::int) FROM one WHERE random() < 2";
+    let answer = "SELECT repeat('x', (1000000 + sum(n + t.a) OVER ())::int) FROM one
+        WHERE random() < 2 AND pg_sleep(CASE WHEN t.a > 20 THEN 60 ELSE 0 END) IS NOT NULL";
     let query = format!("SELECT count(v) FROM (SELECT ({answer}) AS v FROM t) q");
-    passes_the_limit(&client, &query, "The answers").await?;
-    until_gauge(&mut quire, HELD, 0..1).await?;
+    holds_until_cancelled(&mut quire, &client, &query, 10 * MIB).await?;
     assert_eq!(lines(&client, &query.replace("FROM t)", "FROM t WHERE a <= 10)")).await?, ["10"]);
     until_gauge(&mut quire, HELD, 0..1).await?;
     quire.stop().await

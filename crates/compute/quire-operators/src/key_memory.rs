@@ -3,14 +3,10 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use quire_error::SqlError;
 use quire_types::bytes_of_rows;
 
 use crate::held_rows::HeldRows;
 use crate::tally::{Tallies, Tally, bytes_of_batch};
-
-/// The subject of the error for keys that are more than the memory limit.
-pub const WAITING_KEYS: &str = "The keys that constraints have to check";
 
 /// The bytes that a check needs for each key beside two copies of it: its offset, and its place in a hash table.
 const CHECK_OVERHEAD_BYTES: usize = 48;
@@ -24,12 +20,12 @@ pub struct KeyMemory {
 }
 
 impl KeyMemory {
-    /// Counts a batch of keys, and returns it. Fails with 53200 if the keys alone are more than the memory limit.
-    pub fn count(&mut self, keys: RecordBatch) -> Result<RecordBatch, SqlError> {
+    /// Counts a batch of keys, and returns it.
+    pub fn count(&mut self, keys: RecordBatch) -> RecordBatch {
         if let Some(held_rows) = &self.held_rows {
-            self.tally.try_add(bytes_of_batch(&keys), &held_rows.tallies, WAITING_KEYS)?;
+            self.tally.add(bytes_of_batch(&keys), &held_rows.tallies);
         }
-        Ok(keys)
+        keys
     }
 }
 

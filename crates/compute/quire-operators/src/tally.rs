@@ -1,13 +1,11 @@
 //! Counts against the memory limit what is in memory already, and can neither spill nor be denied.
 //!
-//! A tally takes room from cached pages. The pool never denies a tally, and denies nothing that cannot spill because of one. So a statement
-//! fails only if what it holds would alone be more than the node's limit.
+//! A tally takes room from cached pages. The pool never denies a tally, and denies nothing that cannot spill because of one.
 
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
-use quire_error::{SqlError, sqlstate};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use quire_types::bytes_of;
 
 /// The name by which the pool knows the tallies of statements and transactions. Operators that can spill make room for these.
@@ -26,8 +24,6 @@ const COLUMN_OVERHEAD_BYTES: usize = 256;
 pub struct Tallies {
     /// An empty reservation, from which those of the steps are made.
     origin: MemoryReservation,
-    /// The most that [`Tally::try_set`] accepts: the node's limit, of which the pool lacks the sixteenth that pages keep.
-    bytes_max: usize,
 }
 
 /// The size of something in memory, which counts against the memory limit until the tally is dropped.
@@ -49,11 +45,7 @@ struct Steps {
 impl Tallies {
     /// Registers the consumer `name`, which is [`HELD`] or [`CACHED`].
     pub fn new(name: &str, pool: &Arc<dyn MemoryPool>) -> Tallies {
-        let bytes_max = match pool.memory_limit() {
-            MemoryLimit::Finite(limit) => limit.saturating_add(limit / 15),
-            MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
-        };
-        Tallies { origin: MemoryConsumer::new(name).register(pool), bytes_max }
+        Tallies { origin: MemoryConsumer::new(name).register(pool) }
     }
 
     /// Returns a new tally of `bytes`.
@@ -80,20 +72,9 @@ impl Tally {
         }
     }
 
-    /// Counts `bytes` like [`Tally::set`]. Fails with 53200 if the tally would grow beyond the node's whole limit. `what` names its
-    /// contents, as the subject of a sentence.
-    #[inline]
-    pub fn try_set(&mut self, bytes: usize, tallies: &Tallies, what: &str) -> Result<(), SqlError> {
-        if bytes > self.bytes.max(tallies.bytes_max) {
-            return Err(beyond_limit(what));
-        }
-        self.set(bytes, tallies);
-        Ok(())
-    }
-
-    /// Counts `bytes` more, and fails like [`Tally::try_set`].
-    pub fn try_add(&mut self, bytes: usize, tallies: &Tallies, what: &str) -> Result<(), SqlError> {
-        self.try_set(self.bytes + bytes, tallies, what)
+    /// Counts `bytes` more.
+    pub fn add(&mut self, bytes: usize, tallies: &Tallies) {
+        self.set(self.bytes + bytes, tallies);
     }
 }
 
@@ -122,13 +103,6 @@ impl Steps {
 /// bytes, as those of a constant do, count at most as their buffers.
 pub fn bytes_of_batch(rows: &RecordBatch) -> usize {
     rows.columns().iter().map(|column| bytes_of(column).min(column.get_buffer_memory_size()) + COLUMN_OVERHEAD_BYTES).sum()
-}
-
-#[cold]
-fn beyond_limit(what: &str) -> SqlError {
-    SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory")
-        .with_detail(format!("{what} would take more than the memory limit of this node."))
-        .with_hint("Do the work in smaller parts, or raise --memory-limit.")
 }
 
 #[cfg(test)]
@@ -170,15 +144,5 @@ mod tests {
         assert_eq!(pool.reserved(), MIB);
         drop(savepoint);
         assert_eq!(pool.reserved(), 0);
-    }
-
-    #[test]
-    fn a_tally_is_refused_only_if_it_alone_passes_the_limit() {
-        let (pool, tallies) = pool();
-        let _other = tallies.hold(100 * MIB);
-        let mut tally = Tally::default();
-        assert_eq!(tally.try_add(64 * MIB, &tallies, "Keys").map_err(|error| error.code), Ok(()));
-        assert_eq!(tally.try_add(1, &tallies, "Keys").map_err(|error| error.code), Err("53200"));
-        assert_eq!(pool.reserved(), 164 * MIB);
     }
 }

@@ -198,7 +198,8 @@ impl PreparedChange {
         };
         drop(pin);
         transaction.drop_dead_rows(&cx.engine.held_rows)?;
-        transaction.count_memory(&cx.engine.held_rows.tallies).map(|()| response)
+        transaction.count_memory(&cx.engine.held_rows.tallies);
+        Ok(response)
     }
 
     async fn run_last(

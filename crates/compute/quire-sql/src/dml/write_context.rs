@@ -46,17 +46,13 @@ impl RowsChangingPartition {
         moved
     }
 
-    /// Adds rows that leave the partition `part`. Fails with 53200 if the moved rows alone are more than the memory limit.
+    /// Adds rows that leave the partition `part`.
     pub(super) fn push(&self, part: Arc<TableDef>, rows: RecordBatch, tallies: &Tallies) -> Result<(), SqlError> {
         let moved = self.0.upgrade().ok_or_else(|| SqlError::internal("a row moves outside of a statement that collects such rows"))?;
         let mut moved = moved.lock();
-        moved.memory.try_add(bytes_of_batch(&rows), tallies, "The rows that move to other partitions")?;
+        moved.memory.add(bytes_of_batch(&rows), tallies);
         moved.batches.push((part, rows));
         Ok(())
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.0 = Weak::new();
     }
 }
 

@@ -69,7 +69,7 @@ impl Session {
         copy.write_rest(&mut self.statement, &mut transaction).await?;
         let CopyIn { table, taken, wanted, progress: _shown, .. } = copy;
         let rows = end_copy(&mut self.statement, &table, taken, wanted, &mut transaction).await?;
-        transaction.count_memory(&self.statement.engine.held_rows.tallies)?;
+        transaction.count_memory(&self.statement.engine.held_rows.tallies);
         match is_own {
             true => self.commit(*transaction).await.map(drop)?,
             false => self.block = Block::Open(transaction),

@@ -180,10 +180,7 @@ impl TableChange {
         *transaction.write(self.what, table.id, table.version)? = finished.write;
         self.writer.effects = finished.effects;
         for (name, batches) in finished.waiting {
-            let unchecked = self.unchecked_keys.entry(name).or_default();
-            for keys in batches {
-                unchecked.push(self.writer.effects.memory.count(keys)?);
-            }
+            self.unchecked_keys.entry(name).or_default().extend(batches.into_iter().map(|keys| self.writer.effects.memory.count(keys)));
         }
         Ok(())
     }

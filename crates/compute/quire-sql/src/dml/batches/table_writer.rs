@@ -520,12 +520,12 @@ impl TableWriter {
                 continue;
             }
             if let Some(unchecked) = &mut self.unchecked[i] {
-                unchecked.push(keys.clone());
+                unchecked.push(self.effects.memory.count(keys.clone()));
                 continue;
             }
             let segments = self.write.own.segments.len();
             match &mut self.deferred {
-                Some(deferred) => deferred.push((i, keys.clone(), sorted, segments)),
+                Some(deferred) => deferred.push((i, self.effects.memory.count(keys.clone()), sorted, segments)),
                 None => self.check_and_claim(i, keys, sorted, segments).await?,
             }
         }

@@ -132,12 +132,12 @@ impl KeyEffects {
     /// Records the foreign key and exclusion constraint values of new rows.
     pub(crate) fn added(&mut self, rows: &RecordBatch) -> Result<(), SqlError> {
         for excluding in &mut self.excluding {
-            excluding.added.push(self.memory.count(rows.project(&excluding.positions).map_err(arrow_error)?)?);
+            excluding.added.push(self.memory.count(rows.project(&excluding.positions).map_err(arrow_error)?));
         }
         for outgoing in &mut self.outgoing {
             let keys = outgoing.required_keys(rows)?;
             if keys.num_rows() > 0 {
-                outgoing.pointed.push(self.memory.count(keys)?);
+                outgoing.pointed.push(self.memory.count(keys));
             }
         }
         Ok(())
@@ -148,7 +148,7 @@ impl KeyEffects {
         for incoming in &mut self.incoming {
             let old = before.project(&incoming.positions).map_err(arrow_error)?;
             let new = after.map(|rows| rows.project(&incoming.positions)).transpose().map_err(arrow_error)?;
-            incoming.changed.push((self.memory.count(old)?, new.map(|keys| self.memory.count(keys)).transpose()?));
+            incoming.changed.push((self.memory.count(old), new.map(|keys| self.memory.count(keys))));
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl KeyEffects {
             let (old_rows, new_rows) = (comparable(&old)?, comparable(&new)?);
             let is_unchanged: BooleanArray = old_rows.iter().zip(new_rows.iter()).map(|(old, new)| Some(old == new)).collect();
             if is_unchanged.true_count() > 0 {
-                incoming.changed.push((self.memory.count(filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?)?, None));
+                incoming.changed.push((self.memory.count(filter_record_batch(&old, &is_unchanged).map_err(arrow_error)?), None));
             }
         }
         Ok(())

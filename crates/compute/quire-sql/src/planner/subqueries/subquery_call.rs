@@ -47,8 +47,6 @@ const CALL: &str = "quire_apply";
 
 /// The size limit of a subquery call's result cache. A larger cache is cleared between batches.
 const ANSWERS_BYTES_MAX: usize = 4 << 20;
-/// The subject of the error for answers that are more than the memory limit.
-const ANSWERS: &str = "The answers of a subquery for one batch of rows";
 
 /// The minimum total row count of a subquery's tables for its runs to use several partitions. A smaller run takes less time than dividing
 /// it.
@@ -134,10 +132,9 @@ struct CallCache {
 }
 
 impl CallCache {
-    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) -> Result<()> {
-        self.memory.try_add(answer.size() + ScalarValue::size_of_vec(&given), &self.tallies, ANSWERS).map_err(sql_error)?;
+    fn remember(&mut self, given: Vec<ScalarValue>, answer: ScalarValue) {
+        self.memory.add(answer.size() + ScalarValue::size_of_vec(&given), &self.tallies);
         self.answers.insert(given, answer);
-        Ok(())
     }
 
     /// Runs the subquery for one set of outer values and returns its rows.
@@ -295,7 +292,7 @@ impl Apply {
                 Some((given, None)) => {
                     let rows = kept.run(self.outer(given)).await?;
                     let answer = self.answer(given, &rows)?.compacted();
-                    uncached.try_add(answer.size(), &kept.tallies, ANSWERS).map_err(sql_error)?;
+                    uncached.add(answer.size(), &kept.tallies);
                     answer
                 }
             });
@@ -366,7 +363,7 @@ impl Apply {
             for given in run {
                 if !kept.answers.contains_key(given) {
                     // A slice would keep the strings of all runs alive, and be counted at that size.
-                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted())?;
+                    kept.remember(given.clone(), self.answer(given, &rows)?.compacted());
                 }
             }
         }

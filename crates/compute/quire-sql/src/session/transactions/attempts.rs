@@ -75,7 +75,6 @@ impl Session {
             RESTARTS.increment(1);
             self.statement.notices.truncate(notices);
             self.advisory_locks.undo(advisory);
-            self.statement.rows_changing_partition.clear();
             if let Some(settings) = settings {
                 self.statement.settings.lock().restore(*settings);
             }

@@ -65,7 +65,7 @@ impl Session {
         transaction.note_dropped_claims();
         let response = self.attempts(job, &mut transaction).await?;
         transaction.note_dropped_claims();
-        transaction.count_memory(&self.statement.engine.held_rows.tallies)?;
+        transaction.count_memory(&self.statement.engine.held_rows.tallies);
         transaction.may_restart = outer_may_restart;
         if !is_within_statement && transaction.reads_to_certify().is_some() {
             Box::pin(transaction.check_reads(&self.statement.engine.client)).await?;

@@ -1,17 +1,15 @@
 //! Counts against the memory limit what a transaction holds between its statements.
 
-use quire_operators::key_memory::WAITING_KEYS;
 use quire_operators::tally::Tallies;
 
-use crate::SqlError;
 use crate::transaction::pending_write::UNCOUNTED_WRITE_BYTES_MAX;
 use crate::transaction::state::Transaction;
 
 impl Transaction {
-    /// Counts the rows and keys after a statement. Fails with 53200 if the keys alone have grown beyond the memory limit.
-    pub(crate) fn count_memory(&mut self, tallies: &Tallies) -> Result<(), SqlError> {
+    /// Counts the rows and keys after a statement.
+    pub(crate) fn count_memory(&mut self, tallies: &Tallies) {
         self.count_rows(tallies);
-        self.key_memory.try_set(self.checked_bytes + self.deferred.key_bytes, tallies, WAITING_KEYS)
+        self.key_memory.set(self.checked_bytes + self.deferred.key_bytes, tallies);
     }
 
     /// Counts the buffered rows. Those of temporary tables, and those beyond [`UNCOUNTED_WRITE_BYTES_MAX`], have their own reservations.
