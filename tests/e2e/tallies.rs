@@ -89,6 +89,25 @@ async fn keys_count_until_their_transaction_ends() -> Result<()> {
 }
 
 #[tokio::test]
+async fn references_to_few_keys_take_little_memory() -> Result<()> {
+    let mut quire = start().await?;
+    let client = quire.connect().await?;
+    let tables = "CREATE TABLE parent (k bigint PRIMARY KEY); CREATE TABLE child (k bigint REFERENCES parent DEFERRABLE);
+        INSERT INTO parent SELECT generate_series(0, 9)";
+    client.batch_execute(tables).await?;
+    let insert = |key: &str| format!("INSERT INTO child SELECT {key} FROM generate_series(1, 2000000) g");
+    client.batch_execute(&format!("BEGIN; SET CONSTRAINTS ALL DEFERRED; {}", insert("g % 10"))).await?;
+    // All references would be 16 MB.
+    until_gauge(&mut quire, HELD, 0..8 * MIB).await?;
+    client.batch_execute("COMMIT").await?;
+
+    let refused = client.batch_execute(&insert("CASE g WHEN 5 THEN 77 ELSE g % 10 END")).await.err().context("the key 77 is accepted")?;
+    let detail = refused.as_db_error().and_then(|error| error.detail());
+    assert_eq!(detail, Some("Key (k)=(77) is not present in table \"parent\"."));
+    quire.stop().await
+}
+
+#[tokio::test]
 async fn rows_that_move_to_other_partitions_count() -> Result<()> {
     let mut quire = start().await?;
     let client = quire.connect().await?;

@@ -27,6 +27,13 @@ impl KeyMemory {
         }
         keys
     }
+
+    /// Stops counting batches that [`KeyMemory::count`] has returned.
+    pub fn release(&mut self, keys: Vec<RecordBatch>) {
+        if let Some(held_rows) = &self.held_rows {
+            self.tally.set(self.tally.bytes().saturating_sub(keys.iter().map(bytes_of_batch).sum()), &held_rows.tallies);
+        }
+    }
 }
 
 /// Counts the copies that a check is about to make of these keys, until the tally is dropped.

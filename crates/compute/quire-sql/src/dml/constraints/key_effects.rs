@@ -12,13 +12,16 @@ use arrow::row::{RowConverter, SortField};
 use quire_operators::key_memory::{KeyMemory, count_copies};
 use quire_operators::tally::Tallies;
 use quire_table::indexes::unique_key::arrow_error;
-use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef};
+use quire_types::{ColumnId, ConstraintDef, ConstraintKind, TableDef, compact};
 
 use crate::SqlError;
 use crate::dml::rules::foreign_key::{KeyMatch, mixed_nulls};
 use crate::dml::rules::unique_key::sets_key;
 use crate::lower::definitions::columns_read;
 use crate::transaction::scope::ScopeCell;
+
+/// The number of references that a statement collects before it first drops repeated keys.
+const REPEATED_KEYS_MAX: usize = 1 << 18;
 
 /// The key values that one statement's rows add or remove, collected for foreign key and exclusion checks.
 #[derive(Clone, Default)]
@@ -37,6 +40,8 @@ pub(crate) struct OutgoingKeys {
     pub(crate) constraint: usize,
     pub(crate) positions: Vec<usize>,
     pub(crate) pointed: Vec<RecordBatch>,
+    /// The number of keys that were added since repeated keys were last dropped.
+    new_keys: usize,
     /// Whether a trigger or another part of the statement may have changed or deleted the referencing rows since they were written. Only
     /// the remaining rows are then checked against the foreign key.
     pub(crate) may_be_outdated: bool,
@@ -49,6 +54,19 @@ impl OutgoingKeys {
     #[inline]
     pub(crate) fn key_match(&self, nulls: usize) -> KeyMatch {
         KeyMatch::of(self.mixed.is_some(), nulls, self.positions.len())
+    }
+
+    /// Adds referenced keys. Repeated keys are dropped whenever the list has doubled, so its size follows the number of distinct keys.
+    fn push(&mut self, keys: RecordBatch, memory: &mut KeyMemory) -> Result<(), SqlError> {
+        self.new_keys += keys.num_rows();
+        self.pointed.push(memory.count(keys));
+        if let Some(held_rows) = memory.held_rows.as_ref().filter(|_| self.new_keys >= REPEATED_KEYS_MAX.max(self.pointed[0].num_rows())) {
+            let distinct = compact(&distinct_of_all(&self.pointed, &held_rows.tallies)?).map_err(arrow_error)?;
+            memory.release(std::mem::take(&mut self.pointed));
+            self.pointed.push(memory.count(distinct));
+            self.new_keys = 0;
+        }
+        Ok(())
     }
 
     /// Returns the keys of new rows that the referenced table must have. Fails for a row that MATCH FULL refuses.
@@ -93,6 +111,7 @@ impl KeyEffects {
                     constraint,
                     positions: positions(columns),
                     pointed: vec![],
+                    new_keys: 0,
                     may_be_outdated: false,
                     mixed,
                 });
@@ -137,7 +156,7 @@ impl KeyEffects {
         for outgoing in &mut self.outgoing {
             let keys = outgoing.required_keys(rows)?;
             if keys.num_rows() > 0 {
-                outgoing.pointed.push(self.memory.count(keys));
+                outgoing.push(keys, &mut self.memory)?;
             }
         }
         Ok(())
