@@ -3,8 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use quire_tests::{Quire, lines, program};
+use quire_tests::{Quire, connect_with, lines, program, until_lines};
 use tokio_postgres::Client;
+
+use crate::undo::{each, point};
 
 /// Starts a node that seals rows at once.
 async fn start(memory_limit: &str) -> Result<(Quire, Client)> {
@@ -112,5 +114,29 @@ async fn a_large_scan_leaves_the_pages_of_a_small_table_in_memory() -> Result<()
     ensure!(after_scan > before_scan + 100, "the scan has read only {} pages", after_scan - before_scan);
     assert_eq!(lines(&client, "SELECT v FROM small WHERE id = 15000").await?, ["45000"]);
     assert_eq!(missed_pages(&mut quire).await?, after_scan, "the lookup has missed pages");
+    quire.stop().await
+}
+
+/// The table has 64 MB. Its decoded pages on the node's disk serve each version of it, and none may show another's rows.
+#[tokio::test]
+async fn large_scans_see_their_own_rows_after_a_branch_and_a_rewind() -> Result<()> {
+    let (mut quire, admin) = start("32MiB").await?;
+    each(&admin, &["CREATE ROLE dev LOGIN", "CREATE DATABASE shop OWNER dev"]).await?;
+    let dev = connect_with(quire.address(), "user=dev dbname=shop").await?;
+    dev.batch_execute("CREATE TABLE t AS SELECT 1 AS n, sqrt(g) a, ln(g) b, sin(g) c, cos(g) d FROM generate_series(1, 2000000) g").await?;
+    // The second scan reads the pages that the first has decoded.
+    let sums = "SELECT sum(n), count(a + b + c + d) FROM t; ".repeat(2);
+    assert_eq!(lines(&dev, &sums).await?, ["2000000|2000000"; 2]);
+    let before = point(&dev).await?;
+    dev.batch_execute("UPDATE t SET n = 2").await?;
+    assert_eq!(lines(&dev, &sums).await?, ["4000000|2000000"; 2]);
+    drop(dev);
+    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await?;
+
+    each(&admin, &["CREATE DATABASE branch TEMPLATE shop", &before.replace("AS OF", "REWIND DATABASE shop TO")]).await?;
+    for (database, expected) in [("shop", "2000000|2000000"), ("branch", "4000000|2000000")] {
+        let dev = connect_with(quire.address(), &format!("user=dev dbname={database}")).await?;
+        assert_eq!(lines(&dev, &sums).await?, [expected; 2], "{database}");
+    }
     quire.stop().await
 }

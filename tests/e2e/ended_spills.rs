@@ -100,6 +100,26 @@ async fn a_cancel_leaves_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_node_that_is_paused_while_it_spills_answers_and_leaves_nothing() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (mut quire, client) = start(Quire::builder(), directory.path()).await?;
+    for (query, rows) in SPILLING {
+        let pause = async {
+            until_spill_files(&mut quire, directory.path(), true).await?;
+            quire.process().pause()?;
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            quire.process().resume()
+        };
+        let count = count_of(query);
+        let (answer, paused) = tokio::join!(lines(&client, &count), pause);
+        paused.context(query)?;
+        assert_eq!(answer?, [rows], "{query}");
+        until_nothing_is_left(&mut quire, &client, directory.path()).await.context(query)?;
+    }
+    quire.stop().await
+}
+
+#[tokio::test]
 async fn the_limit_of_a_session_leaves_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let (mut quire, client) = start(Quire::builder(), directory.path()).await?;
