@@ -112,16 +112,17 @@ async fn rows_that_move_to_other_partitions_count() -> Result<()> {
     let mut quire = start().await?;
     let client = quire.connect().await?;
     let tables = "SET quire.batch_rows = 1024; CREATE TABLE t (a int, part int, b text) PARTITION BY LIST (part);
-        CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
-        INSERT INTO t SELECT g, 1, 'x' FROM generate_series(1, 80000) g";
+        CREATE TABLE t0 PARTITION OF t FOR VALUES IN (0); CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1);
+        CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
+        INSERT INTO t SELECT g, g % 2, 'x' FROM generate_series(1, 80000) g";
     client.batch_execute(tables).await?;
-    // The trigger of the new partition runs while the later moved rows wait.
-    let sleeper = "CREATE FUNCTION sleep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(60); RETURN NEW; END $$;
-        CREATE TRIGGER sleep BEFORE INSERT ON t2 FOR EACH ROW EXECUTE FUNCTION sleep()";
+    // The new partition's check runs while at least the rows of one old partition wait. With a row trigger, each row would move at once.
+    let sleeper = "CREATE FUNCTION sleep(n int) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(60); RETURN true; END $$;
+        ALTER TABLE t2 ADD CONSTRAINT sleep CHECK (sleep(a))";
     client.batch_execute(sleeper).await?;
     let update = "UPDATE t SET part = 2, b = repeat(b, 1000) || a WHERE a <= 20000";
-    holds_until_cancelled(&mut quire, &client, update, 10 * MIB).await?;
-    client.batch_execute(&format!("DROP TRIGGER sleep ON t2; {update}")).await?;
+    holds_until_cancelled(&mut quire, &client, update, 8 * MIB).await?;
+    client.batch_execute(&format!("ALTER TABLE t2 DROP CONSTRAINT sleep; {update}")).await?;
     until_gauge(&mut quire, HELD, 0..1).await?;
     assert_eq!(lines(&client, "SELECT count(*) FROM t2").await?, ["20000"]);
     quire.stop().await
