@@ -60,7 +60,9 @@ impl OutgoingKeys {
     fn push(&mut self, keys: RecordBatch, memory: &mut KeyMemory) -> Result<(), SqlError> {
         self.new_keys += keys.num_rows();
         self.pointed.push(memory.count(keys));
-        if let Some(held_rows) = memory.held_rows.as_ref().filter(|_| self.new_keys >= REPEATED_KEYS_MAX.max(self.pointed[0].num_rows())) {
+        if self.new_keys >= REPEATED_KEYS_MAX.max(self.pointed[0].num_rows())
+            && let Some(held_rows) = &memory.held_rows
+        {
             let distinct = compact(&distinct_of_all(&self.pointed, &held_rows.tallies)?).map_err(arrow_error)?;
             memory.release(std::mem::take(&mut self.pointed));
             self.pointed.push(memory.count(distinct));
