@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use quire_client::{FoldableLock, WantedLock};
 use quire_table::page_reader::PageColumns;
+use quire_types::LockMode;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -41,7 +42,9 @@ impl Locks {
     /// Notes locks on rows, which are held or postponed, for the next fold.
     pub(super) fn fold_later(&self, locks: &[WantedLock]) {
         for &WantedLock { name, mode, row } in locks {
+            // Others may give a row that is locked FOR KEY SHARE a new id, which only the name follows.
             if let Some(row) = row
+                && mode != LockMode::ForKeyShare
                 && let Some(mut state) = self.state()
             {
                 state.unfolded.push(FoldableLock { name, mode, row, mark: self.mark() });
