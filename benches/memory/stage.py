@@ -20,19 +20,19 @@ from tpch.compare import Row
 from tpch.systems import Library, Lost, Quire
 
 BRANCH = "changed"
+# Loading is not measured. Without a limit, DuckDB takes most of the machine's memory for it.
+LOAD_LIMIT_MIB = 4096
 
 
 @dataclass(frozen=True)
 class Settings(engines.Settings):
-    # None while loading, which is not measured
-    limit_mib: int | None = None
+    limit_mib: int = LOAD_LIMIT_MIB
 
 
 class Engine(engines.DuckDbFile):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
-        if settings.limit_mib:
-            self.connection.execute(f"SET memory_limit = '{settings.limit_mib}MiB'").fetchall()
+        self.connection.execute(f"SET memory_limit = '{settings.limit_mib}MiB'").fetchall()
 
     def load(self) -> dict[str, float]:
         return {"copy": self.copy_all()}
