@@ -4,7 +4,9 @@
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export PATH="$HOME/.cargo/bin:$PATH"
+node_major_min=26
+node_folder=${XDG_CACHE_HOME:-$HOME/.cache}/quire/node
+export PATH="$node_folder/bin:$HOME/.cargo/bin:$PATH"
 
 has() { command -v "$1" >/dev/null 2>&1; }
 
@@ -12,6 +14,32 @@ libclang() {
     [ -n "${LIBCLANG_PATH:-}" ] || compgen -G '/usr/lib/llvm*/lib/libclang*.so*' >/dev/null ||
         compgen -G '/usr/lib/*/libclang*.so*' >/dev/null || compgen -G '/usr/lib*/libclang*.so*' >/dev/null
 }
+
+has_node() {
+    local version
+    has npm && version=$(node --version 2>/dev/null) && [[ $version =~ ^v([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge "$node_major_min" ]
+}
+
+# Debian 12 has only Node.js 18. The official build needs libatomic, which comes with the C compiler.
+install_node() (
+    case $(uname -sm) in
+    "Linux x86_64") platform=linux-x64 ;;
+    "Linux aarch64") platform=linux-arm64 ;;
+    *) exit 1 ;;
+    esac
+    # Beside its place, so that a download that breaks off leaves no half of Node.js there.
+    mkdir -p "$(dirname "$node_folder")" && scratch=$(mktemp -d "$node_folder.XXXXXX") || exit
+    trap 'rm -rf "$scratch"' EXIT
+    download=(curl --proto '=https' --tlsv1.2 -sSfL --retry 3 --connect-timeout 30)
+    release=https://nodejs.org/dist/latest-v$node_major_min.x
+    sum=$("${download[@]}" "$release/SHASUMS256.txt" | grep -E "  node-v[0-9.]+-$platform\.tar\.gz$") &&
+        tarball=${sum##* } &&
+        "${download[@]}" -o "$scratch/$tarball" "$release/$tarball" &&
+        (cd "$scratch" && sha256sum --check --quiet <<<"$sum") &&
+        tar -xzf "$scratch/$tarball" -C "$scratch" --no-same-owner &&
+        rm -rf "$node_folder" &&
+        mv "$scratch/${tarball%.tar.gz}" "$node_folder"
+)
 
 packages=()
 has cc && has c++ || packages+=(build-essential) # RocksDB is C++
@@ -30,7 +58,6 @@ if [ "${1:-}" = tests ]; then
     has sysbench || packages+=(sysbench)
     # The isolation specs are in PostgreSQL's source package, which dpkg-source unpacks. isolationtester comes with the server.
     ! has apt-get || has dpkg-source || packages+=(dpkg-dev)
-    has npm || packages+=(npm) # for eslint and tsc
     has "${CHROMIUM:-chromium}" || packages+=(chromium) # for the console's tests
 fi
 
@@ -51,6 +78,15 @@ if [ ${#packages[@]} -gt 0 ]; then
     apt_get=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300)
     "${apt_get[@]}" update
     "${apt_get[@]}" install -y --no-install-recommends "${packages[@]}" >/dev/null
+fi
+
+if [ "${1:-}" = tests ] && ! has_node; then
+    echo "setup: installing Node.js $node_major_min into $node_folder"
+    # The shell may remember where the older one is.
+    if ! { install_node && hash -r && has_node; }; then
+        echo "setup: cannot install Node.js: put version $node_major_min or later on PATH, with npm (https://nodejs.org), and try again" >&2
+        exit 1
+    fi
 fi
 
 if ! has cargo; then
