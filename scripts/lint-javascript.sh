@@ -6,9 +6,12 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 pg_boss=$(grep -o 'pg-boss@[0-9.]*' tests/applications/pg_boss.py)
 playwright=$(grep -o 'playwright-core@[0-9.]*' scripts/test-console.sh)
-tools=(eslint@9.39.1 @eslint/js@9.39.1 globals@16.5.0 typescript@5.9.3 @types/node@22.19.1 @opentelemetry/api@1.9.0 "$pg_boss" "$playwright")
+tools=(eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0 typescript@7.1.2 @types/node@26.6.13 @opentelemetry/api@1.10.0 "$pg_boss" "$playwright")
 
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/quire/lint-npm
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/quire
+# scripts/setup.sh installs Node.js there, unless PATH has one that is new enough.
+export PATH="$cache/node/bin:$PATH"
+folder=$cache/lint-npm
 if [ "$(cat "$folder/installed" 2>/dev/null)" != "${tools[*]}" ]; then
     rm -rf "$folder"
     npm install --prefix "$folder" --loglevel error --no-audit --no-fund --ignore-scripts "${tools[@]}" >/dev/null
@@ -30,6 +33,7 @@ const rules = { 'no-restricted-properties': ['error', ...parsers.map((property) 
 export default [js.configs.recommended, { files: ['console/*.js'], languageOptions: { globals: globals.browser }, rules }]
 END
 node_modules/.bin/eslint --max-warnings 0 programs console
-tsc=(node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2022)
-"${tsc[@]}" --module nodenext programs/*.mjs
-"${tsc[@]}" --module es2022 --lib es2022,dom,dom.iterable --typeRoots console console/*.js
+# Node.js 26 lacks a part of ES2026: Math.sumPrecise.
+tsc=(node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --target es2025)
+"${tsc[@]}" --module nodenext --types node programs/*.mjs
+"${tsc[@]}" --module esnext --lib es2025,dom console/*.js

@@ -4,14 +4,17 @@ set -euo pipefail
 
 QUIRE=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-# It brings no browser, and runs on Debian 12's Node.js 18.
-playwright=playwright-core@1.56.1
+# It brings no browser.
+playwright='playwright-core@1.66.1'
 
 if ! CHROMIUM=$(command -v "${CHROMIUM:-chromium}"); then
     echo "test-console: there is no chromium: run \`make setup-tests\`, or set CHROMIUM" >&2
     exit 1
 fi
-folder=${XDG_CACHE_HOME:-$HOME/.cache}/quire/console-npm
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/quire
+# scripts/setup.sh installs Node.js there, unless PATH has one that is new enough.
+export PATH="$cache/node/bin:$PATH"
+folder=$cache/console-npm
 if [ "$(cat "$folder/installed" 2>/dev/null)" != "$playwright" ]; then
     rm -rf "$folder"
     npm install --prefix "$folder" --loglevel error --no-audit --no-fund --ignore-scripts "$playwright" >/dev/null

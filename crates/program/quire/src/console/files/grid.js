@@ -67,7 +67,7 @@ export class Grid {
     const isNumber = columns.find((column) => column.by === by)?.kind === 'number'
     /** @type {(a: Row, b: Row) => number} */
     const compare = isNumber ? (a, b) => Number(a[by]) - Number(b[by]) : (a, b) => TEXT_ORDER.compare(a[by] ?? '', b[by] ?? '')
-    return [...rows].sort((a, b) => (this.descending ? compare(b, a) : compare(a, b)) || TEXT_ORDER.compare(this.#keyOf(a), this.#keyOf(b)))
+    return rows.toSorted((a, b) => (this.descending ? compare(b, a) : compare(a, b)) || TEXT_ORDER.compare(this.#keyOf(a), this.#keyOf(b)))
   }
 
   /** @param {Row} row */
