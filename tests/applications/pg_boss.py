@@ -2,19 +2,19 @@
 
 import shutil
 
+from clients import node
 from harness import Shelf, expect
 
-from . import node
 from .deployment import CLIENTS, PROGRAMS, Application, Deployment, Scenario, each_client
 
 # scripts/lint-javascript.sh reads the version from this line.
-PACKAGE = "pg-boss@12.40.0"
+PACKAGE = "pg-boss@12.45.0"
 JOBS_PER_CLIENT = 10
 
 
 def command_of(shelf: Shelf, program: str) -> list[object]:
     # Node.js looks for packages beside the program.
-    return [node.install(shelf), shutil.copy(PROGRAMS / program, shelf.npm("pg-boss", [PACKAGE]))]
+    return ["node", shutil.copy(PROGRAMS / program, node.install(shelf, "pg-boss", [PACKAGE]))]
 
 
 def install(shelf: Shelf) -> Scenario:

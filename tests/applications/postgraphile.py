@@ -2,13 +2,13 @@
 
 from typing import Any
 
+from clients import node
 from harness import HOST, Shelf, expect, free_ports
 
-from . import node
 from .api import Api
 from .deployment import CLIENTS, Application, Deployment, Scenario, each_client
 
-PACKAGE = "postgraphile@5.1.5"
+PACKAGE = "postgraphile@5.3.0"
 POSTS_PER_CLIENT = 8
 SCHEMA = """
 CREATE SCHEMA forum;
@@ -57,7 +57,7 @@ def write_and_vote(api: Api, client: int, poll: int) -> list[int]:
 
 def install(shelf: Shelf) -> Scenario:
     # PostGraphile looks for its preset from the current directory.
-    program = ["env", "-C", shelf.npm("postgraphile", [PACKAGE]), node.install(shelf), "node_modules/.bin/postgraphile"]
+    program = ["env", "-C", node.install(shelf, "postgraphile", [PACKAGE]), "node", "node_modules/.bin/postgraphile"]
 
     def scenario(deployment: Deployment) -> None:
         deployment.sql(SCHEMA)

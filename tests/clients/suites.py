@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from harness import Failed, Shelf, debian_version
 
+from . import node
 from .results import Outcome, Outcomes, from_junit, from_lines
 from .servers import Server
 
@@ -201,23 +202,23 @@ def node_postgres(shelf: Shelf) -> Run:
     """Its tests, a program each, are in Debian's source but not in npm's package."""
     source = shelf.debian_source("node-postgres") / "packages" / "pg"
     version = json.loads((source / "package.json").read_text())["version"]
-    folder = shelf.npm("node-postgres", [f"pg@{version}", "async@2", "bluebird@3", "co@4", "pg-copy-streams@0.3"])
+    folder = node.install(shelf, "node-postgres", [f"pg@{version}", "async@2", "bluebird@3", "co@4", "pg-copy-streams@0.3"])
     # They look for the package two folders up.
     package = folder / "node_modules" / "pg"
     for part in ("test", "script"):
         if not (package / part).exists():
             (package / part).symlink_to(source / part)
-    node = ["node", "--preserve-symlinks", "--preserve-symlinks-main"]
+    command = ["node", "--preserve-symlinks", "--preserve-symlinks-main"]
 
     def run(servers: Sequence[Server], out: pathlib.Path) -> Outcomes:
         outcomes: Outcomes = {}
         tables = out / "tables.log"
-        if program(tables, [*node, "script/create-test-tables.js"], package, servers[0].environment(), TEST_SECONDS_MAX) != 0:
+        if program(tables, [*command, "script/create-test-tables.js"], package, servers[0].environment(), TEST_SECONDS_MAX) != 0:
             raise Failed(f"the tables of the tests could not be made: {tables}")
         for path in sorted((source / "test" / "integration").rglob("*-tests.js")):
             name = str(path.relative_to(source))
             log = out / f"{path.stem}.log"
-            status = program(log, [*node, name], package, servers[0].environment(), TEST_SECONDS_MAX)
+            status = program(log, [*command, name], package, servers[0].environment(), TEST_SECONDS_MAX)
             outcomes[name] = Outcome(status == 0, "still running after a minute" if status is None else log.read_text(errors="replace"))
         return outcomes
 
@@ -274,7 +275,7 @@ def orm(name: str, packages: Sequence[str]) -> Callable[[Shelf], Run]:
     """Packages without tests: a program of checks beside this file does what their users do."""
 
     def install(shelf: Shelf) -> Run:
-        return checks(shelf.npm(name, packages), ["node", HERE / "orms" / f"{name}.mjs"])
+        return checks(node.install(shelf, name, packages), ["node", HERE / "orms" / f"{name}.mjs"])
 
     return install
 
@@ -310,7 +311,7 @@ def regress(shelf: Shelf) -> Run:
 def logins(shelf: Shelf) -> Run:
     """Drivers that check the server's certificate and its name, with the password, with a wrong one, and as a user who may not come."""
     python = shelf.python("logins", ["psycopg[binary]"])
-    npm = shelf.npm("logins", ["pg"])
+    npm = node.install(shelf, "logins", ["pg"])
     jars = shelf.debian_jars(PGJDBC)
     classes = ":".join(map(str, jars))
     drivers: dict[str, tuple[Sequence[str | pathlib.Path], pathlib.Path]] = {
