@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict'
 import { require, run } from './checks.mjs'
 
-const { Kysely, Migrator, PostgresDialect, sql } = require('kysely')
+const { Kysely, PostgresDialect, sql } = require('kysely')
+const { Migrator } = require('kysely/migration')
 const { jsonArrayFrom, jsonObjectFrom } = require('kysely/helpers/postgres')
 const { Pool } = require('pg')
 

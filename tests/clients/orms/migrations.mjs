@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict'
 import { require, run } from './checks.mjs'
 
-const { Kysely, Migrator, PostgresDialect, sql } = require('kysely')
+const { Kysely, PostgresDialect, sql } = require('kysely')
+const { Migrator } = require('kysely/migration')
 const pg = require('pg')
 
 const PORTS = [process.env.PGPORT, process.env.SECOND_PORT].map(Number)
