@@ -9,6 +9,9 @@
 // Real processes live in real time; what a seed can replay is inside the product.
 #![allow(clippy::disallowed_methods)]
 
+// Only test programs use these. As dev-dependencies they would change the features of libraries, which would then be built twice.
+use {proptest as _, sqllogictest as _};
+
 mod dev;
 pub use dev::{Quire, QuireBuilder, connect, connect_with};
 

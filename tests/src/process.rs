@@ -19,8 +19,12 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// The allocator's options, as the program sets them. A node that lacks them executes itself again, and each execution spends 25 ms of a
 /// processor before `main`.
-pub const ALLOCATOR_OPTIONS: [(&str, &str); 3] =
-    [("MIMALLOC_ALLOW_THP", "0"), ("MIMALLOC_ARENA_PURGE_MULT", "10"), ("MIMALLOC_PURGE_DELAY", "10000")];
+pub const ALLOCATOR_OPTIONS: [(&str, &str); 4] = [
+    ("MIMALLOC_ALLOW_THP", "0"),
+    ("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE", "1024GiB"),
+    ("MIMALLOC_ARENA_PURGE_MULT", "10"),
+    ("MIMALLOC_PURGE_DELAY", "10000"),
+];
 
 /// A `quire` process that a test has started. It is killed when dropped, and its log goes to a file.
 pub struct Process {

@@ -216,7 +216,7 @@ impl Messages {
     fn open(&mut self, position: StreamPosition, kind: u8) -> usize {
         self.count += 1;
         let frame = self.out.begin_message(b'd');
-        self.out.put([b'w']);
+        self.out.put(*b"w");
         [position.0, position.0, self.now].iter().for_each(|word| self.out.put(word.to_be_bytes()));
         self.out.put([kind]);
         frame

@@ -152,7 +152,7 @@ impl RowMessages<'_> {
             let Some((values, printer)) =
                 values.as_ref().filter(|(_, printer)| (kind == b'N' || column.is_identity) && !printer.is_null(row))
             else {
-                out.put([b'n']);
+                out.put(*b"n");
                 continue;
             };
             out.put([if printers.is_binary { b'b' } else { b't' }]);

@@ -81,7 +81,7 @@ impl Charge {
     fn add(&self, bytes: u64) -> io::Result<()> {
         let Quota { bytes_max, used, exceeded } = &self.quota;
         let within = |used: u64| used.checked_add(bytes).filter(|sum| sum <= bytes_max);
-        used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within).map_err(|_| io::Error::other(exceeded(*bytes_max)))?;
+        used.try_update(Ordering::Relaxed, Ordering::Relaxed, within).map_err(|_| io::Error::other(exceeded(*bytes_max)))?;
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }

@@ -132,7 +132,7 @@ impl ServerState {
         let most = self.options.connections_max + if is_superuser { SUPERUSER_CONNECTIONS } else { 0 };
         let open = |open: usize| (open < most).then_some(open + 1);
         let full = |_| WireError::Protocol(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, "sorry, too many clients already"));
-        self.sessions_open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
+        self.sessions_open.try_update(Ordering::Relaxed, Ordering::Relaxed, open).map_err(full)?;
         metrics::gauge!("quire_pg_connections").increment(1.0);
         Ok(SessionPermit(self.clone()))
     }

@@ -105,7 +105,7 @@ impl Tls {
 }
 
 /// Returns the cryptography provider for rustls. This is the only place that chooses it.
-#[allow(deprecated, reason = "later versions of rustls say so, since ring has no post-quantum key exchange")]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the other provider needs cmake: see deny.toml")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
 }

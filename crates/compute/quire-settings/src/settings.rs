@@ -550,7 +550,7 @@ impl Settings {
         }
         self.local.remove(parameter.name);
         let is_default = parameter.name.starts_with("tcp_") && value == "0";
-        self.put(parameter, Some(value).filter(|_| !is_default));
+        self.put(parameter, (!is_default).then_some(value));
         Ok(())
     }
 

@@ -5,15 +5,17 @@ use std::cell::Cell;
 
 use quire_types::VectorKind;
 use sqlparser::ast::{
-    BinaryOperator, CastKind, CheckConstraint, ColumnOption, Expr, GeneratedAs, GeneratedExpressionMode, Ident, UnaryOperator, Value,
+    BinaryOperator, CastKind, CheckConstraint, ColumnOption, Expr, GeneratedAs, GeneratedExpressionMode, Ident, InTarget, UnaryOperator,
+    Value,
 };
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
-use sqlparser::keywords::Keyword;
+use sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use crate::precedence::{OperatorRule, is_match};
 use crate::tokens::string_constants::can_be_plain;
+use crate::words::is_word;
 use crate::work_limit::copy;
 use crate::{marks, sql_json, work_limit};
 
@@ -22,6 +24,8 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// sqlparser's PostgreSQL dialect with corrections. The name of a named argument must be a plain identifier: if it may be an expression
 /// (`json_object('a': 1)`, since PostgreSQL 16), sqlparser parses each argument twice, and an argument inside 20 nested calls a million
 /// times.
+///
+/// Syntax that Quire rewrites, parses itself or lacks stays off, such as ONLY, EXCLUDE, ORDER BY … USING and data after COPY.
 #[derive(Debug)]
 pub struct PgDialect {
     pub(crate) rule: OperatorRule,
@@ -81,7 +85,12 @@ impl Dialect for PgDialect {
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
         work_limit::observe(parser);
-        POSTGRES.is_table_alias(keyword, parser) || is_free_word(*keyword, parser)
+        !RESERVED_FOR_TABLE_ALIAS.contains(keyword) || is_free_word(*keyword, parser)
+    }
+
+    /// Any word may name a table here, since a stored definition may have a reserved word without quotes.
+    fn is_table_factor(&self, _: &Keyword, _: &mut Parser) -> bool {
+        true
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
@@ -174,10 +183,15 @@ impl Dialect for PgDialect {
         supports_comma_separated_trim
         supports_xml_expressions
         supports_comment_optimizer_hint
+        supports_named_fn_args_with_assignment_operator
+        supports_cte_materialization
+        supports_tilde_like_match_operator
+        supports_non_decimal_integer_literals
+        supports_add_column_if_not_exists
     }
 
-    /// Allows `:=` for named arguments, as in `make_interval(days := 2)`.
-    fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
+    /// Allows VALUE as a spelling of VALUES, as in `INSERT INTO t (a) VALUE (1)`.
+    fn supports_singular_value_keyword(&self) -> bool {
         true
     }
 
@@ -221,6 +235,7 @@ fn begins_operand(token: &Token) -> bool {
 fn compound_operand(parser: &mut Parser, rule: OperatorRule) -> Result<Expr, ParserError> {
     sql_json::function(parser)
         .or_else(|| xml_exists(parser))
+        .or_else(|| xml_parse(parser))
         .or_else(|| plain_name(parser))
         .or_else(|| plain_call(parser))
         .or_else(|| array_constructor(parser))
@@ -276,7 +291,7 @@ fn plain_call(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     })
 }
 
-/// Parses the ESCAPE after a pattern into its mark. sqlparser accepts only a constant there.
+/// Parses the ESCAPE after a pattern into its mark, so that it binds at its own precedence and the binder reads one form.
 fn escaped_pattern(parser: &mut Parser, pattern: &Expr) -> Option<Result<Expr, ParserError>> {
     parser.peek_keyword(Keyword::ESCAPE).then(|| {
         let name = Ident::with_quote_and_span('"', parser.next_token().span, marks::ESCAPED);
@@ -345,7 +360,7 @@ fn generation_expression(parser: &mut Parser) -> Option<Result<ColumnOption, Par
 fn uninherited_not_null(parser: &mut Parser) -> Option<ColumnOption> {
     parser.parse_keywords(&[Keyword::NOT, Keyword::NULL, Keyword::NO, Keyword::INHERIT]).then(|| {
         let expr = Box::new(Expr::Identifier(Ident::with_quote('"', marks::OWN_NOT_NULL)));
-        ColumnOption::Check(CheckConstraint { name: None, expr, enforced: None })
+        ColumnOption::Check(CheckConstraint { name: None, expr, no_inherit: false, enforced: None })
     })
 }
 
@@ -366,7 +381,7 @@ fn uninherited_check(parser: &mut Parser) -> Option<ColumnOption> {
         true => Some(false),
         false => parser.parse_keyword(Keyword::ENFORCED).then_some(true),
     };
-    Some(ColumnOption::Check(CheckConstraint { name: None, expr, enforced }))
+    Some(ColumnOption::Check(CheckConstraint { name: None, expr, no_inherit: false, enforced }))
 }
 
 /// Parses a constant prefixed by its type, such as `mood 'ok'`, `pg_catalog.int4 '1'` or `vector(1) '[1]'`. sqlparser accepts only
@@ -383,7 +398,7 @@ fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let has_constant = matches!(token(if has_dimensions { after_name + 3 } else { after_name }), Token::SingleQuotedString(_));
     (has_constant && (is_qualified || word.keyword == Keyword::NoKeyword)).then(|| {
         let (data_type, expr) = (parser.parse_data_type()?, Box::new(Expr::Value(parser.parse_value()?)));
-        Ok(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, array: false, format: None })
+        Ok(Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, format: None })
     })
 }
 
@@ -468,6 +483,16 @@ fn xml_exists(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         parser.expect_token(&Token::RParen)?;
         let name = vec![Ident::with_span(span, "pg_catalog"), Ident::with_span(span, "xmlexists")];
         Ok(Expr::Function(marks::plain_call(name, vec![path, document])))
+    })
+}
+
+/// Parses `xmlparse(…)` as a plain call, which may be of a user's function. sqlparser accepts only SQL's syntax after that name, unless it
+/// is quoted.
+fn xml_parse(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let is_call = is_word(Some(parser.peek_token_ref()), "xmlparse") && parser.peek_nth_token_ref(1).token == Token::LParen;
+    is_call.then(|| {
+        let name = Ident::with_quote_and_span('"', parser.next_token().span, "xmlparse");
+        parser.parse_function(vec![name].into())
     })
 }
 
@@ -592,7 +617,7 @@ fn among_subqueries(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, Par
     }
     (0..2 + usize::from(negated)).for_each(|_| parser.advance_token());
     let list = parser.parse_comma_separated(Parser::parse_expr).and_then(|list| parser.expect_token(&Token::RParen).map(|_| list));
-    Some(list.map(|list| Expr::InList { expr: copy(expr), list, negated }))
+    Some(list.map(|list| Expr::In { expr: copy(expr), target: InTarget::List(list), negated, global: false }))
 }
 
 /// Parses COLLATE after an expression. sqlparser does not accept it after a cast, as in `x::text COLLATE "C"`.
@@ -616,8 +641,7 @@ fn at_local(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError
     })
 }
 
-/// Parses IS [NOT] DISTINCT FROM with the right precedence. In `a IS DISTINCT FROM b AND c`, sqlparser would take `b AND c` as the right
-/// operand.
+/// Parses IS [NOT] DISTINCT FROM so that its right operand has all that binds tighter than NOT, as stored definitions expect.
 fn distinct_from(parser: &mut Parser, expr: &Expr) -> Option<Result<Expr, ParserError>> {
     use Keyword as K;
     let compared = if parser.parse_keywords(&[K::IS, K::DISTINCT, K::FROM]) {

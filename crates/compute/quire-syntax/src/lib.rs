@@ -1,6 +1,7 @@
 //! Parses SQL text into syntax trees. Nothing here looks up a name, chooses a type or uses DataFusion.
 //!
-//! [`parse`] is the entry point. [`tokens`] splits a text into statements. Statements that sqlparser lacks are parsed in [`statements`].
+//! [`parse`] is the entry point. [`tokens`] splits a text into statements. Statements that sqlparser lacks, or reads only in part,
+//! are parsed in [`statements`].
 //! For all others, `rewrite` changes the tokens into a form that sqlparser accepts, and [`marks`] carry the meaning that this form cannot
 //! express. `clauses` then rejects the syntax of other databases, which sqlparser also accepts. `parser` runs sqlparser, within [`work_limit`].
 #![forbid(unsafe_code)]

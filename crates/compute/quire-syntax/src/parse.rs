@@ -54,7 +54,7 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
     parse_from(sql, TextSource::Stored)
 }
 
-/// Parses SQL text into sqlparser's statements. Fails if the text has a statement that sqlparser lacks.
+/// Parses SQL text into sqlparser's statements. Fails if the text has a statement that Quire parses itself.
 pub fn parse_from(sql: &str, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     let statement = |parsed: ParsedStatement| match parsed.command {
         Command::Sql(statement) => Ok(*statement),
@@ -116,7 +116,13 @@ fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Re
     depth_limit::check(&tokens)?;
     let rule = if from == TextSource::Definition { OperatorRule::Earlier } else { OperatorRule::Postgres };
     let statements = parse_tree(tokens, rule, &mut |parser| parser.parse_statements()).map_err(|e| parser_error(&e, sql))?;
-    statements.iter().filter(|statement| from == TextSource::User || !reads_or_changes_rows(statement)).try_for_each(clauses::check)?;
+    for statement in &statements {
+        if from != TextSource::User && reads_or_changes_rows(statement) {
+            clauses::check_stored(statement)?;
+        } else {
+            clauses::check(statement)?;
+        }
+    }
     Ok(statements)
 }
 

@@ -98,7 +98,7 @@ pub fn unassociated_operator(expr: &Expr) -> Option<String> {
         E::ILike { expr: left, .. } if is_match(left) => "ILIKE",
         E::SimilarTo { expr: left, .. } if is_match(left) => "SIMILAR",
         E::Between { expr: left, .. } if is_match(left) => "BETWEEN",
-        E::InList { expr: left, .. } | E::InSubquery { expr: left, .. } if is_match(left) => "IN",
+        E::In { expr: left, .. } if is_match(left) => "IN",
         E::IsDistinctFrom(_, right) | E::IsNotDistinctFrom(_, right) if is_test(right) => "IS",
         _ => return None,
     };
@@ -116,8 +116,7 @@ pub fn with_boolean_result(statement: &Statement) -> Option<Statement> {
     if !has_earlier_grouping(without_parentheses(result)) {
         return None;
     }
-    let cast =
-        Expr::Cast { kind: CastKind::Cast, expr: Box::new(result.clone()), data_type: DataType::Boolean, array: false, format: None };
+    let cast = Expr::Cast { kind: CastKind::Cast, expr: Box::new(result.clone()), data_type: DataType::Boolean, format: None };
     let mut query = query.clone();
     let SetExpr::Select(select) = query.body.as_mut() else { return None };
     let [SelectItem::UnnamedExpr(result) | SelectItem::ExprWithAlias { expr: result, .. }] = select.projection.as_mut_slice() else {

@@ -6,8 +6,8 @@
 use std::ops::ControlFlow;
 
 use sqlparser::ast::{
-    self, Expr, ObjectName, OrderBy, Query, Select, SelectItem, SetExpr, Statement, TableFactor, TableWithJoins, ValueWithSpan, Visitor,
-    VisitorMut,
+    self, Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, SelectItem, SetExpr, Statement, TableFactor,
+    TableWithJoins, ValueWithSpan, Visitor, VisitorMut,
 };
 
 mod one_walk;

@@ -156,7 +156,7 @@ struct Run {
     first: u64,
     rows: Arc<MemoryRows>,
     /// The first row id and LSN of each commit's batch among some consecutive delta rows.
-    starts: SmallVec<[Start; 1]>,
+    starts: SmallVec<Start, 1>,
 }
 
 impl Run {
@@ -203,10 +203,10 @@ impl TableRuns {
     }
 
     /// Returns the batches of a table's delta that follow its last cached one, oldest first.
-    pub(crate) fn uncached_tail(&self, deltas: &Delta) -> SmallVec<[DeltaMeta; 4]> {
+    pub(crate) fn uncached_tail(&self, deltas: &Delta) -> SmallVec<DeltaMeta, 4> {
         let runs = self.runs.lock();
         let newest_first = (0..deltas.len()).rev().filter_map(|at| deltas.get(at));
-        let mut tail: SmallVec<[DeltaMeta; 4]> = newest_first.take_while(|delta| holder(&runs, delta).is_none()).copied().collect();
+        let mut tail: SmallVec<DeltaMeta, 4> = newest_first.take_while(|delta| holder(&runs, delta).is_none()).copied().collect();
         tail.reverse();
         tail
     }

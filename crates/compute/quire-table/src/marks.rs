@@ -29,7 +29,7 @@ pub struct MarkedColumn {
 
 /// Returns the first columns that are keys of a table's ordered indexes, in the order of its constraints.
 pub(crate) fn marked_columns(table: &TableDef) -> Vec<MarkedColumn> {
-    let mut marked: SmallVec<[ColumnId; INTERVALS_MAX]> = SmallVec::new();
+    let mut marked: SmallVec<ColumnId, INTERVALS_MAX> = SmallVec::new();
     for key in declared_indexes(table).filter(|(_, index)| index.method.is_ordered()).flat_map(|(_, index)| index.keys) {
         if let KeyPart::Column(id) = key.part
             && marked.len() < INTERVALS_MAX

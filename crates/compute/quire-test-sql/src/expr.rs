@@ -35,7 +35,9 @@ impl Scope<'_> {
             Sql::Like { negated, any: false, expr, pattern, escape_char: None } => {
                 Expr::Like(Like::new(*negated, boxed(expr)?, boxed(pattern)?, None, false))
             }
-            Sql::InList { expr, list, negated } => self.expr(expr)?.in_list(self.list(list)?, *negated),
+            Sql::In { expr, target: ast::InTarget::List(list), negated, global: false } => {
+                self.expr(expr)?.in_list(self.list(list)?, *negated)
+            }
             Sql::Case { operand, conditions, else_result, .. } => {
                 let branches = conditions.iter().map(|when| Ok((boxed(&when.condition)?, boxed(&when.result)?))).collect::<Result<_>>()?;
                 Expr::Case(Case::new(operand.as_deref().map(boxed).transpose()?, branches, else_result.as_deref().map(boxed).transpose()?))
@@ -43,8 +45,12 @@ impl Scope<'_> {
             Sql::Subquery(query) => logical::scalar_subquery(subquery(query)?),
             Sql::Exists { subquery: query, negated: false } => logical::exists(subquery(query)?),
             Sql::Exists { subquery: query, negated: true } => logical::not_exists(subquery(query)?),
-            Sql::InSubquery { expr, subquery: query, negated: false } => logical::in_subquery(self.expr(expr)?, subquery(query)?),
-            Sql::InSubquery { expr, subquery: query, negated: true } => logical::not_in_subquery(self.expr(expr)?, subquery(query)?),
+            Sql::In { expr, target: ast::InTarget::Subquery(query), negated: false, global: false } => {
+                logical::in_subquery(self.expr(expr)?, subquery(query)?)
+            }
+            Sql::In { expr, target: ast::InTarget::Subquery(query), negated: true, global: false } => {
+                logical::not_in_subquery(self.expr(expr)?, subquery(query)?)
+            }
             Sql::Rollup(keys) if keys.iter().all(|key| key.len() == 1) => {
                 Expr::GroupingSet(GroupingSet::Rollup(self.list(&keys.concat())?))
             }
@@ -76,7 +82,7 @@ impl Scope<'_> {
 
     pub(crate) fn sort_keys(&self, keys: &[ast::OrderByExpr], outputs: &[Expr]) -> Result<Vec<Sort>> {
         let sort = |key: &ast::OrderByExpr| {
-            let is_ascending = key.options.asc.unwrap_or(true);
+            let is_ascending = key.options.sort != Some(ast::OrderBySort::Desc);
             Ok(Sort::new(self.key(&key.expr, outputs)?, is_ascending, key.options.nulls_first.unwrap_or(!is_ascending)))
         };
         keys.iter().map(sort).collect()

@@ -8,14 +8,14 @@ pub fn hash_bytes(bytes: &[u8], seed: u64) -> u64 {
         add(&mut state, [(seed >> 32) as u32, seed as u32, 0]);
         mix(&mut state);
     }
-    let mut whole = bytes.chunks_exact(12);
-    for chunk in &mut whole {
+    let (whole, remainder) = bytes.as_chunks::<12>();
+    for chunk in whole {
         add(&mut state, words(chunk));
         mix(&mut state);
     }
     // The lowest byte of the last word is reserved for the length.
     let mut rest = [0; 13];
-    rest[..whole.remainder().len()].copy_from_slice(whole.remainder());
+    rest[..remainder.len()].copy_from_slice(remainder);
     rest.copy_within(8..12, 9);
     rest[8] = 0;
     add(&mut state, words(&rest[..12]));

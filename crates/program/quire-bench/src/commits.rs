@@ -174,7 +174,7 @@ async fn insert_until(client: &Client, index: i32, end: Instant) -> anyhow::Resu
 
 fn grid(measured: &[Measurement]) -> Grid {
     let mut grid = Grid::new();
-    grid.load_preset(presets::ASCII_MARKDOWN).set_header(["what", "clients", "per second", "p50 ms", "p99 ms", "max ms"]);
+    grid.load_style(presets::ASCII_MARKDOWN).set_header(["what", "clients", "per second", "p50 ms", "p99 ms", "max ms"]);
     for one in measured {
         grid.add_row([
             one.what.to_owned(),

@@ -347,7 +347,7 @@ fn without_last_delimiters(data: &[u8]) -> Vec<u8> {
 
 fn grid(load: &LoadRecord) -> Grid {
     let mut grid = Grid::new();
-    grid.load_preset(presets::ASCII_MARKDOWN).set_header(["table", "rows", "MB", "seconds", "MB/s"]);
+    grid.load_style(presets::ASCII_MARKDOWN).set_header(["table", "rows", "MB", "seconds", "MB/s"]);
     let row = |name: &str, rows: u64, bytes: u64, seconds: f64| {
         [
             name.to_owned(),

@@ -294,7 +294,7 @@ fn line(set: &SetRecord) -> String {
 fn grid(sets: &[SetRecord]) -> Grid {
     let mut grid = Grid::new();
     let header = ["set", "new orders", "new lines", "RF1 ms", "old orders", "old lines", "RF2 ms", "both ms", "retries"];
-    grid.load_preset(presets::ASCII_MARKDOWN).set_header(header);
+    grid.load_style(presets::ASCII_MARKDOWN).set_header(header);
     let ms = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.1}"));
     for set in sets {
         let (rf1, rf2) = (set.rf1, set.rf2);

@@ -271,7 +271,7 @@ fn grid(run: &RunRecord) -> Grid {
     let mut grid = Grid::new();
     let is_counted = run.queries.iter().any(|query| query.first_moved.is_some());
     let head = ["query", "first ms", "median ms", "rows", "answer"].into_iter();
-    grid.load_preset(presets::ASCII_MARKDOWN);
+    grid.load_style(presets::ASCII_MARKDOWN);
     grid.set_header(head.chain(if is_counted { vec!["first moved", "from objects", "later moved"] } else { vec![] }));
     let ms = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.1}"));
     for query in &run.queries {

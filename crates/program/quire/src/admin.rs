@@ -83,7 +83,7 @@ fn store_notes(nodes: &[Node]) -> Vec<String> {
 
 fn print(nodes: &[Node]) {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header([
+    table.load_style(presets::ASCII_MARKDOWN).set_header([
         "node",
         "address",
         "role",
@@ -148,7 +148,7 @@ fn print_page_servers(servers: &[PageServerStatus]) {
         return;
     }
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["page server", "address", "version", "jobs running", "jobs done"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["page server", "address", "version", "jobs running", "jobs done"]);
     for server in servers {
         table.add_row([
             &server.name,

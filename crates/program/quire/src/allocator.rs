@@ -1,6 +1,6 @@
 //! Configures the memory allocator: its options, the memory that is touched at startup, and when freed memory returns to the kernel.
 //!
-//! mimalloc reads its options before `main` begins, and only from the environment.
+//! mimalloc acts on its options before `main` begins, so they come from the environment.
 
 use std::convert::Infallible;
 use std::hint::black_box;
@@ -17,11 +17,17 @@ use quire_kit::Shutdown;
 /// The environment variables that configure mimalloc.
 ///
 /// Freed memory stays in the process for 10 s, and ten times as long in whole arenas. Loads and scans allocate the same amounts again at
-/// once. If the memory returned to the kernel in between (by default after 10 ms), zeroing its pages took a fifth of a load's time.
+/// once. If the memory returned to the kernel in between, zeroing its pages took a fifth of a load's time. Large blocks stay too, such as
+/// the hash tables of joins.
 ///
 /// Huge pages are off, as in other databases. With them, new memory came in pieces of 2 MiB that were zeroed whole, and that virtual
 /// machines first fetched from the host. That took two thirds of a compute node's processor time in queries with empty caches.
-const OPTIONS: [(&str, &str); 3] = [("MIMALLOC_PURGE_DELAY", "10000"), ("MIMALLOC_ARENA_PURGE_MULT", "10"), ("MIMALLOC_ALLOW_THP", "0")];
+const OPTIONS: [(&str, &str); 4] = [
+    ("MIMALLOC_PURGE_DELAY", "10000"),
+    ("MIMALLOC_ARENA_PURGE_MULT", "10"),
+    ("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE", "1024GiB"),
+    ("MIMALLOC_ALLOW_THP", "0"),
+];
 
 /// Executes the program again in the same process, with the allocator options that the environment lacks. Continues without them if `exec`
 /// fails.
@@ -118,19 +124,11 @@ fn purge_above(bound: u64) -> io::Result<Infallible> {
         }
         measures += 1;
         if now > left + bound / GROWTH || measures == MEASURES_MAX {
-            purge_now();
+            mimalloc::collect(true);
             (left, measures) = (resident_bytes()?, 0);
             report(left);
         }
     }
-}
-
-/// Makes mimalloc return all freed memory to the kernel, by requesting more than the address space holds. mimalloc purges everything before
-/// it fails an allocation, and offers no other way to do so without `unsafe`.
-fn purge_now() {
-    let mut too_much = Vec::<u8>::new();
-    let _refused = too_much.try_reserve_exact(black_box(1 << 60));
-    black_box(too_much);
 }
 
 /// Returns the anonymous resident memory of the process. Pages of files do not count, since the kernel reclaims them when it needs to.

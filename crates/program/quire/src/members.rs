@@ -160,7 +160,7 @@ async fn members(knows: &NodeStatus, answered: &[&NodeStatus], trust: Option<Arc
 
 fn print(members: &[Member], is_changing: bool) {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(["node", "address", "role", "entries behind", "reachable"]);
+    table.load_style(presets::ASCII_MARKDOWN).set_header(["node", "address", "role", "entries behind", "reachable"]);
     for member in members {
         table.add_row([
             member.node_id.to_string(),

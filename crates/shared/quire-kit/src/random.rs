@@ -3,23 +3,23 @@
 use std::sync::LazyLock;
 
 use parking_lot::Mutex;
-use rand::{Rng, RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, RngExt, rngs::StdRng};
 
 use crate::simulation;
 
-static GENERATOR: LazyLock<Mutex<StdRng>> = LazyLock::new(|| Mutex::new(StdRng::from_os_rng()));
+static GENERATOR: LazyLock<Mutex<StdRng>> = LazyLock::new(|| Mutex::new(rand::make_rng()));
 
 fn draw<T>(draw: impl Fn(&mut StdRng) -> T) -> T {
     simulation::random(&draw).unwrap_or_else(|| draw(&mut GENERATOR.lock()))
 }
 
 pub fn u64() -> u64 {
-    draw(RngCore::next_u64)
+    draw(Rng::next_u64)
 }
 
 /// Returns a random `u128`.
 pub fn u128() -> u128 {
-    draw(Rng::random)
+    draw(RngExt::random)
 }
 
 /// Returns a random number below `bound`, which must not be 0.

@@ -201,7 +201,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
 }
 
 /// Returns the cryptography provider for all TLS between nodes.
-#[allow(deprecated, reason = "later versions of rustls say so, since ring has no post-quantum key exchange")]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the other provider needs cmake: see deny.toml")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
 }

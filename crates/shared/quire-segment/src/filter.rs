@@ -64,7 +64,7 @@ impl KeyFilter {
         match !bytes.is_empty() && bytes.len().is_multiple_of(BLOCK_BYTES) {
             true => {
                 let (words, _) = bytes.as_chunks();
-                Ok(KeyFilter(words.chunks_exact(8).map(|block| std::array::from_fn(|at| u32::from_le_bytes(block[at]))).collect()))
+                Ok(KeyFilter(words.as_chunks().0.iter().map(|block| block.map(u32::from_le_bytes)).collect()))
             }
             false => Err(SegmentError::Inconsistent(format!("a Bloom filter has {} bytes", bytes.len()))),
         }
@@ -237,7 +237,7 @@ mod tests {
             let mut expected = vec![0; (keys.len() * KEY_BITS).div_ceil(8).max(1).next_multiple_of(BLOCK_BYTES)];
             let mut filter = Sbbf::new(&expected);
             keys.iter().for_each(|key| filter.insert(key.0.to_le_bytes().as_slice()));
-            filter.write_bitset(expected.as_mut_slice()).unwrap();
+            filter.write_bitset(expected.as_mut_slice()).expect("the slice has the filter's size");
             assert_eq!(filter_bytes(&keys), expected, "{count} keys");
         }
     }

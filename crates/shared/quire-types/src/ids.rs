@@ -17,20 +17,24 @@ macro_rules! id {
 
 id!(
     /// A position in the log, which is the commit order. Assigned as entries are applied; 0 is before the first entry.
-    Lsn, u64
+    Lsn,
+    u64
 );
 id!(
     /// The time at which the leader proposed an entry, in microseconds since 1970-01-01 UTC by the leader's clock. Never decreases along
     /// the log; 0 for entries without a time.
-    LogTime, u64
+    LogTime,
+    u64
 );
 id!(
     /// A transaction id, chosen at random by the compute node. Makes commits idempotent.
-    TxnId, u128
+    TxnId,
+    u128
 );
 id!(
     /// A random number under which the log lists a compute node until it expels the node. An expelled node that goes on gets a new one.
-    Incarnation, u64
+    Incarnation,
+    u64
 );
 
 impl Incarnation {
@@ -42,47 +46,58 @@ impl Incarnation {
 
 id!(
     /// A storage node's number in its Raft group.
-    NodeId, u64
+    NodeId,
+    u64
 );
 id!(
     /// A Raft term. Object names carry the term that wrote them (fencing).
-    Term, u64
+    Term,
+    u64
 );
 id!(
     /// A database id; 0 is the default database. Clients see any other id as the database's oid.
-    DatabaseId, u32
+    DatabaseId,
+    u32
 );
 id!(
     /// A schema id, which clients see as the schema's oid.
-    SchemaId, u32
+    SchemaId,
+    u32
 );
 id!(
     /// The id of a table or view, which survives renames. Clients see the id as the oid.
-    TableId, u32
+    TableId,
+    u32
 );
 id!(
     /// A role id, which clients see as the role's oid. Ids are never reused; 0 is PUBLIC.
-    RoleId, u32
+    RoleId,
+    u32
 );
 id!(
     /// The id of a user-defined type, which clients see as its oid. Always even: the next number is the oid of the array type.
-    TypeId, u32
+    TypeId,
+    u32
 );
 id!(
     /// The id of a user-defined function, which clients see as its oid. Built-in functions have lower oids.
-    FunctionId, u32
+    FunctionId,
+    u32
 );
 id!(
     /// A column's id within its table, which is also the Parquet field id. Survives renames and is never reused.
-    ColumnId, u32
+    ColumnId,
+    u32
 );
 id!(
     /// A row's id within its table. Assigned in commit order when the log entry is applied, and never reused.
-    RowId, u64
+    RowId,
+    u64
 );
 id!(
     /// The id of a segment, chosen at random by the node that wrote the segment.
-    SegmentId, u64
+    SegmentId,
+    u64
 );
 
 impl FunctionId {

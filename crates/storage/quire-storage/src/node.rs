@@ -131,7 +131,8 @@ impl StorageNode {
         let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
         let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
-        let network = Network::new(cluster.clone(), connector.clone(), published.clone());
+        let raft_stopped = Shutdown::new();
+        let network = Network::new(cluster.clone(), connector.clone(), published.clone(), raft_stopped.clone());
         let ahead = network.ahead();
         let raft = Raft::new(options.node_id.0, config, network, log, machine);
         let raft = raft.await.map_err(|e| StorageError::Raft(e.to_string()))?;
@@ -301,6 +302,7 @@ impl StorageNode {
             if let Err(error) = raft.shutdown().await {
                 tracing::warn!(%error, "raft did not stop cleanly");
             }
+            raft_stopped.trigger();
         });
         Ok(StorageNode {
             address,
@@ -426,8 +428,10 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
         enable_pre_vote: Some(true),
         // A node that lost acknowledged entries announces that first, and is allowed one reversion: see `rejoin_guard`.
         allow_log_reversion: Some(false),
-        // Followers may have entries that a killed leader had not flushed. If it resumed in its old term, it would write other entries
-        // under the same indexes and terms, which Raft takes for equal (dissertation, section 3.5), and replicas would diverge.
+        // Elections are switched on once the node knows that it is a member: see `rejoin_guard`.
+        enable_elect: false,
+        // A restarted leader would campaign at once, even if it may not vote, and without a pre-vote, so that its higher term could depose
+        // its successor.
         enable_leader_restore: Some(false),
         ..Config::default()
     };

@@ -230,7 +230,7 @@ impl StoreIndex {
             }
             Change::Truncated(table) => {
                 self.forget(*table);
-                out.extend([b'e', b'f', b'g', b'h'].map(|prefix| clear(prefix, &[table.0.into()])));
+                out.extend(b"efgh".map(|prefix| clear(prefix, &[table.0.into()])));
             }
             Change::DeltaAdded { table, delta } => out.push(put(key(b'f', &[table.0.into(), delta.first.0]), value(change))),
             Change::DeltaSealed { table, first, end } => {
@@ -358,19 +358,19 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
             out.push(put(key(b'b', &[table.id.0.into()]), value(CatalogChange::CreateTable(table.clone()))));
         }
         CatalogChange::DropTable { id, .. } => {
-            out.extend([b'b', b'd', b'e', b'f', b'g', b'h'].map(|prefix| clear(prefix, &[id.0.into()])));
+            out.extend(b"bdefgh".map(|prefix| clear(prefix, &[id.0.into()])));
         }
         CatalogChange::CreateView { view, .. } => {
             out.push(put(key(b'c', &[view.id.0.into()]), value(CatalogChange::CreateView { view: view.clone(), replace: false })));
         }
-        CatalogChange::DropView(id) => out.extend([b'b', b'c'].map(|prefix| clear(prefix, &[id.0.into()]))),
+        CatalogChange::DropView(id) => out.extend(b"bc".map(|prefix| clear(prefix, &[id.0.into()]))),
         CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } => {
             out.push(put(key(b'i', &[sequence.id.0.into()]), value(CatalogChange::CreateSequence(sequence.clone()))));
             out.push(clear(b'j', &[sequence.id.0.into()]));
         }
         // The definition is not in the change: the position has a key of its own, read after the definition's.
         CatalogChange::MoveSequence { id, .. } => out.push(put(key(b'j', &[id.0.into()]), value(catalog.clone()))),
-        CatalogChange::DropSequence(id) => out.extend([b'i', b'j'].map(|prefix| clear(prefix, &[id.0.into()]))),
+        CatalogChange::DropSequence(id) => out.extend(b"ij".map(|prefix| clear(prefix, &[id.0.into()]))),
         CatalogChange::Extension { database, name, now: Some(extension), .. } => {
             let written = CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*extension) };
             out.push(put(extension_key(*database, name), value(written)));
@@ -399,14 +399,14 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
             out.push(put(key(b'y', &[ty.id.0.into()]), value(CatalogChange::Type(written))));
         }
         CatalogChange::Type(change) => {
-            out.extend(change.id().into_iter().flat_map(|id| [b'y', b'z'].map(|prefix| clear(prefix, &[id.0.into()]))));
+            out.extend(change.id().into_iter().flat_map(|id| b"yz".map(|prefix| clear(prefix, &[id.0.into()]))));
         }
         CatalogChange::Function(FunctionChange { now: Some(function), .. }) => {
             let written = FunctionChange { was: None, now: Some(function.clone()) };
             out.push(put(key(b'B', &[function.id.0.into()]), value(CatalogChange::Function(written))));
         }
         CatalogChange::Function(change) => {
-            out.extend(change.id().into_iter().flat_map(|id| [b'B', b'C'].map(|prefix| clear(prefix, &[id.0.into()]))));
+            out.extend(change.id().into_iter().flat_map(|id| b"BC".map(|prefix| clear(prefix, &[id.0.into()]))));
         }
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) => {
             let written = TriggerChange { was: None, now: Some(trigger.clone()) };

@@ -156,7 +156,7 @@ impl Binder<'_> {
         let mut order = Vec::with_capacity(keys.len());
         for (key, written) in keys.into_iter().zip(clauses.order.iter().chain(clauses.within_group)) {
             self.require_order(&key)?;
-            let descending = written.options.asc == Some(false);
+            let descending = written.options.sort == Some(ast::OrderBySort::Desc);
             order.push(SortKey { key, descending, nulls_first: written.options.nulls_first.unwrap_or(descending) });
         }
         let aggregate = Aggregate { call, ty, distinct: clauses.distinct, order, filter, ignores_nulls: clauses.ignores_nulls };

@@ -45,13 +45,13 @@ enum ResolvedCall {
 
 /// Returns the fields of the row that DataFusion's `struct` or `named_struct` function builds from these arguments.
 fn constructed_struct(function: &str, args: &[Expr]) -> Option<Vec<(String, Type)>> {
-    let named = |pair: &[Expr]| match pair[0].as_constant() {
+    let named = |pair: &[Expr; 2]| match pair[0].as_constant() {
         Some(Constant::Text(name)) => Some((name.to_string(), pair[1].ty.plain())),
         _ => None,
     };
     match function {
         "struct" => Some(args.iter().enumerate().map(|(place, value)| (format!("c{place}"), value.ty.plain())).collect()),
-        "named_struct" => args.chunks_exact(2).map(named).collect(),
+        "named_struct" => args.as_chunks::<2>().0.iter().map(named).collect(),
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
 //! INSERT: its columns, its rows and ON CONFLICT.
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::split;
+use quire_syntax::identifiers::{split, syntax_error};
 use quire_syntax::marks::{self, ConflictElement};
 use sqlparser::ast;
 
@@ -148,7 +148,8 @@ impl Binder<'_> {
         let target = match &conflict.conflict_target {
             None => ConflictTarget::Any,
             Some(ast::ConflictTarget::OnConstraint(name)) => ConflictTarget::Constraint(split(name)?.1),
-            Some(ast::ConflictTarget::Columns(names)) => self.conflict_index(names)?,
+            Some(ast::ConflictTarget::Columns { columns, predicate: None }) => self.conflict_index(columns)?,
+            Some(ast::ConflictTarget::Columns { .. }) => return Err(syntax_error(&"WHERE")),
         };
         let ast::OnConflictAction::DoUpdate(update) = &conflict.action else {
             return Ok(OnConflict { target, arbiter: None, partition_arbiters: vec![], update: None });

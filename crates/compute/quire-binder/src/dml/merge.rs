@@ -1,6 +1,7 @@
 //! MERGE. A clause for unmatched rows sees only the side of the join that has the row.
 
 use quire_error::sqlstate;
+use quire_syntax::identifiers::syntax_error;
 use quire_syntax::marks;
 use sqlparser::ast;
 
@@ -67,7 +68,11 @@ impl Binder<'_> {
             _ if marks::is_do_nothing(action) => return Ok(MergeAction::Nothing),
             ast::MergeAction::Insert(insert) => insert,
             ast::MergeAction::Delete { .. } => return Ok(MergeAction::Delete),
-            ast::MergeAction::Update(update) => return self.assignments(target, &update.assignments).map(MergeAction::Update),
+            ast::MergeAction::DoNothing { .. } => return Ok(MergeAction::Nothing),
+            ast::MergeAction::Update(update) => {
+                let ast::MergeUpdateKind::Set(assignments) = &update.kind else { return Err(syntax_error(&"*")) };
+                return self.assignments(target, assignments).map(MergeAction::Update);
+            }
         };
         let (names, overriding) = marks::merge_columns(&insert.columns);
         let new = match &insert.kind {

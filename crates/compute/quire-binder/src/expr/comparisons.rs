@@ -169,15 +169,15 @@ impl Binder<'_> {
         let (pattern, marked) = marks::pattern_and_escape(pattern);
         let at = of_operator(value, "LIKE", start(pattern));
         let (value, mut args) = (self.expr(value)?, vec![self.expr(pattern)?]);
-        args.extend(escape.map(|escape| self.literal(escape)).transpose()?);
+        args.extend(escape.map(|escape| self.expr(escape)).transpose()?);
         args.extend(marked.map(|escape| self.expr(escape)).transpose()?);
         let pattern = self.call(function, args, at)?;
         self.operator(symbol, vec![value, pattern], at)
     }
 }
 
-/// The literal after ESCAPE in a pattern match of a stored definition. In other texts the ESCAPE is a mark in the pattern.
-type Escape<'s> = Option<&'s ast::ValueWithSpan>;
+/// The value after ESCAPE in a pattern match of a stored definition. In other texts the ESCAPE is a mark in the pattern.
+type Escape<'s> = Option<&'s ast::Expr>;
 
 fn paired([left, right]: [Vec<Expr>; 2], at: Position) -> Result<Vec<[Expr; 2]>> {
     if left.len() != right.len() {

@@ -123,20 +123,20 @@ impl Binder<'_> {
             E::IsDistinctFrom(left, right) => self.distinct_from(left, right, false),
             E::IsNotDistinctFrom(left, right) => self.distinct_from(left, right, true),
             E::Between { expr, negated, low, high } => self.between(expr, *negated, low, high),
-            E::InList { expr, list, negated } => self.in_list(expr, list, *negated),
-            E::InSubquery { expr, subquery, negated } => {
+            E::In { expr, target: ast::InTarget::List(list), negated, global: false } => self.in_list(expr, list, *negated),
+            E::In { expr, target: ast::InTarget::Subquery(subquery), negated, global: false } => {
                 Ok(negated_if(*negated, self.compared_subquery("=", Some(Quantifier::Any), expr, subquery)?))
             }
             E::AnyOp { left, compare_op, right, .. } => self.any_or_all(&self.symbol(compare_op)?, Quantifier::Any, left, right),
             E::AllOp { left, compare_op, right } => self.any_or_all(&self.symbol(compare_op)?, Quantifier::All, left, right),
             E::Like { negated, any, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~" } else { "~~" }, *any, expr, pattern, escape_char.as_ref())
+                self.like(if *negated { "!~~" } else { "~~" }, *any, expr, pattern, escape_char.as_deref())
             }
             E::ILike { negated, any, expr, pattern, escape_char } => {
-                self.like(if *negated { "!~~*" } else { "~~*" }, *any, expr, pattern, escape_char.as_ref())
+                self.like(if *negated { "!~~*" } else { "~~*" }, *any, expr, pattern, escape_char.as_deref())
             }
             E::SimilarTo { negated, expr, pattern, escape_char } => {
-                self.escaped_match(if *negated { "!~" } else { "~" }, "similar_to_escape", expr, pattern, escape_char.as_ref())
+                self.escaped_match(if *negated { "!~" } else { "~" }, "similar_to_escape", expr, pattern, escape_char.as_deref())
             }
             E::Case { operand, conditions, else_result, .. } => {
                 Ok(self.case(operand.as_deref(), conditions, else_result.as_deref())?.at(start(written)))

@@ -36,7 +36,7 @@ pub(crate) fn start(mut written: &ast::Expr) -> Position {
                 (left, 0)
             }
             E::Cast { expr, .. } | E::Collate { expr, .. } | E::AtTimeZone { timestamp: expr, .. } | E::Between { expr, .. } => (expr, 0),
-            E::InList { expr, .. } | E::Like { expr, .. } | E::IsNull(expr) | E::IsNotNull(expr) => (expr, 0),
+            E::In { expr, target: ast::InTarget::List(_), .. } | E::Like { expr, .. } | E::IsNull(expr) | E::IsNotNull(expr) => (expr, 0),
             _ => break None,
         };
         (written, before) = (first, before + width);

@@ -86,6 +86,7 @@ impl Binder<'_> {
                 join.condition = Some(self.condition(condition, Clause::JoinOn, "JOIN/ON")?);
                 self.scope.level_mut().visible_items = VisibleItems::All;
             }
+            JoinConstraint::UsingAlias(..) => return Err(syntax_error(&"AS")),
             JoinConstraint::Natural => self.merge_columns(join, None, sides)?,
             JoinConstraint::Using(list) => {
                 let (names, alias) = marks::using_columns(list);

@@ -269,6 +269,6 @@ pub(super) fn check_width(targets: usize) -> Result<()> {
 }
 
 fn directed<T>(key: T, written: &ast::OrderByExpr) -> SortKey<T> {
-    let descending = written.options.asc == Some(false);
+    let descending = written.options.sort == Some(ast::OrderBySort::Desc);
     SortKey { key, descending, nulls_first: written.options.nulls_first.unwrap_or(descending) }
 }

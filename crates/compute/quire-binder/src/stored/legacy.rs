@@ -171,7 +171,7 @@ impl LegacyRewriter<'_> {
             Expr::CompoundIdentifier(parts) => {
                 let row = Expr::QualifiedWildcard(ObjectName::from(parts.split_last()?.1.to_vec()), AttachedToken::empty());
                 let data_type = DataType::Custom(ObjectName::from(vec![Ident::with_quote('"', ty)]), vec![]);
-                Some(Expr::Cast { kind: CastKind::Cast, expr: Box::new(row), data_type, array: false, format: None })
+                Some(Expr::Cast { kind: CastKind::Cast, expr: Box::new(row), data_type, format: None })
             }
             Expr::Cast { expr, .. } => self.whole_row(ty, expr),
             other => self.whole_row(ty, &self.call(other)?),
@@ -214,10 +214,10 @@ fn collected(query: &Query) -> Option<Box<Query>> {
 fn long_values(factor: &TableFactor) -> Option<TableFactor> {
     let TableFactor::Table { name, args: Some(args), .. } = factor else { return None };
     let given = values(&args.args).filter(|_| first_name(name) == Some("quire_values"))?;
-    let column = |(pair, number): (&[&Expr], usize)| {
+    let column = |(pair, number): (&[&Expr; 2], usize)| {
         Some(format!("unnest('{}'::{}[]) AS column{number}", string(pair[1])?.replace('\'', "''"), string(pair[0])?))
     };
-    let columns: Vec<String> = given.chunks_exact(2).zip(1..).map(column).collect::<Option<_>>()?;
+    let columns: Vec<String> = given.as_chunks::<2>().0.iter().zip(1..).map(column).collect::<Option<_>>()?;
     Parser::new(&PostgreSqlDialect {}).try_with_sql(&format!("(SELECT {}) AS given", columns.join(", "))).ok()?.parse_table_factor().ok()
 }
 

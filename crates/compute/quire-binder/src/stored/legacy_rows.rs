@@ -49,7 +49,7 @@ impl Binder<'_> {
         let args = if let ast::FunctionArguments::List(list) = &call.args { values(&list.args).unwrap_or_default() } else { vec![] };
         let [_, is_there, pairs @ ..] = args.as_slice() else { return Err(SqlError::internal("a stored row has no type")) };
         let mut fields = vec![];
-        for pair in pairs.chunks_exact(2) {
+        for pair in pairs.as_chunks::<2>().0 {
             fields.push((string(pair[0]).unwrap_or_default().to_string(), self.expr(pair[1])?));
         }
         let row = match row_type(&args) {

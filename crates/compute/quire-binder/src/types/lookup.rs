@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use quire_error::sqlstate;
 use quire_types::{Catalog, RoleId, SchemaId, SqlType, TypeId, domain_named};
-use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
+use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo, TypeModifier};
 
 use super::IntervalField;
 use crate::builtins::type_named;
@@ -67,7 +67,11 @@ impl TypeName {
                 let invalid = |text: &String| {
                     name.at.error(sqlstate::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type integer: \"{text}\""))
                 };
-                let numbers = modifiers.iter().map(|text| text.parse().map_err(|_| invalid(text))).collect::<Result<_>>();
+                let texts = modifiers.iter().map(|modifier| match modifier {
+                    TypeModifier::Number(text, _) | TypeModifier::String(text) => text.clone(),
+                    TypeModifier::Identifier(word) => word.to_string(),
+                });
+                let numbers = texts.map(|text| text.parse().map_err(|_| invalid(&text))).collect::<Result<_>>();
                 // A type that does not exist is the more useful error, and only built-in types have modifiers.
                 let numbers = if type_named(&name.name).is_some() { numbers? } else { vec![0; modifiers.len()] };
                 TypeName { name, numbers, fields: None, is_array: false }

@@ -50,7 +50,7 @@ fn expelled() -> LocksLost {
 impl ConnectionLocks {
     async fn take(&mut self, lock: AdvisoryLock, if_locked: IfLocked, deadlock_timeout: Duration) -> Result<LockOutcome, LocksLost> {
         let ((name, mode), had_unsent) = (named(lock), std::mem::replace(&mut self.has_unsent, true));
-        let mut guard = RequestGuard(&self.locks, Some((name, mode)).filter(|_| !self.locks.holds(name, mode)));
+        let mut guard = RequestGuard(&self.locks, (!self.locks.holds(name, mode)).then_some((name, mode)));
         let options = LockWaitOptions { if_locked, timeout: None, deadlock_timeout, on_wait: &|_| Box::new(()) };
         let outcome = match self.locks.take(&[WantedLock::new(name, mode)], options).await {
             Ok(_) if self.locks.holds(name, mode) => LockOutcome::Taken,

@@ -221,7 +221,7 @@ fn segments() -> Overloads {
 
 /// Returns the closest point, or NULL if its distance is NaN.
 fn known_point((point, distance): (Point, f64)) -> Row<Point> {
-    Ok(Some(point).filter(|_| !distance.is_nan()))
+    Ok((!distance.is_nan()).then_some(point))
 }
 
 fn lines() -> Overloads {

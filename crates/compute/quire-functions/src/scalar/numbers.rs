@@ -36,7 +36,7 @@ fn of_integers(name: &str, ty: SqlType) -> Option<ScalarForm> {
         "&" => |a, b| Some(a & b),
         "|" => |a, b| Some(a | b),
         "#" => |a, b| Some(a ^ b),
-        "<<" => |a, b| a.checked_mul(1 << Some(b).filter(|_| (0..31).contains(&b))?),
+        "<<" => |a, b| a.checked_mul(1 << (0..31).contains(&b).then_some(b)?),
         ">>" => |a, b| (0..31).contains(&b).then(|| a >> b),
         _ => return None,
     };

@@ -98,7 +98,7 @@ fn put_numbers(numbers: &[i64], packed: &mut Vec<u8>) {
     }
     let (least, greatest) = numbers.iter().fold((i64::MAX, i64::MIN), |bounds, number| (bounds.0.min(*number), bounds.1.max(*number)));
     packed.extend_from_slice(&least.to_le_bytes());
-    match (u64::BITS - greatest.wrapping_sub(least).leading_zeros()).div_ceil(8) {
+    match greatest.abs_diff(least).bit_width().div_ceil(8) {
         0 => packed.push(0),
         1 => put::<1>(numbers, least, packed),
         2 => put::<2>(numbers, least, packed),

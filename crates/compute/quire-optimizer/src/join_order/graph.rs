@@ -219,7 +219,7 @@ impl Class {
         let mut left = self.leaves & set;
         let mut divisor = 1.0;
         while left != 0 {
-            let group = if closed { left } else { self.stated_with(left & left.wrapping_neg(), set) };
+            let group = if closed { left } else { self.stated_with(left.isolate_lowest_one(), set) };
             left &= !group;
             divisor *= self.group_divisor(group);
         }

@@ -48,7 +48,7 @@ fn components(graph: &Graph) -> Vec<Mask> {
     let mut left = leaves;
     let mut components = vec![];
     while left != 0 {
-        let mut component = left & left.wrapping_neg();
+        let mut component = left.isolate_lowest_one();
         loop {
             let grown = bits(component).fold(component, |all, leaf| all | (graph.neighbors[leaf] & leaves));
             if grown == component {

@@ -7,7 +7,7 @@ use arrow::datatypes::IntervalMonthDayNanoType;
 use quire_binder::updatable::base_relation;
 use quire_binder::{Type, deparse, stored};
 use quire_error::{Notice, quoted, sqlstate};
-use quire_syntax::identifiers::{fold, not_a, split};
+use quire_syntax::identifiers::{fold, is_named, not_a, split};
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
 use quire_syntax::statements::{AlterView, ViewAction};
 use quire_syntax::storage_parameters::{REFRESH_EVERY, given_twice};
@@ -17,8 +17,8 @@ use quire_types::{
 use quire_values::parse_text;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    AlterColumnOperation, AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, RenameTableNameKind, SqlOption,
-    Value,
+    AlterColumnOperation, AlterTable, AlterTableOperation, CreateTableOptions, Expr, Ident, ObjectName, ObjectNamePart,
+    RenameTableNameKind, SqlOption, Value,
 };
 
 use crate::SqlError;
@@ -74,7 +74,7 @@ fn refresh_interval(cx: &StatementContext, text: &str) -> Result<u64, SqlError> 
 pub(super) fn created_refresh_interval(cx: &StatementContext, options: &CreateTableOptions) -> Result<Option<u64>, SqlError> {
     let CreateTableOptions::With(options) = options else { return Ok(None) };
     match options.as_slice() {
-        [SqlOption::KeyValue { key, value }] if fold(key) == REFRESH_EVERY => refresh_interval(cx, &option_text(value)).map(Some),
+        [SqlOption::KeyValue { key, value }] if is_named(key, REFRESH_EVERY) => refresh_interval(cx, &option_text(value)).map(Some),
         _ => Err(SqlError::internal("a materialized view has an option that the parser has not checked")),
     }
 }
@@ -146,8 +146,10 @@ pub(crate) fn created_with(options: &CreateTableOptions) -> Result<ViewOptions, 
     let mut out = ViewOptions::default();
     for option in options {
         match option {
-            SqlOption::KeyValue { key, value } => set(&mut out, key, Some(&option_text(value)))?,
-            SqlOption::Ident(key) => set(&mut out, key, None)?,
+            SqlOption::KeyValue { key, value } if let [ObjectNamePart::Identifier(key)] = key.0.as_slice() => {
+                set(&mut out, key, Some(&option_text(value)))?
+            }
+            SqlOption::Ident(key) if let [ObjectNamePart::Identifier(key)] = key.0.as_slice() => set(&mut out, key, None)?,
             other => return Err(SqlError::syntax(format!("syntax error at or near \"{other}\""))),
         }
     }

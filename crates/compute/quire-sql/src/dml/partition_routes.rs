@@ -19,7 +19,7 @@ use crate::program::expr::{Frame, RowExpr};
 use crate::transaction::scope::ScopeCell;
 
 /// For each of a statement's [`Routes`], the table that it reaches: a partition at any level, or else the named table.
-pub(crate) type Reached = SmallVec<[TableId; 2]>;
+pub(crate) type Reached = SmallVec<TableId, 2>;
 
 /// The partitioned tables whose keys a statement gives, as constants or parameters.
 pub(crate) struct Routes(Vec<Route>);

@@ -104,7 +104,7 @@ impl RowAggregate {
             (_, []) => self.add_values(state, &[], frame.cell),
             (_, [only]) => self.add_values(state, std::slice::from_ref(&*only.value(frame)?), frame.cell),
             (_, inputs) => {
-                self.add_values(state, &inputs.iter().map(|input| input.computed(frame)).collect::<Result<SmallVec<[_; 4]>>>()?, frame.cell)
+                self.add_values(state, &inputs.iter().map(|input| input.computed(frame)).collect::<Result<SmallVec<_, 4>>>()?, frame.cell)
             }
         }
     }
@@ -116,7 +116,7 @@ impl RowAggregate {
         {
             return Ok(0);
         }
-        let mut values = SmallVec::<[RowValue; 2]>::new();
+        let mut values = SmallVec::<RowValue, 2>::new();
         for input in &self.inputs {
             values.push(input.value_in(runtime, &RowValue::Null).await?);
         }

@@ -58,7 +58,7 @@ impl KeyedRow {
 
     /// Evaluates the key's columns. Returns `None` if a value is NULL or fails; running the query then reports the error. A number in the
     /// result may be out of range for its column.
-    pub(crate) fn key(&self, context: &StatementContext, parameters: &[RowValue]) -> Option<SmallVec<[RowValue; 4]>> {
+    pub(crate) fn key(&self, context: &StatementContext, parameters: &[RowValue]) -> Option<SmallVec<RowValue, 4>> {
         let frame = Frame::new(&context.cell, &[], parameters);
         let value = |(expr, is_padded): &(RowExpr, bool)| {
             let value = expr.evaluate(&frame).ok().filter(|value| !value.is_null())?;

@@ -137,7 +137,7 @@ fn statement_within(statement: &Statement) -> Option<Statement> {
     match statement {
         Statement::Explain { statement, .. } if is_of_rows(statement) => Some(Statement::clone(statement)),
         Statement::Explain { statement, .. } => statement_within(statement),
-        Statement::Declare { stmts } => stmts.last()?.for_query.clone().map(Statement::Query),
+        Statement::Declare { stmts, .. } => stmts.last()?.for_query.clone().map(Statement::Query),
         Statement::CreateTable(create) => create.query.clone().map(Statement::Query),
         _ => None,
     }

@@ -108,7 +108,7 @@ impl Session {
                 }
             }
             Statement::Deallocate { name, .. } => self.deallocate(name),
-            Statement::Declare { stmts } if !self.is_in_block() && stmts.iter().all(|declare| declare.hold != Some(true)) => {
+            Statement::Declare { stmts, .. } if !self.is_in_block() && stmts.iter().all(|declare| declare.hold != Some(true)) => {
                 Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks"))
             }
             Statement::Fetch { name, direction, into: None, .. } => self.fetch(name, direction),
@@ -235,7 +235,7 @@ impl Session {
 
     pub(super) async fn run_statement(&mut self, statement: &Statement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         match statement {
-            Statement::Declare { stmts } => Box::pin(self.declare(stmts.clone(), transaction)).await,
+            Statement::Declare { stmts, .. } => Box::pin(self.declare(stmts.clone(), transaction)).await,
             Statement::Explain { .. } | Statement::Execute { .. } => Box::pin(self.run_indirectly(statement.clone(), transaction)).await,
             _ => Box::pin(self.run_utility(statement.clone(), transaction)).await,
         }
@@ -320,7 +320,7 @@ fn session_state_change(statement: &Statement) -> Option<&'static str> {
         Statement::LISTEN { .. } => "execute LISTEN",
         Statement::UNLISTEN { .. } => "execute UNLISTEN",
         Statement::Close { .. } => "execute CLOSE",
-        Statement::Declare { stmts } if stmts.iter().any(|declare| declare.hold == Some(true)) => "create a cursor WITH HOLD",
+        Statement::Declare { stmts, .. } if stmts.iter().any(|declare| declare.hold == Some(true)) => "create a cursor WITH HOLD",
         _ => return None,
     })
 }

@@ -230,7 +230,7 @@ impl Executable {
             if cx.cell.catalog().tables.get(&path.above[0]).is_none_or(|named| named.row_security.enabled) {
                 return None;
             }
-            rows.above.extend_from_slice(&path.above);
+            rows.above.extend_from_slice_copy(&path.above);
         }
         cx.cell.with(|scope| scope.is_shared(rows.table)).then_some(rows)
     }

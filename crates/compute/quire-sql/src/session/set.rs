@@ -303,6 +303,7 @@ impl Session {
     pub(crate) async fn reset(&mut self, reset: &Reset) -> Result<Response, SqlError> {
         match reset {
             Reset::ALL => self.statement.settings.lock().reset(None)?,
+            Reset::SessionAuthorization => return Err(SqlError::internal("RESET SESSION AUTHORIZATION was read as a setting")),
             Reset::ConfigurationParameter(name) => {
                 if self.may_set(name).await? {
                     self.assign(&name_of(name), None, false)?;

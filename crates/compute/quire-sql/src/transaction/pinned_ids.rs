@@ -21,7 +21,7 @@ impl PinCount {
 
 /// A guard that keeps the ids of a transaction's own rows from being renumbered until it is dropped, also on error or cancellation.
 #[derive(Default)]
-pub(crate) struct IdPin(SmallVec<[PinCount; 2]>);
+pub(crate) struct IdPin(SmallVec<PinCount, 2>);
 
 impl IdPin {
     pub(super) fn add(&mut self, count: &PinCount) {

@@ -21,10 +21,10 @@ const SMALL_BLOCK_BYTES: usize = 8;
 const LARGE_BLOCK_BYTES: usize = 32;
 
 /// A key in Arrow's row format. A `uuid` takes 70 bytes.
-type KeyBytes = SmallVec<[u8; 256]>;
+type KeyBytes = SmallVec<u8, 256>;
 
 /// The values of a key's columns.
-pub(crate) type KeyParts = SmallVec<[RowValue; 2]>;
+pub(crate) type KeyParts = SmallVec<RowValue, 2>;
 
 /// A unique key over plain columns, with their types, for rows held as single values instead of arrays.
 pub(crate) struct RowKey {
@@ -66,7 +66,7 @@ impl RowKey {
 fn encode(value: &RowValue, ty: SqlType, bytes: &mut KeyBytes) -> Option<()> {
     let mut fixed = |value: &[u8]| {
         bytes.push(1);
-        bytes.extend_from_slice(value);
+        bytes.extend_from_slice_copy(value);
     };
     match ty {
         SqlType::Int2 => fixed(&(i16::try_from(value.as_int()?).ok()? ^ i16::MIN).to_be_bytes()),
@@ -85,8 +85,8 @@ fn encode_text(mut text: &[u8], bytes: &mut KeyBytes) {
     while !text.is_empty() {
         let size = if length - text.len() < LARGE_BLOCK_BYTES { SMALL_BLOCK_BYTES } else { LARGE_BLOCK_BYTES };
         let (block, rest) = text.split_at(size.min(text.len()));
-        bytes.extend_from_slice(block);
-        bytes.extend_from_slice(&[0; LARGE_BLOCK_BYTES][block.len()..size]);
+        bytes.extend_from_slice_copy(block);
+        bytes.extend_from_slice_copy(&[0; LARGE_BLOCK_BYTES][block.len()..size]);
         bytes.push(if rest.is_empty() { block.len() as u8 } else { u8::MAX });
         text = rest;
     }

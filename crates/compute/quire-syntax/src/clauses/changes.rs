@@ -3,8 +3,8 @@
 use quire_error::SqlError;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, Delete, DoUpdate, FromTable, Insert, Merge, MergeAction, MergeClause, MergeInsertExpr,
-    MergeInsertKind, MergeUpdateExpr, OnConflict, OnConflictAction, OnInsert, OutputClause, SelectItem, TableAliasWithoutColumns,
-    TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind,
+    MergeInsertKind, MergeUpdateExpr, MergeUpdateKind, OnConflict, OnConflictAction, OnInsert, OutputClause, SelectItem,
+    TableAliasWithoutColumns, TableFactor, TableObject, TableWithJoins, Update, UpdateTableFromKind,
 };
 
 use crate::clauses::{queries, refuse, syntax_error};
@@ -21,11 +21,13 @@ pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
         table,
         table_alias: None | Some(TableAliasWithoutColumns { explicit: _, alias: _ }),
         columns: _,
+        by_name,
         overwrite,
         source: _,
         assignments,
         partitioned,
         after_columns,
+        overriding,
         has_table_keyword: _,
         on,
         returning,
@@ -43,6 +45,7 @@ pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
     refuse(&[
         (or.is_some(), "OR"),
         (*ignore, "IGNORE"),
+        (*by_name, "BY"),
         (*overwrite, "OVERWRITE"),
         (*replace_into, "REPLACE"),
         (!matches!(table, TableObject::TableName(_)), "("),
@@ -55,6 +58,10 @@ pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
         (multi_table_insert_type.is_some() || !multi_table_into_clauses.is_empty(), "ALL"),
         (!multi_table_when_clauses.is_empty() || multi_table_else_clause.is_some(), "WHEN"),
     ])?;
+    // `rewrite::overriding` has marked the clause where it is implemented.
+    if overriding.is_some() {
+        return Err(SqlError::unsupported("OVERRIDING in this place"));
+    }
     priority.map_or(Ok(()), |priority| Err(syntax_error(priority)))?;
     on.iter().try_for_each(on_conflict)?;
     returned(returning.as_deref())
@@ -63,7 +70,9 @@ pub(super) fn insert(insert: &Insert) -> Result<(), SqlError> {
 fn on_conflict(on: &OnInsert) -> Result<(), SqlError> {
     let OnInsert::OnConflict(OnConflict { conflict_target, action }) = on else { return Err(syntax_error("DUPLICATE")) };
     match conflict_target {
-        None | Some(ConflictTarget::Columns(_)) => {}
+        None => {}
+        // `rewrite::conflict_target` has moved the condition among the columns.
+        Some(ConflictTarget::Columns { columns: _, predicate }) => refuse(&[(predicate.is_some(), "WHERE")])?,
         Some(ConflictTarget::OnConstraint(name)) => refuse(&[(name.0.len() > 1, ".")])?,
     }
     match action {
@@ -79,9 +88,23 @@ fn assignment(Assignment { target, value: _ }: &Assignment) -> Result<(), SqlErr
 }
 
 pub(super) fn update(update: &Update) -> Result<(), SqlError> {
-    let Update { update_token: _, optimizer_hints: _, table, assignments, from, selection: _, returning, output, or, order_by, limit } =
-        update;
+    let Update {
+        update_token: _,
+        optimizer_hints: _,
+        table,
+        on_cluster,
+        assignments,
+        from,
+        selection: _,
+        returning,
+        output,
+        or,
+        order_by,
+        limit,
+        settings,
+    } = update;
     refuse(&[(or.is_some(), "OR"), (output.is_some(), "OUTPUT"), (!order_by.is_empty(), "ORDER"), (limit.is_some(), "LIMIT")])?;
+    refuse(&[(on_cluster.is_some(), "ON"), (settings.is_some(), "SETTINGS")])?;
     changed_table(table)?;
     assignments.iter().try_for_each(assignment)?;
     match from {
@@ -93,10 +116,24 @@ pub(super) fn update(update: &Update) -> Result<(), SqlError> {
 }
 
 pub(super) fn delete(delete: &Delete) -> Result<(), SqlError> {
-    let Delete { delete_token: _, optimizer_hints: _, tables, from, using, selection: _, returning, output, order_by, limit } = delete;
+    let Delete {
+        delete_token: _,
+        optimizer_hints: _,
+        tables,
+        from,
+        on_cluster,
+        using,
+        selection: _,
+        returning,
+        output,
+        order_by,
+        limit,
+        settings,
+    } = delete;
     tables.first().map_or(Ok(()), |table| Err(syntax_error(table)))?;
     let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = from;
     refuse(&[(from.len() > 1, ","), (output.is_some(), "OUTPUT"), (!order_by.is_empty(), "ORDER"), (limit.is_some(), "LIMIT")])?;
+    refuse(&[(on_cluster.is_some(), "ON"), (settings.is_some(), "SETTINGS")])?;
     from.iter().try_for_each(changed_table)?;
     using.iter().flatten().try_for_each(queries::joins)?;
     returned(returning.as_deref())
@@ -107,14 +144,16 @@ pub(super) fn merge(merge: &Merge) -> Result<(), SqlError> {
     target(table)?;
     for MergeClause { when_token: _, clause_kind: _, predicate: _, action } in clauses {
         match action {
-            MergeAction::Insert(MergeInsertExpr { insert_token: _, columns: _, kind_token: _, kind, insert_predicate }) => {
-                refuse(&[(!matches!(kind, MergeInsertKind::Values(_)), "ROW"), (insert_predicate.is_some(), "WHERE")])?;
-            }
-            MergeAction::Update(MergeUpdateExpr { update_token: _, assignments, update_predicate, delete_predicate }) => {
+            MergeAction::Insert(MergeInsertExpr { insert_token: _, columns: _, kind_token: _, kind, insert_predicate }) => match kind {
+                MergeInsertKind::Values(_) => refuse(&[(insert_predicate.is_some(), "WHERE")])?,
+                MergeInsertKind::Row | MergeInsertKind::Wildcard => return Err(syntax_error(kind)),
+            },
+            MergeAction::Update(MergeUpdateExpr { update_token: _, kind, update_predicate, delete_predicate }) => {
                 refuse(&[(update_predicate.is_some(), "WHERE"), (delete_predicate.is_some(), "DELETE")])?;
+                let MergeUpdateKind::Set(assignments) = kind else { return Err(syntax_error("*")) };
                 assignments.iter().try_for_each(assignment)?;
             }
-            MergeAction::Delete { delete_token: _ } => {}
+            MergeAction::Delete { delete_token: _ } | MergeAction::DoNothing { do_token: _, nothing_token: _ } => {}
         }
     }
     match output {
@@ -144,7 +183,8 @@ fn target(table: &TableFactor) -> Result<(), SqlError> {
         partitions: _,
         json_path: _,
         sample,
-        index_hints: _,
+        index_directives: _,
+        inheritance: _,
     } = table
     else {
         return Err(syntax_error("("));

@@ -3,9 +3,9 @@
 use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{
     AccessExpr, Array, ArrayElemTypeDef, CaseWhen, CastKind, CeilFloorKind, CharLengthUnits, CharacterLength, DataType, DateTimeField,
-    DuplicateTreatment, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
-    FunctionArguments, Interval, NullTreatment, OrderByExpr, OrderByOptions, Subscript, TypedString, Value, WindowFrame, WindowSpec,
-    WindowType,
+    DuplicateTreatment, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArgumentClause,
+    FunctionArgumentList, FunctionArguments, InTarget, Interval, NullTreatment, OrderByExpr, OrderByOptions, OrderBySort, Subscript,
+    TypedString, Value, WindowFrame, WindowSpec, WindowType,
 };
 
 use crate::clauses::{refuse, syntax_error};
@@ -32,8 +32,6 @@ pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
         | Expr::IsDistinctFrom(_, _)
         | Expr::IsNotDistinctFrom(_, _)
         | Expr::IsNormalized { expr: _, form: _, negated: _ }
-        | Expr::InList { expr: _, list: _, negated: _ }
-        | Expr::InSubquery { expr: _, subquery: _, negated: _ }
         | Expr::Between { expr: _, negated: _, low: _, high: _ }
         | Expr::BinaryOp { left: _, op: _, right: _ }
         | Expr::UnaryOp { op: _, expr: _ }
@@ -67,11 +65,10 @@ pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
             kind: CastKind::Cast | CastKind::DoubleColon | CastKind::TryCast | CastKind::SafeCast,
             expr: _,
             data_type: ty,
-            array,
             format,
         } => {
             refuse(&[(format.is_some(), "FORMAT")])?;
-            if *array { Err(SqlError::unsupported(format!("{ty} ARRAY")).with_hint(format!("Write {ty}[]."))) } else { data_type(ty) }
+            data_type(ty)
         }
         Expr::TypedString(TypedString { data_type: ty, value: _, uses_odbc_syntax: _ }) => data_type(ty),
         Expr::Interval(constant) => interval(constant),
@@ -85,7 +82,11 @@ pub(super) fn expression(expr: &Expr) -> Result<(), SqlError> {
             Err(SqlError::unsupported("CONVERT"))
         }
         Expr::RLike { negated: _, expr: _, pattern: _, regexp } => Err(syntax_error(if *regexp { "REGEXP" } else { "RLIKE" })),
-        Expr::InUnnest { expr: _, array_expr: _, negated: _ } => Err(syntax_error("UNNEST")),
+        Expr::In { expr: _, target, negated: _, global } => match target {
+            InTarget::List(_) | InTarget::Subquery(_) => refuse(&[(*global, "GLOBAL")]),
+            InTarget::Unnest(_) => Err(syntax_error("UNNEST")),
+            InTarget::Table { name, args: _ } => Err(syntax_error(name)),
+        },
         other => Err(syntax_error(other)),
     }
 }
@@ -140,6 +141,7 @@ fn call(function: &Function) -> Result<(), SqlError> {
 
 pub(super) fn argument(argument: &FunctionArg) -> Result<(), SqlError> {
     match argument {
+        FunctionArg::Named { name: _, arg: _, operator: FunctionArgOperator::Space } => Err(SqlError::unsupported("XMLPARSE")),
         FunctionArg::Unnamed(value) | FunctionArg::Named { name: _, arg: value, operator: _ } => match value {
             FunctionArgExpr::Expr(_) | FunctionArgExpr::QualifiedWildcard(_) | FunctionArgExpr::Wildcard => Ok(()),
             FunctionArgExpr::WildcardWithOptions(options) => Err(syntax_error(options)),
@@ -168,8 +170,12 @@ pub(super) fn window(window: &WindowSpec) -> Result<(), SqlError> {
 }
 
 pub(super) fn sort_key(key: &OrderByExpr) -> Result<(), SqlError> {
-    let OrderByExpr { expr: _, options: OrderByOptions { asc: _, nulls_first: _ }, with_fill } = key;
-    refuse(&[(with_fill.is_some(), "WITH")])
+    let OrderByExpr { expr: _, options: OrderByOptions { sort, nulls_first: _ }, with_fill } = key;
+    match sort {
+        None | Some(OrderBySort::Asc | OrderBySort::Desc) => refuse(&[(with_fill.is_some(), "WITH")]),
+        // `rewrite::expressions` has turned `USING <` and `USING >` into directions.
+        Some(OrderBySort::Using(operator)) => Err(SqlError::unsupported(format!("ORDER BY … USING {operator}"))),
+    }
 }
 
 /// Rejects the type modifiers that the binder would ignore. The binder rejects the types that Quire lacks.
@@ -178,6 +184,10 @@ pub(super) fn data_type(mut ty: &DataType) -> Result<(), SqlError> {
     // The size of an array has no effect in PostgreSQL either.
     while let T::Array(ArrayElemTypeDef::SquareBracket(item, _)) = ty {
         ty = item;
+    }
+    // `tokens::array_types` has rewritten ARRAY after the name of a type.
+    if let T::Array(ArrayElemTypeDef::Qualified(item, _)) = ty {
+        return Err(SqlError::unsupported(ty).with_hint(format!("Write {item}[].")));
     }
     if let T::SmallInt(width) | T::Int(width) | T::Integer(width) | T::BigInt(width) | T::Int2(width) | T::Int4(width) | T::Int8(width) = ty
     {

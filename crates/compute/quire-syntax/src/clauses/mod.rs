@@ -14,6 +14,7 @@ mod changes;
 mod expressions;
 mod queries;
 mod statements;
+mod stored;
 mod tables;
 mod tokens;
 
@@ -25,6 +26,7 @@ use sqlparser::ast::{CheckConstraint, ColumnDef, DataType, Expr, Query, Select, 
 
 use crate::walk::Visit;
 
+pub(crate) use stored::check_stored;
 pub(crate) use tokens::{check_ordinality, check_tokens};
 
 /// Rejects the clauses that Quire does not implement, anywhere in a statement or expression.

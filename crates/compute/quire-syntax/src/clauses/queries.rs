@@ -184,6 +184,8 @@ pub(super) fn joins(TableWithJoins { relation: _, joins }: &TableWithJoins) -> R
             | JoinOperator::LeftAnti(constraint)
             | JoinOperator::RightAnti(constraint) => match constraint {
                 JoinConstraint::Using(columns) => refuse(&[(columns.iter().any(|column| column.0.len() > 1), ".")])?,
+                // `rewrite::queries` has moved the alias into a list of plain names.
+                JoinConstraint::UsingAlias(_, _) => return Err(syntax_error("AS")),
                 JoinConstraint::On(_) | JoinConstraint::Natural | JoinConstraint::None => {}
             },
             JoinOperator::CrossJoin(JoinConstraint::None) => {}
@@ -206,14 +208,16 @@ pub(super) fn table_factor(factor: &TableFactor) -> Result<(), SqlError> {
             partitions,
             json_path,
             sample,
-            index_hints,
+            index_directives,
+            inheritance,
         } => {
             refuse(&[
                 (!with_hints.is_empty(), "WITH"),
                 (version.is_some(), "FOR"),
                 (!partitions.is_empty(), "PARTITION"),
                 (json_path.is_some(), "["),
-                (!index_hints.is_empty(), "INDEX"),
+                (!index_directives.is_empty(), "INDEX"),
+                (inheritance.is_some(), "ONLY"),
             ])?;
             match args {
                 None => alias.iter().try_for_each(alias_without_types).and_then(|()| sample.iter().try_for_each(table_sample)),

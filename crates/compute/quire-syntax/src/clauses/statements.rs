@@ -23,7 +23,8 @@ pub(super) fn statement(statement: &Statement) -> Result<(), SqlError> {
         Statement::AlterTable(alter) => tables::alter_table(alter),
         Statement::CreateIndex(create) => tables::create_index(create),
         Statement::CreateView(create) => tables::create_view(create),
-        Statement::CreateSchema { schema_name, if_not_exists: _, with, options, default_collate_spec, clone } => refuse(&[
+        Statement::CreateSchema { schema_name, or_replace, if_not_exists: _, with, options, default_collate_spec, clone } => refuse(&[
+            (*or_replace, "SCHEMA"),
             (is_qualified(schema_name), "."),
             (with.is_some(), "WITH"),
             (options.is_some(), "OPTIONS"),
@@ -46,6 +47,7 @@ pub(super) fn statement(statement: &Statement) -> Result<(), SqlError> {
             (*temporary, "TEMPORARY"),
             (*object_type == ObjectType::Stage, "STAGE"),
             (*object_type == ObjectType::Stream, "STREAM"),
+            (*object_type == ObjectType::Warehouse, "WAREHOUSE"),
             (*purge, "PURGE"),
             (table.is_some(), "ON"),
         ]),
@@ -84,7 +86,7 @@ pub(super) fn statement(statement: &Statement) -> Result<(), SqlError> {
             (*output, "OUTPUT"),
             (*default, "DEFAULT"),
         ]),
-        Statement::Declare { stmts } => refuse(&[(stmts.len() > 1, ",")]).and_then(|()| stmts.iter().try_for_each(declare)),
+        Statement::Declare { stmts, separator: _ } => refuse(&[(stmts.len() > 1, ",")]).and_then(|()| stmts.iter().try_for_each(declare)),
         Statement::Fetch { name: _, direction: _, position: _, into } => refuse(&[(into.is_some(), "INTO")]),
         Statement::Explain { describe_alias: _, analyze: _, verbose: _, query_plan, estimate, statement: _, format: _, options: _ } => {
             refuse(&[(*query_plan, "QUERY"), (*estimate, "ESTIMATE")])
@@ -103,7 +105,7 @@ pub(super) fn statement(statement: &Statement) -> Result<(), SqlError> {
         | Statement::DropOperatorClass(_)
         | Statement::DropOperatorFamily(_)
         | Statement::CreateServer(_)
-        | Statement::CreateSequence { temporary: _, if_not_exists: _, name: _, data_type: _, sequence_options: _, owned_by: _ }
+        | Statement::CreateSequence { temporary: _, if_not_exists: _, name: _, sequence_options: _ }
         | Statement::Load { extension_name: _ } => Ok(()),
         // Statements of other databases, and those that `crate::statements` parses when they are in an invalid place, as in `EXPLAIN GRANT
         // …`.

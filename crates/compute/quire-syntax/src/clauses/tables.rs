@@ -4,8 +4,8 @@ use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{
     AlterColumnOperation, AlterTable, AlterTableOperation, CheckConstraint, ColumnDef, ColumnOption, ColumnOptionDef,
     ConstraintCharacteristics, ConstraintUsingIndex, CreateIndex, CreateTable, CreateTableOptions, CreateView, Expr, ForValues,
-    ForeignKeyConstraint, HiveDistributionStyle, IndexColumn, IndexOption, IndexType, KeyOrIndexDisplay, OrderByExpr, OrderByOptions,
-    PrimaryKeyConstraint, RenameTableNameKind, TableConstraint, UniqueConstraint, ViewColumnDef,
+    ForeignKeyConstraint, HiveDistributionStyle, Ident, IndexColumn, IndexOption, IndexType, KeyOrIndexDisplay, OrderByExpr,
+    OrderByOptions, OrderBySort, PrimaryKeyConstraint, RenameTableNameKind, TableConstraint, UniqueConstraint, ViewColumnDef, WithData,
 };
 
 use crate::clauses::{expressions, refuse, syntax_error};
@@ -14,7 +14,9 @@ use crate::marks::{is_untyped, not_null};
 pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
     let CreateTable {
         or_replace,
-        temporary: _,
+        temporary,
+        // All rows go through the log.
+        unlogged,
         external,
         dynamic,
         // GLOBAL and LOCAL before TEMPORARY have no effect in PostgreSQL either.
@@ -33,7 +35,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         file_format,
         location,
         query,
-        without_rowid,
+        sqlite_table_options,
         like,
         clone,
         version,
@@ -50,7 +52,6 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         for_values:
             None
             | Some(ForValues::In(_) | ForValues::From { from: _, to: _ } | ForValues::With { modulus: _, remainder: _ } | ForValues::Default),
-        strict,
         copy_grants,
         enable_schema_evolution,
         change_tracking,
@@ -62,6 +63,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         with_storage_lifecycle_policy,
         with_tags,
         external_volume,
+        with_connection,
         base_location,
         catalog,
         catalog_sync,
@@ -75,9 +77,13 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         distkey,
         sortkey,
         backup,
+        multiset,
+        fallback,
+        with_data,
     } = create;
     refuse(&[
         (*or_replace, "TABLE"),
+        (*temporary && *unlogged, "UNLOGGED"),
         (*external, "EXTERNAL"),
         (*dynamic, "DYNAMIC"),
         (*transient, "TRANSIENT"),
@@ -87,7 +93,6 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         (*hive_distribution != HiveDistributionStyle::NONE, "PARTITIONED"),
         (hive_formats.is_some() || file_format.is_some(), "STORED"),
         (location.is_some(), "LOCATION"),
-        (*without_rowid, "ROWID"),
         // `rewrite::like` has turned PostgreSQL's LIKE into a column.
         (like.is_some(), "LIKE"),
         (clone.is_some(), "CLONE"),
@@ -98,7 +103,6 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         (order_by.is_some(), "ORDER"),
         (clustered_by.is_some(), "CLUSTERED"),
         (partition_of.is_some() && inherits.is_some(), "INHERITS"),
-        (*strict, "STRICT"),
         (*copy_grants, "COPY"),
         (enable_schema_evolution.is_some(), "ENABLE_SCHEMA_EVOLUTION"),
         (change_tracking.is_some(), "CHANGE_TRACKING"),
@@ -123,7 +127,16 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         (distkey.is_some(), "DISTKEY"),
         (sortkey.is_some(), "SORTKEY"),
         (backup.is_some(), "BACKUP"),
+        (with_connection.is_some(), "CONNECTION"),
+        (multiset.is_some(), "MULTISET"),
+        (fallback.is_some(), "FALLBACK"),
     ])?;
+    sqlite_table_options.options.first().map_or(Ok(()), |option| Err(syntax_error(option)))?;
+    // `rewrite::create_table_as` has rewritten the clause where it is implemented.
+    if let Some(WithData { data: _, statistics }) = with_data {
+        refuse(&[(statistics.is_some(), "AND")])?;
+        return Err(SqlError::unsupported("WITH [NO] DATA in this place"));
+    }
     no_options(table_options)?;
     if query.is_some() {
         // CREATE TABLE AS takes only the names of its columns.
@@ -159,7 +172,7 @@ fn column(ColumnDef { name: _, data_type, options }: &ColumnDef) -> Result<(), S
         ColumnOption::PrimaryKey(key) => primary_key(key),
         ColumnOption::Unique(key) => unique(key),
         ColumnOption::ForeignKey(key) => foreign_key(key),
-        ColumnOption::Check(CheckConstraint { name: _, expr: _, enforced: _ }) => Ok(()),
+        ColumnOption::Check(condition) => marked_check(condition),
         other => Err(syntax_error(other)),
     })
 }
@@ -177,7 +190,7 @@ fn constraint(constraint: &TableConstraint) -> Result<(), SqlError> {
         TableConstraint::PrimaryKey(key) => primary_key(key),
         TableConstraint::Unique(key) => unique(key),
         TableConstraint::ForeignKey(key) => foreign_key(key),
-        TableConstraint::Check(CheckConstraint { name: _, expr: _, enforced: _ }) => Ok(()),
+        TableConstraint::Check(condition) => marked_check(condition),
         TableConstraint::PrimaryKeyUsingIndex(key) | TableConstraint::UniqueUsingIndex(key) => {
             let ConstraintUsingIndex { name: _, index_name: _, characteristics } = key;
             characteristics.iter().try_for_each(enforced)
@@ -186,10 +199,15 @@ fn constraint(constraint: &TableConstraint) -> Result<(), SqlError> {
     }
 }
 
+/// Rejects a NO INHERIT that has not become a mark, since only the mark is read.
+fn marked_check(CheckConstraint { name: _, expr: _, no_inherit, enforced: _ }: &CheckConstraint) -> Result<(), SqlError> {
+    refuse(&[(*no_inherit, "INHERIT")])
+}
+
 fn primary_key(key: &PrimaryKeyConstraint) -> Result<(), SqlError> {
-    let PrimaryKeyConstraint { name: _, index_name, index_type, columns, index_options, characteristics } = key;
+    let PrimaryKeyConstraint { name: _, index_name, index_type, columns, include, index_options, characteristics } = key;
     index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
-    key_index(index_type.as_ref(), columns, index_options)?;
+    key_index(index_type.as_ref(), columns, include, index_options)?;
     characteristics.iter().try_for_each(enforced)
 }
 
@@ -200,22 +218,28 @@ fn unique(key: &UniqueConstraint) -> Result<(), SqlError> {
         index_type_display,
         index_type,
         columns,
+        include,
         index_options,
         characteristics,
         nulls_distinct: _,
     } = key;
     refuse(&[(*index_type_display != KeyOrIndexDisplay::None, "KEY")])?;
     index_name.as_ref().map_or(Ok(()), |name| Err(syntax_error(name)))?;
-    key_index(index_type.as_ref(), columns, index_options)?;
+    key_index(index_type.as_ref(), columns, include, index_options)?;
     characteristics.iter().try_for_each(enforced)
 }
 
 /// Checks that a primary or unique key lists only columns, without an index method, ordering, operator class or index options.
-fn key_index(method: Option<&IndexType>, columns: &[IndexColumn], options: &[IndexOption]) -> Result<(), SqlError> {
-    refuse(&[(method.is_some(), "USING")])?;
+/// `storage_clauses` has moved a valid INCLUDE among the columns.
+fn key_index(method: Option<&IndexType>, columns: &[IndexColumn], include: &[Ident], options: &[IndexOption]) -> Result<(), SqlError> {
+    refuse(&[(method.is_some(), "USING"), (!include.is_empty(), "INCLUDE")])?;
     for IndexColumn { column, operator_class } in columns {
-        let OrderByExpr { expr: _, options: OrderByOptions { asc, nulls_first }, with_fill } = column;
-        refuse(&[(*asc == Some(false), "DESC"), (nulls_first.is_some(), "NULLS"), (with_fill.is_some(), "WITH")])?;
+        let OrderByExpr { expr: _, options: OrderByOptions { sort, nulls_first }, with_fill } = column;
+        refuse(&[
+            (!matches!(sort, None | Some(OrderBySort::Asc)), "DESC"),
+            (nulls_first.is_some(), "NULLS"),
+            (with_fill.is_some(), "WITH"),
+        ])?;
         operator_class.as_ref().map_or(Ok(()), |class| Err(syntax_error(class)))?;
     }
     options.first().map_or(Ok(()), |option| Err(syntax_error(option)))
@@ -238,7 +262,7 @@ fn foreign_key(key: &ForeignKeyConstraint) -> Result<(), SqlError> {
 
 /// Rejects NOT ENFORCED and NO INHERIT in a constraint of a domain. Only the constraints of tables may have them.
 pub(super) fn check(condition: &CheckConstraint) -> Result<(), SqlError> {
-    let no_inherit = not_null(condition).is_some() || crate::marks::condition_and_no_inherit(condition).1;
+    let no_inherit = condition.no_inherit || not_null(condition).is_some() || crate::marks::condition_and_no_inherit(condition).1;
     refuse(&[(condition.enforced == Some(false), "ENFORCED"), (no_inherit, "INHERIT")])
 }
 
@@ -279,6 +303,7 @@ fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
             | AlterColumnOperation::SetDefault { value: _ }
             | AlterColumnOperation::DropDefault
             | AlterColumnOperation::AddGenerated { generated_as: _, sequence_options: _ } => Ok(()),
+            AlterColumnOperation::GenericOptions { options: _ } => Err(SqlError::unsupported("ALTER COLUMN … OPTIONS")),
         },
         Action::RenameTable { table_name } => match table_name {
             RenameTableNameKind::To(name) => refuse(&[(name.0.len() > 1, ".")]),
@@ -299,6 +324,7 @@ fn alter_action(action: &AlterTableOperation) -> Result<(), SqlError> {
         | Action::EnableAlwaysTrigger { name: _ }
         | Action::EnableReplicaTrigger { name: _ }
         | Action::DisableTrigger { name: _ } => Ok(()),
+        Action::GenericOptions { options: _ } => Err(SqlError::unsupported("ALTER TABLE … OPTIONS")),
         // quire-sql rejects these with 0A000.
         Action::EnableRule { name: _ }
         | Action::EnableAlwaysRule { name: _ }
@@ -316,6 +342,7 @@ pub(super) fn create_index(create: &CreateIndex) -> Result<(), SqlError> {
         columns,
         unique: _,
         concurrently: _,
+        r#async,
         if_not_exists: _,
         include: _,
         nulls_distinct: _,
@@ -324,6 +351,7 @@ pub(super) fn create_index(create: &CreateIndex) -> Result<(), SqlError> {
         index_options,
         alter_options,
     } = create;
+    refuse(&[(*r#async, "ASYNC")])?;
     index_options.first().map_or(Ok(()), |option| Err(syntax_error(option)))?;
     alter_options.first().map_or(Ok(()), |option| Err(syntax_error(option)))?;
     columns.iter().try_for_each(|IndexColumn { column, operator_class: _ }| expressions::sort_key(column))

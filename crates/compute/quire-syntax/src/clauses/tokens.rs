@@ -54,7 +54,7 @@ fn create_modifier(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
         at += 1;
         !is_any(at, &["TABLE", "VIEW", "RECURSIVE", "SEQUENCE"])
     } else {
-        has_scope || is_any(at, &["OR", "TRANSIENT", "ALGORITHM", "DEFINER", "SQL"])
+        has_scope || is_any(at, &["OR", "TRANSIENT", "ALGORITHM", "DEFINER", "SQL", "VOLATILE", "SET", "MULTISET"])
     };
     tokens.get(at).filter(|_| is_refused)
 }

@@ -2,8 +2,8 @@
 
 use quire_error::SqlError;
 use sqlparser::ast::{
-    AccessExpr, AssignmentTarget, Expr, Function, FunctionArguments, Ident, Insert, MergeAction, ObjectName, ObjectNamePart, SelectItem,
-    Subscript, Value, ValueWithSpan,
+    AccessExpr, AssignmentTarget, Expr, Function, FunctionArguments, Ident, Insert, MergeAction, MergeUpdateExpr, MergeUpdateKind,
+    ObjectName, ObjectNamePart, SelectItem, Subscript, Value, ValueWithSpan,
 };
 use sqlparser::tokenizer::Span;
 
@@ -25,8 +25,8 @@ pub fn assigned_subscripts(value: &Expr) -> (Vec<AccessExpr>, &Expr) {
     let mut bounds = bounds.iter().copied().cloned();
     let mut bound = |letter: u8| if letter == b'-' { None } else { bounds.next() };
     let slice =
-        |pair: &[u8]| AccessExpr::Subscript(Subscript::Slice { lower_bound: bound(pair[0]), upper_bound: bound(pair[1]), stride: None });
-    (quoted_text(letters).unwrap_or_default().as_bytes().chunks_exact(2).map(slice).collect(), *value)
+        |pair: &[u8; 2]| AccessExpr::Subscript(Subscript::Slice { lower_bound: bound(pair[0]), upper_bound: bound(pair[1]), stride: None });
+    (quoted_text(letters).unwrap_or_default().as_bytes().as_chunks::<2>().0.iter().map(slice).collect(), *value)
 }
 
 /// Returns the subscripts that a part of a target column's name stands for, or `None` if the part is the name of a field.
@@ -103,8 +103,9 @@ pub fn conflict_element(name: &Ident) -> Result<ConflictElement, SqlError> {
 /// Whether an action of MERGE was written as DO NOTHING.
 pub fn is_do_nothing(action: &MergeAction) -> bool {
     match action {
-        MergeAction::Update(update) => {
-            let target = update.assignments.first().map(|assignment| &assignment.target);
+        MergeAction::DoNothing { .. } => true,
+        MergeAction::Update(MergeUpdateExpr { kind: MergeUpdateKind::Set(assignments), .. }) => {
+            let target = assignments.first().map(|assignment| &assignment.target);
             matches!(target, Some(AssignmentTarget::ColumnName(name)) if is_mark(name, DO_NOTHING))
         }
         other => inserts_mark(other, DO_NOTHING),

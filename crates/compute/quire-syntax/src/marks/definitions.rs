@@ -2,8 +2,8 @@
 
 use quire_error::SqlError;
 use sqlparser::ast::{
-    CheckConstraint, ColumnDef, ColumnOption, CreateIndex, Expr, ForeignKeyConstraint, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Ident, IndexColumn, ObjectName, Query, SetExpr, TableFactor, TransactionIsolationLevel, TransactionMode, Value,
+    CheckConstraint, ColumnDef, ColumnOption, CreateIndex, DataType, Expr, ForeignKeyConstraint, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Ident, IndexColumn, ObjectName, Query, SetExpr, TableFactor, TransactionIsolationLevel, TransactionMode, Value,
 };
 
 use super::{
@@ -130,7 +130,7 @@ pub fn only_index_name(create: &CreateIndex) -> Option<String> {
 
 /// Whether a column of PARTITION OF or CREATE TABLE AS was listed without a type.
 pub fn is_untyped(column: &ColumnDef) -> bool {
-    column.data_type == UNTYPED
+    column.data_type == UNTYPED || column.data_type == DataType::Unspecified
 }
 
 /// Whether the only output column of a stored function body has the name that stands for `RETURN value`.

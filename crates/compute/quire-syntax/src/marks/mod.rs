@@ -1,4 +1,5 @@
-//! The marks: spellings that carry, through sqlparser's tree, the meaning of syntax that sqlparser lacks.
+//! The marks: spellings that carry, through sqlparser's tree, the meaning of syntax that sqlparser lacks. Stored definitions contain
+//! marks, so a mark is also the one form of some syntax that sqlparser has.
 //!
 //! This file lists every mark with the function that writes it into the tokens and the function that reads it from the tree. Other crates
 //! call the readers and never see a spelling. Stored definitions contain some marks, so a spelling never changes.
@@ -137,8 +138,8 @@ pub(crate) const COLLATED_IN: &str = "quire:collated in";
 /// The placeholder schema name that carries the ONLY of CREATE INDEX through sqlparser: `INDEX i ON ONLY t` becomes `INDEX "quire:only".i
 /// ON t`. Written by `rewrite::indexes::create_index`, read by [`only_index_name`].
 pub(crate) const INDEX_ON_ONLY: &str = "quire:only";
-/// The type given to a column that PARTITION OF or CREATE TABLE AS lists without a type. PostgreSQL has no such type. Written by
-/// `rewrite::indexes::inherited_columns` and `rewrite::create_table_as::rewrite`, read by [`is_untyped`].
+/// The type given to a column that CREATE TABLE AS lists without a type. PostgreSQL has no such type. Written by
+/// `rewrite::create_table_as::rewrite`, read by [`is_untyped`].
 pub(crate) const UNTYPED: DataType = DataType::TinyBlob;
 /// The placeholder column name that carries CREATE TABLE's LIKE through sqlparser: `LIKE t INCLUDING INDEXES` becomes `placeholder INT
 /// DEFAULT 'INDEXES' REFERENCES t`. Written by `rewrite::like::rewrite`, read by [`like_source`].

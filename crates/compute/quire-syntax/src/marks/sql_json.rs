@@ -36,7 +36,7 @@ pub(crate) struct ParsedJsonPart {
 impl ParsedJsonPart {
     pub(crate) fn into_mark(self) -> Expr {
         let null = || Expr::value(Value::Null);
-        let typed = |data_type| Expr::Cast { kind: CastKind::DoubleColon, expr: Box::new(null()), data_type, array: false, format: None };
+        let typed = |data_type| Expr::Cast { kind: CastKind::DoubleColon, expr: Box::new(null()), data_type, format: None };
         let options = Expr::value(Value::Number(self.options.0.to_string(), false));
         let name = self.name.map(|name| Expr::value(Value::SingleQuotedString(name)));
         let [on_empty, on_error] = self.defaults;

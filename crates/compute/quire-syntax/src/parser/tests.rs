@@ -147,6 +147,65 @@ fn definitions_keep_their_grouping() {
 }
 
 #[test]
+fn keywords_of_other_syntax_are_names() {
+    for sql in [
+        "SELECT 1 glob FROM t indexed",
+        "CREATE INDEX async ON t (a)",
+        "SELECT mapping 'a', object() \"b\"",
+        "SELECT xmlparse(a, b), s.xmlparse(a)",
+        "INSERT INTO t (a) VALUE (1)",
+    ] {
+        assert_eq!(code(sql), None, "{sql}");
+    }
+    assert_eq!(parse("CREATE INDEX async ON t (a)").expect("it is valid")[0].to_string(), "CREATE INDEX async ON t(a)");
+}
+
+#[test]
+fn the_text_after_a_copy_is_no_data() {
+    assert_eq!(split(&Arc::<str>::from("COPY t FROM STDIN;\nSELECT 1").into()).expect("it is valid").len(), 2);
+}
+
+#[test]
+fn what_only_the_parser_knows_is_refused() {
+    for sql in [
+        "CREATE VOLATILE VIEW v AS SELECT 1",
+        "CREATE MULTISET INDEX ON t (a)",
+        "CREATE OR REPLACE SCHEMA s",
+        "CREATE TABLE t (a int) STRICT",
+        "CREATE TABLE t AS SELECT 1 WITH DATA AND STATISTICS",
+        "CREATE TABLE t (a int, CHECK (a > 0) NO INHERIT NO INHERIT)",
+        "ALTER DOMAIN d ADD CHECK (VALUE > 0) NO INHERIT",
+        "DROP WAREHOUSE w",
+        "INSERT INTO t BY NAME SELECT 1 AS a",
+        "UPDATE t ON CLUSTER c SET a = 1",
+        "DELETE FROM t ON CLUSTER c",
+        "MERGE INTO t USING s ON true WHEN MATCHED THEN UPDATE SET *",
+        "MERGE INTO t USING s ON true WHEN NOT MATCHED THEN INSERT *",
+        "SELECT sum(a WHERE b) FROM t",
+    ] {
+        assert_eq!(code(sql).as_deref(), Some("42601"), "{sql}");
+    }
+    for sql in ["ALTER TABLE t OPTIONS (a 'b')", "ALTER TABLE t ALTER a OPTIONS (a 'b')", "EXPLAIN CREATE TABLE t AS SELECT 1 WITH NO DATA"]
+    {
+        assert_eq!(code(sql).as_deref(), Some("0A000"), "{sql}");
+    }
+}
+
+#[test]
+fn a_stored_text_has_only_the_ignored_clauses_that_a_release_accepted() {
+    for sql in [
+        "INSERT INTO t BY NAME SELECT 1 AS a",
+        "UPDATE t ON CLUSTER c SET a = 1",
+        "WITH d AS (DELETE FROM t ON CLUSTER c RETURNING a) SELECT a FROM d",
+        "MERGE INTO t USING s ON true WHEN NOT MATCHED THEN INSERT *",
+        "SELECT (SELECT sum(a WHERE b) FROM t)",
+    ] {
+        assert_eq!(parse(sql).expect_err(sql).code.to_string(), "42601", "{sql}");
+    }
+    assert!(parse("SELECT a FROM t WITH (nolock)").is_ok());
+}
+
+#[test]
 fn the_comparison_with_postgres_has_all_of_sqlparsers_keywords() {
     let listed: Vec<String> =
         include_str!("../../../../../tests/random/sqlparser_keywords.txt").split_whitespace().map(str::to_uppercase).collect();

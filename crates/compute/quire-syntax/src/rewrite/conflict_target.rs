@@ -1,5 +1,5 @@
-//! Rewrites targets such as `ON CONFLICT (lower(email)) WHERE active`. sqlparser accepts only column names there, so each expression
-//! becomes a quoted name that contains its text.
+//! Rewrites targets such as `ON CONFLICT (lower(email)) WHERE active`. sqlparser accepts only column names in the list, so each
+//! expression becomes a quoted name that contains its text. So does the condition, so that the binder reads all parts alike.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

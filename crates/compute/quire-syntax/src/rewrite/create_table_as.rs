@@ -1,4 +1,5 @@
-//! Rewrites CREATE TABLE … AS and CREATE MATERIALIZED VIEW. sqlparser requires a type for each column and lacks WITH NO DATA.
+//! Rewrites CREATE TABLE … AS and CREATE MATERIALIZED VIEW. sqlparser requires a type for each column. WITH NO DATA becomes
+//! a query without rows, which serves both statements.
 
 use quire_error::SqlError;
 use sqlparser::keywords::Keyword;
@@ -8,8 +9,7 @@ use crate::marks::{NO_DATA, UNTYPED};
 use crate::rewrite::like;
 use crate::words::{at, closing_parenthesis, is, is_word, keyword, word, words};
 
-/// Rewrites the parts of CREATE TABLE and CREATE MATERIALIZED VIEW that sqlparser lacks: UNLOGGED, LIKE, columns without types and WITH
-/// [NO] DATA.
+/// Rewrites these parts of CREATE TABLE and CREATE MATERIALIZED VIEW: UNLOGGED, LIKE, columns without types and WITH [NO] DATA.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     if is_word(tokens.get(1), "MATERIALIZED") {
         with_data(tokens);

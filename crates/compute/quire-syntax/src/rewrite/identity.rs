@@ -1,4 +1,4 @@
-//! Rewrites identity columns. sqlparser accepts their options in one order only, and lacks SEQUENCE NAME.
+//! Rewrites identity columns. Their options get one order, whatever the user wrote, and sqlparser lacks SEQUENCE NAME.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -45,7 +45,7 @@ fn mark_sequence_names(tokens: &mut Vec<TokenWithSpan>) {
     edits.apply(tokens);
 }
 
-/// Sorts the options of `AS IDENTITY (START WITH 5 INCREMENT BY 2)` into the order that sqlparser requires.
+/// Sorts the options of `AS IDENTITY (START WITH 5 INCREMENT BY 2)` into a fixed order.
 fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
     let mut i = 0;
     while i < tokens.len() {
@@ -80,7 +80,7 @@ fn sort_identity_options(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Returns the position, in sqlparser's order, of the identity option that begins with this token. An option with NO sorts by the word
+/// Returns the position, in the fixed order, of the identity option that begins with this token. An option with NO sorts by the word
 /// after NO.
 fn rank(token: &TokenWithSpan) -> Option<usize> {
     const ORDER: [&str; 7] = ["INCREMENT", "MINVALUE", "MAXVALUE", "START", "CACHE", "CYCLE", "NO"];

@@ -1,18 +1,17 @@
-//! Rewrites CREATE INDEX, and the tablespaces, partition columns and unique columns of CREATE TABLE.
+//! Rewrites CREATE INDEX, and the tablespaces and unique columns of CREATE TABLE.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::edits::Edits;
-use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY, UNTYPED};
+use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY};
 use crate::rewrite::views;
-use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas, word};
+use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas};
 
 /// Rewrites a CREATE statement for an index, table or view into the form that sqlparser accepts. Other statements are returned unchanged.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if keyword(tokens.first()) == Keyword::CREATE {
         without_tablespace(&mut tokens);
-        inherited_columns(&mut tokens);
         unique_columns(&mut tokens);
         create_index(&mut tokens);
         views::rewrite(&mut tokens);
@@ -34,38 +33,6 @@ fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
     edits.apply(tokens);
 }
 
-/// Gives a placeholder type to each column of `PARTITION OF t (a WITH OPTIONS NOT NULL, b DEFAULT 1)`. The real types come from the parent
-/// table.
-fn inherited_columns(tokens: &mut Vec<TokenWithSpan>) {
-    const CONSTRAINTS: [&str; 7] = ["CONSTRAINT", "CHECK", "PRIMARY", "UNIQUE", "FOREIGN", "EXCLUDE", "LIKE"];
-    let Some(of) =
-        tokens.iter().take(12).position(|token| is_word(Some(token), "PARTITION")).filter(|at| is_word(tokens.get(at + 1), "OF"))
-    else {
-        return;
-    };
-    let mut open = of + 3;
-    while is(tokens.get(open), &Token::Period) {
-        open += 2;
-    }
-    if !is(tokens.get(open), &Token::LParen) {
-        return;
-    }
-    let Some(close) = closing_parenthesis(tokens, open) else { return };
-    let mut elements = vec![];
-    for element in split_at_commas(&tokens[open + 1..close]) {
-        let mut element = element.to_vec();
-        if !CONSTRAINTS.iter().any(|word| is_word(element.first(), word)) && !element.is_empty() {
-            if is_word(element.get(1), "WITH") && is_word(element.get(2), "OPTIONS") {
-                element.drain(1..3);
-            }
-            let span = element[0].span;
-            element.insert(1, word(span, &UNTYPED.to_string()));
-        }
-        elements.push(element);
-    }
-    tokens.splice(open + 1..close, elements.join(&TokenWithSpan::wrap(Token::Comma)));
-}
-
 /// Rewrites the column constraint in `b int UNIQUE NULLS NOT DISTINCT` as the table constraint `UNIQUE NULLS NOT DISTINCT (b)`.
 fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
     let is_unique = |at: usize, tokens: &[TokenWithSpan]| is_word(tokens.get(at), "UNIQUE") && is_word(tokens.get(at + 1), "NULLS");
@@ -78,8 +45,8 @@ fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
     let (mut elements, mut added) = (vec![], vec![]);
     for element in split_at_commas(&tokens[open + 1..close]) {
         let mut element = element.to_vec();
-        let unique = (2..element.len()).find(|i| is_unique(*i, &element));
-        let begin = unique.map(|i| if is_word(element.get(i - 2), "CONSTRAINT") { i - 2 } else { i });
+        let unique = (1..element.len()).find(|i| is_unique(*i, &element));
+        let begin = unique.map(|i| if is_word(element.get(i.wrapping_sub(2)), "CONSTRAINT") { i - 2 } else { i });
         if let (Some(unique), Some(begin)) = (unique, begin.filter(|begin| *begin > 0)) {
             let end = if is_word(element.get(unique + 2), "NOT") { unique + 4 } else { unique + 3 };
             let end = end.min(element.len());
@@ -155,16 +122,20 @@ mod tests {
         check("CREATE INDEX i ON ONLY t (a)", "CREATE INDEX \"quire:only\".i ON t(a)");
         check(
             "CREATE INDEX ON t (a COLLATE pg_catalog.\"C\" text_ops DESC, b COLLATE \"C\", lower(c))",
-            "CREATE INDEX ON t(a DESC \"quire:collated in\".pg_catalog.\"C\".text_ops, b \"quire:collated\".\"C\", lower(c))",
+            "CREATE INDEX ON t(a \"quire:collated in\".pg_catalog.\"C\".text_ops DESC, b \"quire:collated\".\"C\", lower(c))",
         );
         check(
             "CREATE TABLE t PARTITION OF s.u (a WITH OPTIONS NOT NULL, b DEFAULT 1, CHECK (a > 0)) DEFAULT",
-            "CREATE TABLE t PARTITION OF s.u (a TINYBLOB NOT NULL, b TINYBLOB DEFAULT 1, CHECK (a > 0)) DEFAULT",
+            "CREATE TABLE t PARTITION OF s.u (a NOT NULL, b DEFAULT 1, CHECK (a > 0)) DEFAULT",
         );
         check("CREATE INDEX i ON t (a) TABLESPACE \"pg_default\" WHERE b", "CREATE INDEX i ON t(a) WHERE b");
         check(
             "CREATE TABLE t (a int CONSTRAINT c UNIQUE NULLS NOT DISTINCT NOT NULL, b int, UNIQUE NULLS DISTINCT (b))",
             "CREATE TABLE t (a INT NOT NULL, b INT, UNIQUE NULLS DISTINCT (b), CONSTRAINT c UNIQUE NULLS NOT DISTINCT (a))",
+        );
+        check(
+            "CREATE TABLE t PARTITION OF u (a UNIQUE NULLS NOT DISTINCT) DEFAULT",
+            "CREATE TABLE t PARTITION OF u (a, UNIQUE NULLS NOT DISTINCT (a)) DEFAULT",
         );
         check("CREATE TABLE t (a int UNIQUE USING INDEX TABLESPACE pg_default)", "CREATE TABLE t (a INT UNIQUE)");
     }

@@ -1,5 +1,5 @@
-//! Rewrites the forms of MERGE that sqlparser lacks. `DO NOTHING`, `INSERT DEFAULT VALUES` and OVERRIDING become marked columns of an
-//! action, and a join in USING gets parentheses.
+//! Rewrites MERGE into the form that stored definitions contain. `DO NOTHING`, `INSERT DEFAULT VALUES` and OVERRIDING become marked columns
+//! of an action, and a join in USING gets parentheses.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};

@@ -1,4 +1,5 @@
-//! Rewrites PostgreSQL syntax that sqlparser lacks into tokens that it accepts.
+//! Rewrites PostgreSQL syntax that sqlparser lacks into tokens that it accepts. Some syntax that it has is rewritten too, so that the
+//! binder reads one form: the mark, which stored definitions contain.
 //!
 //! Tokens keep their positions in the text, so that errors still point at what the user wrote.
 
@@ -7,6 +8,7 @@ mod conflict_target;
 mod create_table_as;
 mod current_of;
 mod expressions;
+mod first_results;
 mod foreign_keys;
 mod identity;
 mod indexes;
@@ -43,12 +45,13 @@ pub(crate) fn rewrite_statement(statement: Vec<TokenWithSpan>) -> Result<Vec<Tok
     // A type stores no expression, and sqlparser accepts only plain string constants as the labels of an enum.
     let defines = matches!(keyword(statement.first()), Keyword::CREATE | Keyword::ALTER) && keyword(statement.get(1)) != Keyword::TYPE;
     let statement = rewrite_by_statement_kind(indexes::rewrite(identity::rewrite(statement)))?;
+    let statement = first_results::rewrite(statement);
     Ok(if defines { printable(statement) } else { statement })
 }
 
 /// Rewrites the types, expressions and queries in a fragment of a statement into the form that sqlparser accepts.
 pub(crate) fn rewrite_fragment(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    printable(queries_and_expressions(part))
+    printable(first_results::rewrite(queries_and_expressions(part)))
 }
 
 fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -56,7 +59,7 @@ fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     expressions::rewrite(subscripts::rewrite(queries::rewrite(tokens)))
 }
 
-/// Rewrites and parses a statement that is embedded in a statement that sqlparser lacks, and checks its clauses.
+/// Rewrites and parses a statement that is embedded in a statement that Quire parses itself, and checks its clauses.
 pub(crate) fn parsed(statement: Vec<TokenWithSpan>) -> Result<Statement, SqlError> {
     parsed_as_written(rewrite_statement(statement)?)
 }

@@ -1,11 +1,12 @@
-//! Rewrites INSERT's `OVERRIDING SYSTEM VALUE` and `OVERRIDING USER VALUE`, which sqlparser lacks, as a marked PARTITION list or alias.
+//! Rewrites INSERT's `OVERRIDING SYSTEM VALUE` and `OVERRIDING USER VALUE` as a marked PARTITION list or alias. The binder reads only the
+//! mark, which stored definitions contain.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 use crate::words::{at, is, is_word, word};
 
-/// Replaces the OVERRIDING clause of an INSERT, which sqlparser lacks, with a placeholder that sqlparser accepts.
+/// Replaces the OVERRIDING clause of an INSERT with its mark.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) {
     let Some(i) = tokens.iter().position(|t| is_word(Some(t), "OVERRIDING")) else { return };
     let marker = match tokens.get(i + 1) {

@@ -1,4 +1,4 @@
-//! Rewrites the forms of FROM, WITH, GROUP BY and RETURNING that sqlparser lacks, using [`marks`].
+//! Rewrites the forms of FROM, WITH, GROUP BY and RETURNING that the binder reads as [`marks`]. sqlparser lacks most of them.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};

@@ -1,5 +1,5 @@
-//! Rewrites the table constraints that sqlparser lacks: `NOT NULL column`, NO INHERIT, and NOT VALID anywhere but at the end of ADD
-//! CONSTRAINT.
+//! Rewrites the table constraints that sqlparser lacks: `NOT NULL column`, and NOT VALID anywhere but at the end of ADD CONSTRAINT.
+//! NO INHERIT becomes a mark, since sqlparser has it only for CHECK.
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::tokenizer::{Token, TokenWithSpan};

@@ -1,4 +1,4 @@
-//! Parses the actions of ALTER TABLE that sqlparser lacks.
+//! Parses the actions of ALTER TABLE that sqlparser lacks or parses only in part, and those, such as ATTACH PARTITION, that run with them.
 
 use quire_error::SqlError;
 use quire_types::Deferrable;
@@ -14,7 +14,7 @@ use crate::storage_parameters::Owner;
 use crate::words::{closing_parenthesis, is, is_word, split_at_commas};
 use crate::{rewrite, storage_parameters};
 
-/// An ALTER TABLE statement with at least one action that sqlparser lacks.
+/// An ALTER TABLE statement with at least one action that Quire parses itself.
 #[derive(Clone, Debug)]
 pub struct ExtendedAlterTable {
     /// The table and those actions of an ALTER TABLE that sqlparser parsed.

@@ -1,4 +1,4 @@
-//! Parses EXCLUDE constraints in CREATE TABLE and ALTER TABLE, which sqlparser lacks.
+//! Parses EXCLUDE constraints in CREATE TABLE and ALTER TABLE. They are read apart from sqlparser's tree, since each becomes an index.
 
 use quire_error::SqlError;
 use quire_types::Deferrable;

@@ -1,4 +1,4 @@
-//! Syntax trees and parsers for the statements that sqlparser lacks.
+//! Syntax trees and parsers for the statements that sqlparser lacks or parses only in part.
 
 pub mod absent_objects;
 pub mod access;
@@ -50,12 +50,12 @@ use crate::words::{is_word, word};
 pub enum Command {
     /// A statement that sqlparser parsed.
     Sql(Box<Statement>),
-    /// A statement that sqlparser lacks, from Quire's own parsers.
+    /// A statement from Quire's own parsers.
     Pg(Arc<PgStatement>),
 }
 
 impl Command {
-    /// Returns sqlparser's syntax tree, or `None` for a statement that sqlparser lacks.
+    /// Returns sqlparser's syntax tree, or `None` for a statement that Quire parses itself.
     pub fn sql(&self) -> Option<&Statement> {
         match self {
             Command::Sql(statement) => Some(statement),
@@ -102,9 +102,9 @@ pub enum PgStatement {
     AlterSequence(SequenceStatement),
     Refresh(Refresh),
     AlterView(AlterView),
-    /// CREATE TABLE with EXCLUDE constraints, which sqlparser lacks.
+    /// CREATE TABLE with EXCLUDE constraints, which Quire parses itself.
     CreateTable(Box<CreateTableWithExclusions>),
-    /// ALTER TABLE with actions that sqlparser lacks.
+    /// ALTER TABLE with actions that Quire parses itself.
     AlterTable(Box<ExtendedAlterTable>),
     CreateDomain(Box<CreateDomain>),
     AlterDomain {
@@ -352,7 +352,7 @@ pub enum TwoPhase {
     Rollback,
 }
 
-/// Parses a statement that sqlparser lacks. Returns `None` for a statement that is left to sqlparser.
+/// Parses a statement that sqlparser lacks or parses only in part. Returns `None` for a statement that is left to sqlparser.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, SqlError> {
     if let Some(routine) = routine_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Routine(routine)));

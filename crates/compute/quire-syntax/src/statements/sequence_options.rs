@@ -197,6 +197,9 @@ impl SequenceOptions {
                 ast::SequenceOptions::Cache(n) => out.cache = Some(whole(n)?),
                 // The parser says true for NO CYCLE.
                 ast::SequenceOptions::Cycle(no) => out.cycle = Some(!no),
+                ast::SequenceOptions::DataType(_) | ast::SequenceOptions::OwnedBy(_) => {
+                    return Err(crate::identifiers::syntax_error(option));
+                }
             }
         }
         Ok(out)

@@ -1,4 +1,5 @@
-//! Rewrites the SQL standard's spelling of array types, which sqlparser lacks: `date ARRAY` is `date[]`, and `date ARRAY[4]` is `date[4]`.
+//! Rewrites the SQL standard's spelling of array types, so that later code reads one form: `date ARRAY` is `date[]`, and
+//! `date ARRAY[4]` is `date[4]`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

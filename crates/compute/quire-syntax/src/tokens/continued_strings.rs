@@ -61,25 +61,30 @@ fn gaps(sql: &[u8]) -> Vec<Range<usize>> {
     let mut gaps = vec![];
     let mut at = 0;
     while at < sql.len() {
-        at = match &sql[at..] {
-            [b'-', b'-', ..] => end_of_run(sql, at, |byte| byte != b'\n'),
-            [b'/', b'*', ..] => end_of_comment(sql, at),
-            [b'"', ..] => end_of_run(sql, at + 1, |byte| byte != b'"') + 1,
-            [b'\'', ..] => end_of_constant(sql, at + 1, false, &mut gaps),
-            [b'e' | b'E', b'\'', ..] => end_of_constant(sql, at + 2, true, &mut gaps),
-            [b'$', ..] => end_of_dollar_quote(sql, at),
-            [b'a'..=b'z' | b'A'..=b'Z' | b'_' | 0x80.., ..] => end_of_run(sql, at, |byte| is_of_name(byte) || byte == b'$'),
-            _ => at + 1,
-        };
+        at = end_of_element(sql, at, &mut gaps);
     }
     gaps
+}
+
+/// Returns the end of the comment, name, string or single other byte that begins at `at`, and adds the gaps of a string constant.
+pub(super) fn end_of_element(sql: &[u8], at: usize, gaps: &mut Vec<Range<usize>>) -> usize {
+    match &sql[at..] {
+        [b'-', b'-', ..] => end_of_run(sql, at, |byte| byte != b'\n'),
+        [b'/', b'*', ..] => end_of_comment(sql, at),
+        [b'"', ..] => end_of_run(sql, at + 1, |byte| byte != b'"') + 1,
+        [b'\'', ..] => end_of_constant(sql, at + 1, false, gaps),
+        [b'e' | b'E', b'\'', ..] => end_of_constant(sql, at + 2, true, gaps),
+        [b'$', ..] => end_of_dollar_quote(sql, at),
+        [b'a'..=b'z' | b'A'..=b'Z' | b'_' | 0x80.., ..] => end_of_run(sql, at, |byte| is_of_name(byte) || byte == b'$'),
+        _ => at + 1,
+    }
 }
 
 fn is_of_name(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | 0x80..)
 }
 
-fn end_of_run(sql: &[u8], from: usize, goes_on: fn(u8) -> bool) -> usize {
+pub(super) fn end_of_run(sql: &[u8], from: usize, goes_on: fn(u8) -> bool) -> usize {
     from + sql[from..].iter().take_while(|byte| goes_on(**byte)).count()
 }
 

@@ -30,7 +30,7 @@ use crate::{clauses, depth_limit, statements};
 pub(crate) enum StatementGroup {
     /// Rewritten tokens without white space, ready for sqlparser.
     Sql(Vec<TokenWithSpan>),
-    /// A statement that sqlparser lacks, already parsed.
+    /// A statement that Quire has parsed itself.
     Pg(PgStatement),
     /// CREATE SCHEMA, followed by the statements nested in it.
     Schema(Vec<StatementGroup>),
@@ -59,8 +59,14 @@ pub(crate) fn fragment(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
     Ok(join_l1_distances(tokens))
 }
 
-fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
-    let mut tokens = continued_strings::tokenize(sql).map_err(|error| parser_error(&error.into(), sql))?;
+/// Returns the tokens of a text, with its white space and before any rewrite.
+pub fn tokenize(sql: &str) -> Result<Vec<TokenWithSpan>, SqlError> {
+    let tokens = continued_strings::tokenize(sql).or_else(|error| match numbers::without_stray_underscores(sql) {
+        Some(respelled) => continued_strings::tokenize(&respelled),
+        None => Err(error),
+    });
+    let mut tokens = tokens.map_err(|error| parser_error(&error.into(), sql))?;
+    tokens.iter_mut().try_for_each(numbers::to_decimal)?;
     unicode_escapes::decode(&mut tokens).map(|()| tokens)
 }
 
@@ -116,10 +122,6 @@ fn join_strings(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, Sq
     for next in 0..tokens.len() {
         let (before, after) = tokens.split_at_mut(next);
         let token = &mut after[0];
-        if after_number && before[..kept].last_mut().is_some_and(|number| numbers::continue_number(number, token)) {
-            continue;
-        }
-        numbers::read_hexadecimal(token)?;
         let follows_number = std::mem::replace(&mut after_number, matches!(token.token, Token::Number(..)));
         if let Token::EscapedStringLiteral(text) = &mut token.token
             && can_be_plain(text)

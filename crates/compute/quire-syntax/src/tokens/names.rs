@@ -31,6 +31,7 @@ pub(crate) fn rewrite(statement: &mut [TokenWithSpan]) {
                 let before = &statement[..at];
                 let after = &statement[at + 1..];
                 let is_name = is(before.last(), &Token::Period)
+                    || is_always_name(word.keyword)
                     || around.len() > 1 && is_no_statement(word.keyword, before)
                     || level.is_in_results && is_label(word.keyword, before, after, &level)
                     || (is_in_place_of_name(word.keyword, before, after)
@@ -51,7 +52,20 @@ pub(crate) fn rewrite(statement: &mut [TokenWithSpan]) {
     }
 }
 
-fn remove_keyword(token: &mut Token) {
+/// Whether sqlparser needs a keyword only for syntax that Quire rewrites, parses itself or lacks. As a keyword it would be misread in
+/// `SELECT 1 glob`, `CREATE INDEX async ON …` or a constant of the type `mapping`.
+fn is_always_name(word: Keyword) -> bool {
+    use Keyword as K;
+    matches!(word, K::ALSO | K::APPROXIMATE | K::ASYNC | K::BASETYPE | K::COMBINEFUNC | K::CONFIGURATION | K::DESERIALFUNC)
+        || matches!(word, K::DICTIONARY | K::FALLBACK | K::FINALFUNC | K::FINALFUNC_EXTRA | K::FINALFUNC_MODIFY | K::FINALIZE)
+        || matches!(word, K::GLOB | K::HANDLER | K::HYPOTHETICAL | K::INDEXED | K::INITCOND | K::LOGGED | K::MAPPING | K::MFINALFUNC)
+        || matches!(word, K::MFINALFUNC_EXTRA | K::MFINALFUNC_MODIFY | K::MINITCOND | K::MINVFUNC | K::MSFUNC | K::MSSPACE | K::MSTYPE)
+        || matches!(word, K::OVERRIDING | K::PARSER | K::PROC | K::PROCEDURES | K::PUT | K::READ_WRITE | K::ROUTINE | K::ROUTINES)
+        || matches!(word, K::SCALAR | K::SERIALFUNC | K::SFUNC | K::SHAREABLE | K::SORTOP | K::SSPACE | K::STYPE | K::TEMPLATE | K::TYPES)
+        || matches!(word, K::VALIDATOR | K::ZEROFILL)
+}
+
+pub(crate) fn remove_keyword(token: &mut Token) {
     if let Token::Word(word) = token {
         word.keyword = Keyword::NoKeyword;
     }
@@ -115,6 +129,8 @@ fn is_in_place_of_name(word: Keyword, before: &[TokenWithSpan], after: &[TokenWi
         _ if is_last && keyword(before.first()) == K::FETCH => true,
         // These words are keywords only before a parenthesis.
         (.., K::UNNEST | K::ENUM) => !is(next, &Token::LParen),
+        // With a parenthesis, it is a type of another database.
+        (.., K::OBJECT) => is(next, &Token::LParen),
         // No assignment and no setting follows.
         (.., K::SET) => {
             let is_join = matches!(keyword(next), K::JOIN | K::LEFT | K::RIGHT | K::FULL | K::INNER | K::CROSS | K::NATURAL);

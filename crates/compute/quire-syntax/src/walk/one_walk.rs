@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use super::{Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut};
+use super::{
+    Expr, GroupByExpr, Ident, ObjectName, OrderBy, OrderByExpr, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut,
+};
 
 /// The only visitor type for which sqlparser's read-only tree traversal is compiled. It wraps a trait object.
 pub(super) struct DynVisitor<'a>(&'a mut dyn Visitor<Break = ()>);
@@ -81,6 +83,10 @@ macro_rules! hooks {
             pre_visit_expr: Expr, post_visit_expr: Expr,
             pre_visit_statement: Statement, post_visit_statement: Statement,
             pre_visit_value: ValueWithSpan, post_visit_value: ValueWithSpan,
+            pre_visit_ident: Ident, post_visit_ident: Ident,
+            pre_visit_order_by: OrderBy, post_visit_order_by: OrderBy,
+            pre_visit_order_by_expr: OrderByExpr, post_visit_order_by_expr: OrderByExpr,
+            pre_visit_group_by: GroupByExpr, post_visit_group_by: GroupByExpr,
         }
     };
 }

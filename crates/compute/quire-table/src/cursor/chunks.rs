@@ -34,7 +34,7 @@ pub(super) struct Hit {
 
 #[derive(Default)]
 pub(super) struct Chunk {
-    pub(super) hits: SmallVec<[Hit; 2]>,
+    pub(super) hits: SmallVec<Hit, 2>,
     pub(super) given: usize,
     is_merged: bool,
     backward: bool,

@@ -22,7 +22,7 @@ const QUICK_COMPUTED_ROWS_MAX: usize = 128;
 pub(crate) struct BatchIndex {
     keys: Keys,
     /// The first bytes of each key and its position in `keys`, sorted by key and then by position.
-    sorted: SmallVec<[(Head, u32); 1]>,
+    sorted: SmallVec<(Head, u32), 1>,
     /// The inverted index of the batch's terms, if the index is a GIN index.
     pub(crate) terms: Option<Run>,
     pub(crate) dead: DeadRanks,
@@ -56,7 +56,7 @@ impl BatchIndex {
     /// Builds a batch's index and caches it in the batch.
     pub(crate) fn make(batch: &MemoryRows, index: &Index) -> Result<(), SqlError> {
         let rows = batch.rows.num_rows();
-        let columns: SmallVec<[ArrayRef; 4]> = index.reads.iter().map(|at| batch.rows.column(*at).clone()).collect();
+        let columns: SmallVec<ArrayRef, 4> = index.reads.iter().map(|at| batch.rows.column(*at).clone()).collect();
         let (keys, terms) = match &index.form {
             None => (Keys::default(), None),
             Some(form) if form.scheme.is_none() => (form.keys(&columns, rows)?, None),
@@ -66,7 +66,7 @@ impl BatchIndex {
                 (Keys::default(), Some(Run::in_memory(builder.finish(form.id).bytes).map_err(run_error)?))
             }
         };
-        let mut sorted: SmallVec<[(Head, u32); 1]> = (0..keys.len()).map(|at| (head(keys.key(at)), at as u32)).collect();
+        let mut sorted: SmallVec<(Head, u32), 1> = (0..keys.len()).map(|at| (head(keys.key(at)), at as u32)).collect();
         let whole = |at: u32| (keys.key(at as usize), at);
         sorted.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| whole(one.1).cmp(&whole(other.1))));
         batch.keep_index(index.id(), Box::new(Arc::new(BatchIndex { keys, sorted, terms, dead: DeadRanks::new(rows) })));

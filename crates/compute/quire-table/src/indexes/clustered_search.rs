@@ -16,7 +16,7 @@ use crate::indexes::run_form::RunPart;
 use crate::indexes::spans::{Span, SpanOrder};
 use crate::row_reader::{RowReader, WantedOrder, Window};
 
-type Windows = SmallVec<[Window; 4]>;
+type Windows = SmallVec<Window, 4>;
 
 fn column_of(part: &RunPart) -> (ColumnId, SqlType) {
     (part.column.expect("rows are sorted by columns"), part.ty)

@@ -56,7 +56,7 @@ fn with_first_rows(plan: &Arc<dyn ExecutionPlan>, column: usize, options: SortOp
     let passes_all = plan.is::<UnionExec>() || plan.is::<RepartitionExec>() || plan.is::<CoalescePartitionsExec>();
     let below = match plan.downcast_ref::<ProjectionExec>() {
         Some(projection) => projection.expr()[column].expr.downcast_ref::<Column>().map(Column::index),
-        None => Some(column).filter(|_| passes_all && plan.fetch().is_none()),
+        None => (passes_all && plan.fetch().is_none()).then_some(column),
     };
     let Some(column) = below else { return Ok(plan.clone()) };
     let children = plan.children().into_iter().map(|child| with_first_rows(child, column, options, rows));

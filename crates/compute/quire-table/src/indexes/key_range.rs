@@ -44,7 +44,7 @@ pub struct Probe {
     pub(crate) low: Vec<u8>,
     pub(crate) high: Vec<u8>,
     /// The offset, in the encoded lower bound of an index search, at which each key part with an equality ends.
-    pub(crate) equal_ends: SmallVec<[usize; 4]>,
+    pub(crate) equal_ends: SmallVec<usize, 4>,
     /// Whether the search has equalities only, so that it finds all keys that begin with `low`.
     has_no_bounds: bool,
     /// The original bounds of an index search, if they were longer than the keys that indexes store and have been truncated and widened.

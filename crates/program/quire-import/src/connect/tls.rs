@@ -37,6 +37,7 @@ pub(super) fn settings(parameters: &Parameters) -> Result<(SslMode, MakeRustlsCo
         None if mode == SslMode::Require && name != "require" => bail!("sslmode={name} needs sslrootcert=FILE or sslrootcert=system"),
         None => None,
     };
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but the other provider needs cmake: see deny.toml")]
     let provider = crypto::ring::default_provider();
     let verifier = Verifier { trusted, checks_name: name == "verify-full", algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions()?;

@@ -322,7 +322,8 @@ impl Loader<'_> {
                     // A row that references a later row fails only here, where it is sent without that row.
                     let is_reference = *error.code() == SqlState::FOREIGN_KEY_VIOLATION;
                     let is_same_class = error.code().code().get(..2) == original.code().code().get(..2);
-                    let error = Some(error).filter(|_| if is_reference { error.detail() == original.detail() } else { is_same_class });
+                    let is_same = if is_reference { error.detail() == original.detail() } else { is_same_class };
+                    let error = is_same.then_some(error);
                     return Err(found(input, lines[start], error.context("the rows fail differently when they are sent apart")?));
                 }
                 self.execute("ROLLBACK TO chunk")?;

@@ -51,7 +51,7 @@ impl ObjectStore for Faulty {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let hangs = |left: usize| left.checked_sub(1);
-        if !options.head && self.hanging.fetch_update(Ordering::Relaxed, Ordering::Relaxed, hangs).is_ok() {
+        if !options.head && self.hanging.try_update(Ordering::Relaxed, Ordering::Relaxed, hangs).is_ok() {
             std::future::pending::<()>().await;
         }
         self.store.get_opts(path, options).await

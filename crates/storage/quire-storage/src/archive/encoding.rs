@@ -31,7 +31,7 @@ pub(crate) fn encode_done(done: &v1::ArchiveCheckpoint) -> Bytes {
 }
 
 fn encode_as(format: u8, message: &impl Message) -> Bytes {
-    let compressed = lz4_flex::compress_prepend_size(&message.encode_to_vec());
+    let compressed = lz4_flex::block::compress_prepend_size(&message.encode_to_vec());
     let mut bytes = BytesMut::with_capacity(HEAD_BYTES + compressed.len());
     bytes.put_u8(format);
     bytes.put_u64(page_checksum(&compressed));
@@ -53,7 +53,7 @@ fn decode<M: Message + Default>(mut bytes: Bytes) -> Result<M, String> {
     if bytes.slice(..size_of::<u32>()).get_u32_le() as usize > RAW_BYTES_MAX {
         return Err("it is too large".into());
     }
-    let raw = lz4_flex::decompress_size_prepended(&bytes).map_err(|error| error.to_string())?;
+    let raw = lz4_flex::block::decompress_size_prepended(&bytes).map_err(|error| error.to_string())?;
     M::decode(Bytes::from(raw)).map_err(|error| error.to_string())
 }
 

@@ -29,9 +29,9 @@ pub(super) fn writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) 
         CatalogChange::DropTable { id, .. } | CatalogChange::DropView(id) | CatalogChange::DropSequence(id) => {
             out.push(clear(b'o', &[id.0.into()]));
         }
-        CatalogChange::DropSchema(id) => out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[id.0.into()]))),
+        CatalogChange::DropSchema(id) => out.extend(b"vw".map(|prefix| clear(prefix, &[id.0.into()]))),
         CatalogChange::Database(DatabaseChange { was: Some(database), now: None }) => {
-            out.extend([b'v', b'w'].map(|prefix| clear(prefix, &[database.id.0.into()])));
+            out.extend(b"vw".map(|prefix| clear(prefix, &[database.id.0.into()])));
 // The defaults of all databases, from below level 6, lie under the id of the first.
 let general = view.catalog.access.defaults.iter().filter(|(of, _)| database.id == FIRST_DATABASE.0 && of.schema.is_none() && of.database.is_none());
 out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was: None, now: Some(now.clone()) })));

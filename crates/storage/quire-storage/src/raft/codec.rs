@@ -1,8 +1,8 @@
 //! The byte encoding of Raft's stored records and messages.
 //!
-//! From level 2 on it is the byte 1 followed by a message of `proto/envelope.proto`. At level 1 it is openraft's own types as MessagePack
-//! with named fields, which earlier versions understand and every version reads. The first byte distinguishes the two: MessagePack's is 128
-//! or more.
+//! From level 2 on it is the byte 1 followed by a message of `proto/envelope.proto`. At level 1 it is openraft's own types and those of
+//! [`messages`](super::messages) as MessagePack with named fields, which earlier versions understand and every version reads. The first
+//! byte distinguishes the two: MessagePack's is 128 or more.
 
 use std::io;
 
@@ -93,8 +93,7 @@ mod tests {
     use openraft::entry::EntryPayload;
     use openraft::impls::leader_id_adv::LeaderId;
     use openraft::raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
     };
     use openraft::storage::SnapshotMeta;
     use openraft::type_config::alias::{EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
@@ -102,6 +101,7 @@ mod tests {
     use quire_types::{LogTime, Lsn};
 
     use super::*;
+    use crate::raft::messages::{AppendAnswer, Candidacy};
     use crate::raft::node_address::NodeAddress;
     use crate::raft::{Group, Horizon, Proposal};
 
@@ -144,15 +144,15 @@ mod tests {
         check(id(0));
         check(AppendEntriesRequest::<Group> { vote, prev_log_id: None, entries, leader_commit: Some(id(3)) });
         for answer in [
-            AppendEntriesResponse::<Group>::Success,
-            AppendEntriesResponse::PartialSuccess(None),
-            AppendEntriesResponse::PartialSuccess(Some(id(9))),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(vote),
+            AppendAnswer::Success,
+            AppendAnswer::PartialSuccess(None),
+            AppendAnswer::PartialSuccess(Some(id(9))),
+            AppendAnswer::Conflict,
+            AppendAnswer::HigherVote(vote),
         ] {
             check(answer);
         }
-        check(VoteRequest::<Group> { vote, last_log_id: Some(id(1)), leadership_transfer: true });
+        check(Candidacy { vote, last_log_id: Some(id(1)), leadership_transfer: true });
         check(VoteResponse::<Group>::new(vote, None, true));
         check(TransferLeaderRequest::<Group>::new(vote, 3, Some(id(4))));
         check::<TransferLeaderResponse<Group>>(Ok(()));

@@ -71,7 +71,7 @@ impl Hearing<'_> {
 
 impl Promise {
     /// Creates the promise of a node that has just started. With `may_have_promised`, the node's last process may have answered a leader a
-    /// moment ago, which openraft does not remember.
+    /// moment ago. openraft's lease does not protect that leader, since [`Promise::end_raft_lease`] ends it.
     pub(crate) fn new(raft: Raft, agreed: SharedLogStatus, may_have_promised: bool) -> Promise {
         let silence = may_have_promised.then(|| Silence { since: clock::now(), awake: Duration::ZERO });
         Promise { raft, agreed, silence: Mutex::new(silence), turn: RwLock::new(()) }

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::entry::EntryPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::{LogId, Membership, Vote};
@@ -14,6 +13,7 @@ use quire_proto::{Malformed, v1};
 use quire_types::{Incarnation, LogTime, Lsn};
 
 use super::codec::ProtobufCodec;
+use super::messages::{AppendAnswer, Candidacy};
 use super::node_address::NodeAddress;
 use super::{Group, Proposal};
 
@@ -69,6 +69,9 @@ fn members(membership: &Members) -> v1::RaftMembership {
 fn to_members(membership: v1::RaftMembership) -> Result<Members> {
     let voters: Vec<BTreeSet<u64>> = membership.voters.into_iter().map(|voters| voters.nodes.into_iter().collect()).collect();
     let nodes: BTreeMap<u64, NodeAddress> = membership.nodes.into_iter().map(|node| (node.id, NodeAddress::new(node.address))).collect();
+    if voters.iter().any(BTreeSet::is_empty) {
+        return Err(Malformed("membership"));
+    }
     Membership::new(voters, nodes).map_err(|_| Malformed("membership"))
 }
 
@@ -156,17 +159,17 @@ impl ProtobufCodec for AppendEntriesRequest<Group> {
     }
 }
 
-impl ProtobufCodec for AppendEntriesResponse<Group> {
+impl ProtobufCodec for AppendAnswer {
     type Message = v1::RaftAppended;
 
     fn to_message(&self) -> v1::RaftAppended {
         use v1::raft_appended::Answer;
         let answer = match self {
-            AppendEntriesResponse::Success => Answer::All(true),
-            AppendEntriesResponse::PartialSuccess(Some(id)) => Answer::Through(id.to_message()),
-            AppendEntriesResponse::PartialSuccess(None) => Answer::Nothing(true),
-            AppendEntriesResponse::Conflict => Answer::Conflict(true),
-            AppendEntriesResponse::HigherVote(vote) => Answer::Higher(vote.to_message()),
+            AppendAnswer::Success => Answer::All(true),
+            AppendAnswer::PartialSuccess(Some(id)) => Answer::Through(id.to_message()),
+            AppendAnswer::PartialSuccess(None) => Answer::Nothing(true),
+            AppendAnswer::Conflict => Answer::Conflict(true),
+            AppendAnswer::HigherVote(vote) => Answer::Higher(vote.to_message()),
         };
         v1::RaftAppended { answer: Some(answer) }
     }
@@ -174,16 +177,16 @@ impl ProtobufCodec for AppendEntriesResponse<Group> {
     fn from_message(appended: v1::RaftAppended) -> Result<Self> {
         use v1::raft_appended::Answer;
         Ok(match required(appended.answer, "raft_appended.answer")? {
-            Answer::All(_) => AppendEntriesResponse::Success,
-            Answer::Through(id) => AppendEntriesResponse::PartialSuccess(Some(ProtobufCodec::from_message(id)?)),
-            Answer::Nothing(_) => AppendEntriesResponse::PartialSuccess(None),
-            Answer::Conflict(_) => AppendEntriesResponse::Conflict,
-            Answer::Higher(vote) => AppendEntriesResponse::HigherVote(ProtobufCodec::from_message(vote)?),
+            Answer::All(_) => AppendAnswer::Success,
+            Answer::Through(id) => AppendAnswer::PartialSuccess(Some(ProtobufCodec::from_message(id)?)),
+            Answer::Nothing(_) => AppendAnswer::PartialSuccess(None),
+            Answer::Conflict(_) => AppendAnswer::Conflict,
+            Answer::Higher(vote) => AppendAnswer::HigherVote(ProtobufCodec::from_message(vote)?),
         })
     }
 }
 
-impl ProtobufCodec for VoteRequest<Group> {
+impl ProtobufCodec for Candidacy {
     type Message = v1::RaftVoteRequest;
 
     fn to_message(&self) -> v1::RaftVoteRequest {
@@ -193,7 +196,7 @@ impl ProtobufCodec for VoteRequest<Group> {
 
     fn from_message(request: v1::RaftVoteRequest) -> Result<Self> {
         let (vote, last_log_id) = (to_vote(request.vote)?, to_log_id(request.last)?);
-        Ok(VoteRequest { vote, last_log_id, leadership_transfer: request.leadership_transfer })
+        Ok(Candidacy { vote, last_log_id, leadership_transfer: request.leadership_transfer })
     }
 }
 

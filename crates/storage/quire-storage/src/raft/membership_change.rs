@@ -277,6 +277,9 @@ impl MembershipChanger {
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))) => {
                 Err(ChangeError::Busy("the last change of the members is not over".into()))
             }
+            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)))) => {
+                Err(ChangeError::Busy("the leader has only just been elected".into()))
+            }
             Err(RaftError::APIError(other)) => Err(ProposeError::Unknown(other.to_string()).into()),
             Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(fatal.to_string()).into()),
         }

@@ -28,6 +28,7 @@ pub(crate) mod large_entries;
 pub(crate) mod log_purge;
 pub(crate) mod log_store;
 mod log_tail;
+pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod node_address;
 pub(crate) mod peer_connections;

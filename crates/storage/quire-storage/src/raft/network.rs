@@ -15,11 +15,10 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
-use quire_kit::clock;
+use quire_kit::{Shutdown, clock};
 use quire_link::ReusableCall;
 use quire_proto::v1;
 use quire_proto::v1::raft_client::RaftClient;
@@ -32,6 +31,7 @@ use super::cluster::Cluster;
 use super::codec::{ProtobufCodec, decode, encode};
 use super::commit_notices;
 use super::large_entries::{LargeEntrySender, carried, carried_mut};
+use super::messages::{AppendAnswer, Candidacy};
 use super::node_address::NodeAddress;
 use super::peer_connections::{Connector, PeerChannel};
 use super::runtime::CALL_MAX;
@@ -60,11 +60,13 @@ pub(crate) struct Network {
     published: Arc<PublishedState>,
     ahead: Arc<LargeEntrySender>,
     followers: Arc<Followers>,
+    raft_stopped: Shutdown,
 }
 
 impl Network {
-    pub(crate) fn new(cluster: Cluster, connector: Connector, published: Arc<PublishedState>) -> Network {
-        Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, connector, published, followers: Arc::default() }
+    /// Creates the network, whose appends under way end at `raft_stopped`.
+    pub(crate) fn new(cluster: Cluster, connector: Connector, published: Arc<PublishedState>, raft_stopped: Shutdown) -> Network {
+        Network { ahead: LargeEntrySender::new(cluster.clone()), cluster, connector, published, followers: Arc::default(), raft_stopped }
     }
 
     /// Returns the sender that transfers large log entries to followers before the Raft append requests that contain them.
@@ -96,6 +98,7 @@ impl RaftNetworkFactory<Group> for Network {
             followers: self.followers.clone(),
             next_pause: Arc::default(),
             has_appended: false,
+            raft_stopped: self.raft_stopped.clone(),
         }
     }
 }
@@ -118,6 +121,7 @@ pub(crate) struct Peer {
     next_pause: spare_followers::NextPause,
     /// Whether this connection has carried entries. False for the connection that carries heartbeats.
     has_appended: bool,
+    raft_stopped: Shutdown,
 }
 
 #[derive(Clone, Copy)]
@@ -153,18 +157,22 @@ impl Peer {
         self.answer(self.ask(call, message, deadline).await?)
     }
 
-    /// Sends one Raft message, and returns the reply's payload or the gRPC error.
+    /// Sends one Raft message, and returns the reply's payload or the gRPC error. Only `deadline` ends a call without an answer: openraft
+    /// waits for as long as it takes.
     async fn ask(&self, call: Call, message: v1::RaftMessage, deadline: Duration) -> Result<Result<Bytes, Status>, Unreachable<Group>> {
         let mut message = tonic::Request::new(message);
         message.set_timeout(deadline);
         let mut client = self.client()?;
-        let answer = match call {
-            Call::Append => client.append(message).await,
-            Call::AppendAhead => client.append_ahead(message).await,
-            Call::Vote => client.vote(message).await,
-            Call::PreVote => client.pre_vote(message).await,
-            Call::TransferLeader => client.transfer_leader(message).await,
+        let answer = async move {
+            match call {
+                Call::Append => client.append(message).await,
+                Call::AppendAhead => client.append_ahead(message).await,
+                Call::Vote => client.vote(message).await,
+                Call::PreVote => client.pre_vote(message).await,
+                Call::TransferLeader => client.transfer_leader(message).await,
+            }
         };
+        let answer = clock::timeout(deadline, answer).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         Ok(answer.map(|answer| answer.into_inner().payload))
     }
 
@@ -181,11 +189,7 @@ impl Peer {
 
     /// Sends a heartbeat every `interval` until one is answered, so that a slow reply does not make the follower start an election. Any
     /// answered call counts, since all began after openraft's request.
-    async fn send_heartbeats(
-        &self,
-        sign: &AppendEntriesRequest<Group>,
-        interval: Duration,
-    ) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
+    async fn send_heartbeats(&self, sign: &AppendEntriesRequest<Group>, interval: Duration) -> Result<AppendAnswer, RPCError<Group>> {
         let mut calls = FuturesUnordered::new();
         loop {
             calls.push(self.call(Call::Append, sign, CALL_MAX));
@@ -196,7 +200,7 @@ impl Peer {
     }
 
     /// Sends a small append over the persistent stream. Returns `None` if the node's version lacks that call.
-    async fn append_small(&self, request: &AppendEntriesRequest<Group>) -> Result<Option<AppendEntriesResponse<Group>>, RPCError<Group>> {
+    async fn append_small(&self, request: &AppendEntriesRequest<Group>) -> Result<Option<AppendAnswer>, RPCError<Group>> {
         let Some(client) = &self.client else { return Ok(None) };
         let payload = encode(self.published.agreed().form(), request).map_err(|e| NetworkError::new(&e))?;
         let message = self.cluster.message(self.node, payload);
@@ -207,7 +211,7 @@ impl Peer {
     }
 
     /// Sends a Raft append in its own gRPC call.
-    async fn append_alone(&self, request: &AppendEntriesRequest<Group>) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
+    async fn append_alone(&self, request: &AppendEntriesRequest<Group>) -> Result<AppendAnswer, RPCError<Group>> {
         match self.append_rest(request).await {
             Some(answer) => answer,
             None => self.call(Call::Append, request, append_deadline(request)).await,
@@ -216,7 +220,7 @@ impl Peer {
 
     /// Sends a Raft append without the large entries that were transferred beforehand. Returns `None` if the node has none of them or no
     /// longer has them.
-    async fn append_rest(&self, whole: &AppendEntriesRequest<Group>) -> Option<Result<AppendEntriesResponse<Group>, RPCError<Group>>> {
+    async fn append_rest(&self, whole: &AppendEntriesRequest<Group>) -> Option<Result<AppendAnswer, RPCError<Group>>> {
         let mut there = vec![];
         for (entry, carrying) in whole.entries.iter().enumerate() {
             for (part, bytes) in carried(carrying).iter().enumerate() {
@@ -276,12 +280,13 @@ impl RaftNetworkV2<Group> for Peer {
         &mut self,
         mut rpc: AppendEntriesRequest<Group>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Group>, RPCError<Group>> {
+    ) -> Result<AppendResult<Group>, RPCError<Group>> {
         let (began, last) = (clock::now(), rpc.entries.last().map(|last| last.log_id));
         self.told.hold_back(&mut rpc, began);
         self.has_appended |= last.is_some();
         if !self.has_appended {
-            return Box::pin(self.send_heartbeats(&rpc, option.hard_ttl())).await;
+            let answer = Box::pin(self.send_heartbeats(&rpc, option.hard_ttl())).await?;
+            return Ok(answer.into_result(&rpc).map_err(|e| NetworkError::new(&e))?);
         }
         let bytes = carried_bytes(&rpc);
         let answer = if bytes < KEPT_CALL_BYTES_MAX { self.append_small(&rpc).await? } else { None };
@@ -289,32 +294,37 @@ impl RaftNetworkV2<Group> for Peer {
             Some(answer) => answer,
             None => Box::pin(self.append_alone(&rpc)).await?,
         };
-        if let (AppendEntriesResponse::Success, Some(last)) = (&answer, last) {
+        if let (AppendAnswer::Success, Some(last)) = (&answer, last) {
             let pause = self.followers.answered(self.node, last, &self.published.voters(), began..clock::now());
             let is_small = rpc.entries.len() < spare_followers::ENTRIES_MAX && bytes < spare_followers::BYTES_MAX;
             *self.next_pause.lock() = pause.filter(|_| is_small);
         }
-        Ok(answer)
+        Ok(answer.into_result(&rpc).map_err(|e| NetworkError::new(&e))?)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Group>, RPCError<Group>>>, RPCError<Group>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Group>, RPCError<Group>>>, RPCError<Group>>>
     where
         S: Stream<Item = AppendEntriesRequest<Group>> + Send + Unpin + 'static,
     {
         let requests = spare_followers::paced(commit_notices::joined(input), self.next_pause.clone());
-        stream_append_sequential(self, requests, option)
+        // openraft waits for the last answer even after it has stopped, and keeps the log open meanwhile.
+        let stopped = self.raft_stopped.clone();
+        Box::pin(async move {
+            let answers = stream_append_sequential(self, requests, option).await?;
+            Ok(answers.take_until(async move { stopped.triggered().await }).boxed())
+        })
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Group>, _: RPCOption) -> Result<VoteResponse<Group>, RPCError<Group>> {
-        self.call(Call::Vote, &rpc, CALL_MAX).await
+        self.call(Call::Vote, &Candidacy::from(rpc), CALL_MAX).await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Group>, _: RPCOption) -> Result<VoteResponse<Group>, RPCError<Group>> {
-        self.call(Call::PreVote, &rpc, CALL_MAX).await
+        self.call(Call::PreVote, &Candidacy::from(rpc), CALL_MAX).await
     }
 
     async fn transfer_leader(

@@ -17,8 +17,8 @@ use quire_kit::{random, task};
 
 type SeededRuntime = DeterministicRng<TokioRuntime>;
 
-/// The timeout of Raft's calls to other nodes. openraft's own, some tenths of a second, would discard votes and heartbeat replies in
-/// transit, so that no leader could be elected on a slow link or busy machine.
+/// The timeout of Raft's calls to other nodes. The one that openraft suggests, some tenths of a second, would discard votes and heartbeat
+/// replies in transit, so that no leader could be elected on a slow link or busy machine.
 pub(super) const CALL_MAX: Duration = Duration::from_secs(5);
 
 /// The async runtime adapter for openraft.
@@ -54,8 +54,8 @@ impl AsyncRuntime for Runtime {
         Self::sleep(deadline - Moment::now())
     }
 
-    /// Runs a future with a timeout, which is raised to at least [`CALL_MAX`]. openraft uses this for its calls to other nodes, and when it
-    /// checks whether it has stopped.
+    /// Runs a future with a timeout, which is raised to at least [`CALL_MAX`]. openraft uses this to warn of slow calls to other nodes,
+    /// and when it checks whether it has stopped.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         Timeout { future: Box::pin(future), over: Self::sleep(duration.max(CALL_MAX)) }
     }
@@ -118,6 +118,14 @@ pub(crate) struct Moment(pub(super) clock::Instant);
 impl Instant for Moment {
     fn now() -> Moment {
         Moment(clock::now())
+    }
+
+    fn checked_add(&self, duration: Duration) -> Option<Moment> {
+        self.0.checked_add(duration).map(Moment)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Moment> {
+        self.0.checked_sub(duration).map(Moment)
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::type_config::alias::{EntryPayloadOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{Membership, OptionalSend, RaftSnapshotBuilder};
 use quire_kit::clock::{self, Instant};
 use quire_kit::task;
@@ -251,12 +251,7 @@ impl StateMachine {
     }
 
     /// Applies one Raft entry in memory, and adds its writes and published changes to `batch`.
-    fn decide(
-        &mut self,
-        payload: EntryPayload<Proposal, u64, NodeAddress>,
-        log_id: LogIdOf<Group>,
-        batch: &mut ApplyBatch,
-    ) -> Result<Reply, UnreadableEntry> {
+    fn decide(&mut self, payload: EntryPayloadOf<Group>, log_id: LogIdOf<Group>, batch: &mut ApplyBatch) -> Result<Reply, UnreadableEntry> {
         batch.is_urgent |= !matches!(payload, EntryPayload::Normal(Proposal::Timed { .. }));
         let reply = match payload {
             EntryPayload::Blank => vec![],

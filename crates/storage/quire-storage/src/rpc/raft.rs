@@ -10,7 +10,7 @@ use quire_kit::{Shutdown, clock};
 use quire_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
 use super::until_stopped;
 use crate::leader_lease::LeaderLease;
@@ -20,6 +20,7 @@ use crate::raft::elections::Promise;
 use crate::raft::envelope::SnapshotHead;
 use crate::raft::follower_lag::FollowerLag;
 use crate::raft::large_entries::{LargeEntryBuffer, carried_mut};
+use crate::raft::messages::{AppendAnswer, Candidacy};
 use crate::raft::network::MESSAGE_BYTES_MAX;
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::raft::snapshot::Spool;
@@ -53,13 +54,18 @@ impl RaftService {
         self.gate.admit_entries(request.vote.leader_id.term)?;
         let committed = request.leader_commit.map(|id| id.index);
         let hearing = self.promise.hear().await;
-        let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        let answer = AppendAnswer::from(self.raft.append_entries(request).await.map_err(stopped)?);
+        if !matches!(answer, AppendAnswer::HigherVote(_)) {
             hearing.renew();
             let applied = self.raft.metrics().borrow_watched().last_applied.map(|id| id.index);
             self.heard.hear(committed, applied);
         }
         self.close(&answer, form)
+    }
+
+    /// Converts a candidacy to openraft's request. Asks Raft itself for this node's vote, since its metrics may lag.
+    async fn vote_request(&self, candidacy: Candidacy) -> Result<VoteRequest<Group>, Status> {
+        self.raft.with_raft_state(move |state| candidacy.into_request(*state.vote_ref())).await.map_err(stopped)
     }
 
     /// Validates and decodes a Raft message. Also returns the encoding to use for the reply.
@@ -140,17 +146,19 @@ impl v1::raft_server::Raft for RaftService {
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_vote()?;
-        let (request, form): (VoteRequest<Group>, _) = self.open(request.into_inner())?;
+        let (candidacy, form): (Candidacy, _) = self.open(request.into_inner())?;
         // A leader that names its successor has given up its lease.
-        let _turn = if request.leadership_transfer { None } else { Some(self.promise.admit_vote().await?) };
+        let _turn = if candidacy.leadership_transfer { None } else { Some(self.promise.admit_vote().await?) };
         self.lease.suspend(clock::now());
+        let request = self.vote_request(candidacy).await?;
         self.close(&self.raft.vote(request).await.map_err(stopped)?, form)
     }
 
     async fn pre_vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
         self.gate.admit_vote()?;
-        let (request, form) = self.open(request.into_inner())?;
+        let (candidacy, form) = self.open(request.into_inner())?;
         let _turn = self.promise.admit_vote().await?;
+        let request = self.vote_request(candidacy).await?;
         self.close(&self.raft.pre_vote(request).await.map_err(stopped)?, form)
     }
 

@@ -48,7 +48,7 @@ fn load(txn: u128, segments: &[u64]) -> Proposal {
 /// Counts the stored records of manifest positions, segment metadata and retired segments.
 fn records(machine: &Machine) -> [usize; 3] {
     let of = |letter: u8| machine.store.scan(Family::State, &[letter], Some([letter + 1].as_slice()), usize::MAX).unwrap().len();
-    [b'e', b'S', b'R'].map(of)
+    b"eSR".map(of)
 }
 
 /// Checks the manifest and the record counts, also after a restart.

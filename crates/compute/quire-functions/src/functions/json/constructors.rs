@@ -137,7 +137,7 @@ fn joined<'m>(members: impl Iterator<Item = (Option<&'m str>, Option<&'m str>)>,
             false => SqlError::new(sqlstate::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"),
         })?;
         if is_unique && !seen.insert(key) {
-            return Err(duplicate_key(Some(key).filter(|_| !is_jsonb)));
+            return Err(duplicate_key((!is_jsonb).then_some(key)));
         }
         shown.extend(value.map(|value| format!("{key} : {value}")));
     }

@@ -42,7 +42,7 @@ pub(super) async fn clone_rows(
         let Some(rows) = source.tables.get(&old.id).filter(|rows| rows.row_count() > 0) else { continue };
         let new = transaction.catalog().tables.get(&TableId(ids.get(old.id.0))).cloned();
         let new = new.ok_or_else(|| SqlError::internal("a clone has no definition"))?;
-        let of_branch = Some(ids).filter(|_| old.schema != new.schema);
+        let of_branch = (old.schema != new.schema).then_some(ids);
         let mut jobs = CopiedJobs::of(&new, transaction.catalog());
         let is_rewritten = jobs.is_some() || of_branch.is_some() && values_change(old, &new, &source.catalog)?;
         let mut converted = |batches: Vec<RecordBatch>| {
@@ -81,7 +81,7 @@ pub(super) async fn clone_rows(
         let in_delta =
             rows.delta.iter().flat_map(|batch| rows.deleted.iter_from(batch.first).take_while(|row| row.0 < batch.first.0 + batch.rows));
         deleted.remove(&in_delta.collect());
-        let segments = shared_segments(cx, old, source, Some(now.as_ref()).filter(|_| !dropped.contains(&old.id))).await?;
+        let segments = shared_segments(cx, old, source, (!dropped.contains(&old.id)).then_some(now.as_ref())).await?;
         transaction.share(
             WHAT,
             &new,

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use quire_binder::builtins;
-use quire_syntax::dialect::DIALECT;
 use quire_types::{
     Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
     SqlType, TableDef, TypeDef, TypeId, TypeKind,
 };
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::tokenizer::Token;
 
 use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST, VECTOR};
 use crate::ddl::indexes::index_forms::type_of;
@@ -155,8 +154,8 @@ fn user_types_in(sql: &str) -> impl Iterator<Item = TypeId> {
 
 /// Tokenizes a stored SQL text, skipping whitespace and comments.
 fn tokens(sql: &str) -> Vec<Token> {
-    let all = Tokenizer::new(&DIALECT, sql).tokenize().unwrap_or_default();
-    all.into_iter().filter(|token| !matches!(token, Token::Whitespace(_))).collect()
+    let all = quire_syntax::tokens::tokenize(sql).unwrap_or_default();
+    all.into_iter().map(|token| token.token).filter(|token| !matches!(token, Token::Whitespace(_))).collect()
 }
 
 /// Whether a definition's stored SQL text has a cast to the extension type `name`.

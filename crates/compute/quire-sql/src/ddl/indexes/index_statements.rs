@@ -14,7 +14,7 @@ use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
 use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
 use quire_values::terms::Scheme;
-use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName};
+use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName, OrderBySort};
 
 use crate::SqlError;
 use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_keys, foreign_keys_onto, remove_constraint};
@@ -335,7 +335,7 @@ fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Resu
             return Err(SqlError::unsupported(format!("an index with column \"{name}\" twice")));
         }
         let options = &column.column.options;
-        if known != IndexMethod::Btree && options.asc.is_some() {
+        if known != IndexMethod::Btree && options.sort.is_some() {
             return Err(lacks("ASC/DESC options"));
         }
         if known != IndexMethod::Btree && options.nulls_first.is_some() {
@@ -384,7 +384,7 @@ fn key(column: &IndexColumn, builder: &TableBuilder<'_>, (method, method_name): 
     };
     let collation = key_collation(&part, ty, collation.as_ref(), builder)?;
     let options = &column.column.options;
-    let descending = options.asc == Some(false);
+    let descending = options.sort == Some(OrderBySort::Desc);
     let mut key = IndexKey { part, descending, nulls_first: options.nulls_first.unwrap_or(descending), class: None, collation };
     if let Some(class) = class.as_ref().filter(|class| class.ends_with("pattern_ops") && key.equality_collation(&builder.def).is_some()) {
         return Err(SqlError::new(

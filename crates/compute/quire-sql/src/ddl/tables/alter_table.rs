@@ -264,6 +264,7 @@ fn alter_column(
         AlterColumnOperation::DropNotNull => alteration.drop_not_null(column),
         AlterColumnOperation::SetDefault { value } => alteration.set_default(column, Some(&value)),
         AlterColumnOperation::DropDefault => alteration.set_default(column, None),
+        AlterColumnOperation::GenericOptions { .. } => Err(SqlError::unsupported("ALTER COLUMN … OPTIONS")),
         AlterColumnOperation::SetDataType { data_type, using, .. } => {
             let found = alteration.column(column)?.clone();
             if let Some(view) = views_using(cx, alteration.old.id, found.id, transaction)?.first() {

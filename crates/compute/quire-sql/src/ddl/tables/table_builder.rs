@@ -156,6 +156,10 @@ impl<'a> TableBuilder<'a> {
         if self.def.column_index(&name).is_some() {
             return Err(duplicate_column(&name));
         }
+        // PARTITION OF lists the parent's columns without their types.
+        if column.data_type == ast::DataType::Unspecified {
+            return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")));
+        }
         let serial = serial_type(&column.data_type);
         let declared = match serial {
             Some(ty) => ColumnType::of(Type::of(ty), self.resolver.catalog, &self.cell)?,

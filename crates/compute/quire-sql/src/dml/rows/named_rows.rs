@@ -3,7 +3,7 @@
 
 use quire_binder::tree::{Action, LockWait};
 use quire_types::{LockMode, LockName, TableId};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
 use crate::dml::rows::row_change::{RowChange, RowSource};
@@ -18,9 +18,9 @@ use crate::transaction::row_keys::{KeyParts, RowKey};
 pub(crate) struct NamedRows {
     pub(crate) table: TableId,
     /// The partitioned tables through which the statement reaches `table`, which it locks first.
-    pub(crate) above: SmallVec<[TableId; 2]>,
+    pub(crate) above: SmallVec<TableId, 2>,
     /// The lock name of each row, in the statement's order. Never empty.
-    pub(crate) names: SmallVec<[LockName; 1]>,
+    pub(crate) names: SmallVec<LockName, 1>,
     pub(crate) mode: LockMode,
 }
 
@@ -57,8 +57,8 @@ impl RowNamer {
         let name = self.key.lock_name(row.table.id, &row.key(cx, parameters)?).ok()?;
         Some(NamedRows {
             table: row.table.id,
-            above: smallvec![],
-            names: smallvec![name],
+            above: SmallVec::new(),
+            names: [name].into(),
             mode: row.lock.map_or(LockMode::ForShare, |lock| lock.mode),
         })
     }
@@ -90,7 +90,7 @@ impl RowChange {
         let (table, key) = (self.table.def.id, &self.table.row_key.as_ref()?.of_rows);
         let (Action::Insert(insert, _), RowSource::Values(rows)) = (&self.change.action, &self.source) else {
             let parts = self.query()?.keyed_row().filter(|row| !row.has_filter)?.key(cx, parameters)?;
-            return Some(NamedRows { table, above: smallvec![], names: smallvec![key.lock_name(table, &parts).ok()?], mode });
+            return Some(NamedRows { table, above: SmallVec::new(), names: [key.lock_name(table, &parts).ok()?].into(), mode });
         };
         let frame = Frame::new(&cx.cell, &[], parameters);
         let name = |row: &Vec<RowExpr>| {
@@ -99,6 +99,6 @@ impl RowChange {
             };
             key.lock_name(table, &key.key.positions.iter().map(part).collect::<Option<KeyParts>>()?).ok()
         };
-        Some(NamedRows { table, above: smallvec![], names: rows.iter().map(name).collect::<Option<_>>()?, mode })
+        Some(NamedRows { table, above: SmallVec::new(), names: rows.iter().map(name).collect::<Option<_>>()?, mode })
     }
 }

@@ -62,7 +62,7 @@ pub(crate) struct RowExecution<'a> {
 /// The ids and keys of the rows of one table that a statement has found and has to lock in one mode.
 pub(super) struct RowsToLock<'t> {
     table: &'t PreparedTable,
-    ids: SmallVec<[u64; 2]>,
+    ids: SmallVec<u64, 2>,
     parts: KeyParts,
     pub(super) mode: LockMode,
 }

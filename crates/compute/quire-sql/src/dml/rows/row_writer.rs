@@ -61,7 +61,7 @@ pub(crate) struct RowWriter<'a> {
 struct BufferedRows {
     /// The operation of the last row. Earlier rows have the same one, unless [`RowWriter::joins_buffer`] has allowed another.
     operation: Option<Operation>,
-    ids: SmallVec<[u64; 2]>,
+    ids: SmallVec<u64, 2>,
     /// The values of the old row versions in row-major order. Stored only if a trigger or key may need them.
     old: Vec<RowValue>,
     new: Vec<RowValue>,

@@ -126,7 +126,7 @@ impl Compiler<'_> {
         )
     }
 
-    fn plain_types(&self, operands: &[Expr], result: Type) -> Option<(SmallVec<[SqlType; 4]>, SqlType)> {
+    fn plain_types(&self, operands: &[Expr], result: Type) -> Option<(SmallVec<SqlType, 4>, SqlType)> {
         Some((operands.iter().map(|operand| self.plain(operand.ty)).collect::<Option<_>>()?, self.plain(result)?))
     }
 
@@ -135,7 +135,7 @@ impl Compiler<'_> {
     pub(super) fn form(&mut self, form: ScalarForm, operands: &[Expr], shell: &dyn Fn(Vec<Expr>) -> Expr, own: Traits) -> Result<Node> {
         let seen =
             |(place, operand): (usize, &Expr)| if operand.as_constant().is_some() { operand.clone() } else { input(place, operand.ty) };
-        let (types, arguments) = (operands.iter().map(|operand| operand.ty).collect::<SmallVec<[Type; 4]>>(), self.nodes(operands)?);
+        let (types, arguments) = (operands.iter().map(|operand| operand.ty).collect::<SmallVec<Type, 4>>(), self.nodes(operands)?);
         self.form_over(form, shell(operands.iter().enumerate().map(seen).collect()), &types, arguments, own)
     }
 

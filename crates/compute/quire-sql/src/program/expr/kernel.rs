@@ -120,7 +120,7 @@ impl Compiler<'_> {
     /// Builds an expression node that applies `form`, an operation's implementation for single values, with an Arrow kernel for `expr` as
     /// its fallback. Constant arguments are folded at once, unless the operation is volatile.
     pub(super) fn form_over(&self, form: ScalarForm, expr: Expr, types: &[Type], arguments: Vec<Node>, own: Traits) -> Result<Node> {
-        let constants = arguments.iter().map(Node::as_constant).collect::<Option<SmallVec<[_; 4]>>>();
+        let constants = arguments.iter().map(Node::as_constant).collect::<Option<SmallVec<_, 4>>>();
         let folded = constants.filter(|_| !own.has(Traits::VARIES)).and_then(|constants| form.apply(&constants));
         match folded.filter(|value| value.heap_bytes() <= REMEMBERED_BYTES_MAX) {
             Some(value) => Ok(Node::constant(value)),

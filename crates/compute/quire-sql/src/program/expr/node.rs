@@ -176,7 +176,7 @@ impl Node {
                 if let Operation::Kernel(kernel) = operation {
                     return kernel.apply_to_columns(&columns, frames.len(), first.cell);
                 }
-                let row = |row: usize| columns.iter().map(|column| &column[row]).collect::<SmallVec<[_; 4]>>();
+                let row = |row: usize| columns.iter().map(|column| &column[row]).collect::<SmallVec<_, 4>>();
                 (0..frames.len()).map(|at| operation.apply(&row(at), first.cell)).collect()
             }
             _ => frames.iter().map(|frame| self.computed(frame)).collect(),
@@ -229,11 +229,11 @@ impl Operation {
 
     #[inline(never)]
     fn apply_to_many(&self, arguments: &[Node], frame: &Frame<'_>) -> Result<RowValue> {
-        let mut values = SmallVec::<[_; 8]>::with_capacity(arguments.len());
+        let mut values = SmallVec::<_, 8>::with_capacity(arguments.len());
         for argument in arguments {
             values.push(argument.value(frame)?);
         }
-        self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<[&RowValue; 16]>>(), frame.cell)
+        self.apply(&values.iter().map(|value| &**value).collect::<SmallVec<&RowValue, 16>>(), frame.cell)
     }
 }
 

@@ -108,7 +108,7 @@ async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Ru
             let cell = runtime.frame().cell;
             advisory_lock(*function, &values[0], values.get(1), cell).await
         }
-        _ => operation.apply(&values.iter().collect::<SmallVec<[_; 4]>>(), runtime.frame().cell),
+        _ => operation.apply(&values.iter().collect::<SmallVec<_, 4>>(), runtime.frame().cell),
     }
 }
 

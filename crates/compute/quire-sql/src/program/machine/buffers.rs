@@ -22,8 +22,8 @@ use crate::program::plan::Fold;
 /// after it returns.
 const CHUNK_ROWS: usize = 128;
 
-type Key = SmallVec<[RowValue; 1]>;
-type Positions = SmallVec<[usize; 2]>;
+type Key = SmallVec<RowValue, 1>;
+type Positions = SmallVec<usize, 2>;
 
 #[derive(Default)]
 pub(super) struct Buffer {

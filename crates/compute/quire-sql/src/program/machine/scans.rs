@@ -106,8 +106,8 @@ impl Machine<'_> {
             return Ok(());
         }
         let scope = self.context.cell.get();
-        for number in 0..program.scans.len() {
-            let source = &program.scans[number].source;
+        for (number, scan) in program.scans.iter().enumerate() {
+            let source = &scan.source;
             if source.may_lack_rows() {
                 let permit = self.permit(&scope, source)?;
                 self.open(number, &scope, permit).await?;

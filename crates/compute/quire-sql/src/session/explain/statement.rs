@@ -123,7 +123,7 @@ fn explainable(statement: Statement, asked: &ExplainOptions) -> Result<Statement
         Statement::Query(_) | Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_) => {
             return Ok(statement);
         }
-        Statement::Declare { stmts } => stmts.first().and_then(|declared| declared.for_query.clone()),
+        Statement::Declare { stmts, .. } => stmts.first().and_then(|declared| declared.for_query.clone()),
         Statement::CreateTable(create) if !asked.analyze => create.query.clone(),
         _ => None,
     };

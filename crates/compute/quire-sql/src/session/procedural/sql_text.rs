@@ -11,7 +11,7 @@ use quire_syntax::precedence::with_boolean_result;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::Command;
 use quire_types::Catalog;
-use sqlparser::ast::{Declare, DeclareType, Ident, Statement};
+use sqlparser::ast::{Declare, DeclareSeparator, DeclareType, Ident, Statement};
 
 use crate::SqlError;
 use crate::planner::parameters::{Parameters, StatementOrigin};
@@ -111,7 +111,7 @@ impl Text {
             for_query: Some(query.clone()),
         };
         Ok(Arc::new(ParsedStatement {
-            command: Command::Sql(Box::new(Statement::Declare { stmts: vec![declare] })),
+            command: Command::Sql(Box::new(Statement::Declare { stmts: vec![declare], separator: DeclareSeparator::Semicolon })),
             source: self.parsed.source.clone(),
         }))
     }

@@ -120,9 +120,9 @@ fn may_be_outdated(error: &SqlError) -> bool {
 
 /// Returns the table lock and row locks to request before a statement runs. The transaction records the new row locks, to release them if
 /// the rows do not exist.
-pub(super) fn wanted_ahead(rows: &NamedRows, locks: &Locks) -> SmallVec<[WantedLock; 2]> {
+pub(super) fn wanted_ahead(rows: &NamedRows, locks: &Locks) -> SmallVec<WantedLock, 2> {
     let new = rows.names.iter().filter(|name| !locks.holds(**name, rows.mode)).map(|name| (*name, rows.mode));
-    let new: SmallVec<[_; 1]> = new.collect();
+    let new: SmallVec<_, 1> = new.collect();
     locks.note_ahead(new.iter().copied());
     let tables = rows.above.iter().chain([&rows.table]).map(|table| (LockName::Table(*table), rows.table_mode()));
     tables.chain(new).map(|(name, mode)| WantedLock::new(name, mode)).collect()

@@ -220,7 +220,7 @@ impl BackOff {
     /// Counts a statement against the back-off after lock contention, and returns whether the statement may postpone its lock requests to
     /// its end.
     pub(crate) fn allows(&self) -> bool {
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
+        self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
     }
 
     pub(crate) fn note(&self, has_succeeded: bool) {

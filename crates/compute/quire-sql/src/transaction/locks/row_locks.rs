@@ -78,8 +78,8 @@ impl<'a> FoundKeys<'a> {
 
 impl FoundRows<'_> {
     /// Returns the lock to request for each row; `None` for the transaction's own rows, which no other session sees.
-    fn wanted(&self, mode: LockMode) -> Result<SmallVec<[Option<WantedLock>; 1]>, SqlError> {
-        let names: SmallVec<[LockName; 1]> = match &self.keys {
+    fn wanted(&self, mode: LockMode) -> Result<SmallVec<Option<WantedLock>, 1>, SqlError> {
+        let names: SmallVec<LockName, 1> = match &self.keys {
             FoundKeys::Columns(key, values) => key_names(self.table.id, key, values)?.into(),
             FoundKeys::Values(key, values) => {
                 values.chunks(key.width()).map(|values| key.lock_name(self.table.id, values)).collect::<Result<_, _>>()?
@@ -130,7 +130,7 @@ impl Scope {
         source: &PageColumns,
     ) -> Result<Vec<usize>, SqlError> {
         let (table, locks) = (found.table.id, &self.locks);
-        let rows: SmallVec<[RowId; 2]> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
+        let rows: SmallVec<RowId, 2> = found.ids.iter().filter(|id| **id < OWN_SEGMENT_ROWS).map(|id| RowId(*id)).collect();
         if rows.is_empty() || !self.is_shared(table) {
             // To release a lock that was taken ahead for an own row would cost a round trip.
             if let (FoundKeys::Values(key, values), [_], false) = (&found.keys, found.ids, self.is_within_statement) {
@@ -146,7 +146,7 @@ impl Scope {
         let is_set = count > if are_few { FEW_ROWS_NAMES_MAX } else { NAMES_MAX };
         let mut foldable = vec![];
         if self.shares_rows(table) {
-            let mut wanted: SmallVec<[WantedLock; 1]> = SmallVec::new();
+            let mut wanted: SmallVec<WantedLock, 1> = SmallVec::new();
             if !is_set {
                 wanted.extend(found.wanted(mode)?.into_iter().flatten());
                 if count > KEY_LOCKS_MAX {

@@ -32,7 +32,7 @@ impl Scope {
         // A transaction that reads on its snapshot need not wait for a new leader.
         let goes_without = |mode: LockMode| mode == LockMode::AccessShare && self.locks.owner().is_some_and(|owner| owner.has_lost_locks());
         let tables = tables.iter().filter(|(id, mode)| self.is_shared(*id) && (self.may_restart || !goes_without(*mode)));
-        let wanted: SmallVec<[WantedLock; 4]> = tables.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect();
+        let wanted: SmallVec<WantedLock, 4> = tables.map(|(id, mode)| WantedLock::new(LockName::Table(*id), *mode)).collect();
         let taken = self.locks.take(&wanted, if_locked, self.view.lsn).await?;
         let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| taken.since > self.view.lsn || taken.has_waited) else {
             return Ok(());
