@@ -38,7 +38,7 @@ def records_of_build() -> list[str]:
     names = ["program"] + (["rocksdb"] if os.environ.get("ROCKSDB_LIB_DIR") else [])
     for message in map(json.loads, sys.stdin):
         if message["reason"] == "compiler-artifact":
-            names += set(re.findall(r"-([0-9a-f]{16})\b[^/]*(?:/build-script-\w+)?$", "\n".join(message["filenames"]), re.MULTILINE))
+            names += set(re.findall(r"/([0-9a-f]{16})/out/", "\n".join(message["filenames"])))
     return names
 
 

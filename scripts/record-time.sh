@@ -2,12 +2,16 @@
 # record-time.sh COMPILER ARGUMENTS…: runs a compiler and records its processor seconds for `make build-times`.
 #
 # The Makefile sets this script as cargo's RUSTC_WRAPPER. A record is a file in $CARGO_TARGET_DIR/build-times that is named after the hash
-# in the names of the compiler's outputs.
+# in the name of the compiler's output folder.
 set -uo pipefail
 
 case " $* " in
 *" crates/program/quire/src/main.rs "*" --crate-type bin "*) record=program ;;
-*" extra-filename=-"*) [[ "$*" =~ extra-filename=-([0-9a-f]+) ]] && record=${BASH_REMATCH[1]} ;;
+*" --out-dir "*"/build/"*"/out "*)
+    # The probes of build scripts compile into their own folders, and have no metadata.
+    [[ " $* " =~ " -C metadata=".*" --out-dir ".*/([0-9a-f]{16})"/out " ]] || exec "$@"
+    record=${BASH_REMATCH[1]}
+    ;;
 *"/librocksdb-sys-"*" -c "*) record=rocksdb ;;
 *) exec "$@" ;;
 esac
