@@ -9,8 +9,10 @@ case " $* " in
 *" crates/program/quire/src/main.rs "*" --crate-type bin "*) record=program ;;
 *" --out-dir "*"/build/"*"/out "*)
     # The probes of build scripts compile into their own folders, and have no metadata.
-    [[ " $* " =~ " -C metadata=".*" --out-dir ".*/([0-9a-f]{16})"/out " ]] || exec "$@"
-    record=${BASH_REMATCH[1]}
+    [[ " $* " == *" -C metadata="* ]] || exec "$@"
+    arguments="$* "
+    folder=${arguments#* --out-dir }
+    record=$(basename "${folder%%/out *}")
     ;;
 *"/librocksdb-sys-"*" -c "*) record=rocksdb ;;
 *) exec "$@" ;;
