@@ -4,17 +4,13 @@ use std::io::Cursor;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use arrow::array::types::UInt16Type;
-use arrow::array::{Array, ArrayRef, AsArray, NullBufferBuilder};
+use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::{cast, concat};
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use bytes::Bytes;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
-use parquet::basic::{Encoding, EncodingMask, Type as PhysicalType};
-use parquet::column::page::{Page as ParquetPage, PageReader};
-use parquet::column::reader::ColumnReaderImpl;
-use parquet::data_type::{DataType as ParquetType, Int32Type, Int64Type};
+use parquet::basic::{Encoding, EncodingMask};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
 use parquet::file::reader::{ChunkReader, Length};
@@ -25,18 +21,16 @@ use crate::encode::{FORMAT, FORMAT_KEY};
 use crate::filter::{FILTERS_KEY, FilterPlace};
 use crate::key_span::{KeySpan, SPAN_KEY};
 use crate::members::{MEMBERS_KEY, Member, read};
-use crate::packed::{NarrowNumbers, PART_ROWS, of_dictionary, pack, repeat_enough};
+use crate::packed::pack;
 use crate::place::{CheckedRange, DIRECTORY};
 use crate::run::{RUNS_KEY, RunPlace};
 use crate::strips::STRIPS_KEY;
-use crate::{SegmentError, interval, lists};
+use crate::{SegmentError, decode_narrow, interval, lists};
 
 /// A segment's parsed footer: parsed once, used for every page.
 #[derive(Clone, Debug)]
 pub struct Footer {
     pub(crate) reader: ArrowReaderMetadata,
-    /// The reader metadata that decodes text columns as dictionary arrays, for pages that are fully dictionary-encoded.
-    dictionaries: ArrowReaderMetadata,
     sorted_by: Vec<ColumnId>,
     members: Vec<Member>,
     directory: Option<CheckedRange>,
@@ -59,16 +53,13 @@ impl Footer {
             if plain.schema().fields().len() != columns || segment.row_groups.iter().any(|group| group.pages.len() != columns) {
                 return Err(SegmentError::Inconsistent(format!("footer and manifest of segment {} disagree", segment.id)));
             }
-            let reader = |field: &dyn Fn(&Field) -> Field| {
-                let fields: Vec<Field> = plain.schema().fields().iter().map(|f| field(f)).collect();
-                ArrowReaderMetadata::try_new(metadata.clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
-            };
-            let (reader, dictionaries) = (reader(&in_memory)?, reader(&by_number)?);
+            let fields: Vec<Field> = plain.schema().fields().iter().map(|field| in_memory(field)).collect();
+            let reader =
+                ArrowReaderMetadata::try_new(metadata.clone(), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))?;
             let place =
                 |text: &str| CheckedRange::parse(text).ok_or_else(|| SegmentError::Inconsistent(format!("{STRIPS_KEY} is {text:?}")));
             Ok(Footer {
                 reader,
-                dictionaries,
                 sorted_by: sorted_by(&metadata, segment),
                 members: members(&metadata, segment)?,
                 directory: footer_value(&metadata, STRIPS_KEY).map(place).transpose()?,
@@ -159,17 +150,6 @@ fn in_memory(field: &Field) -> Field {
     Field::new(field.name(), data_type, field.is_nullable()).with_metadata(field.metadata().clone())
 }
 
-/// Maps a Parquet text field to a dictionary-encoded Arrow field, and other fields to their in-memory type.
-fn by_number(field: &Field) -> Field {
-    match field.data_type() {
-        DataType::Utf8 => {
-            let texts = DataType::Dictionary(Box::new(DataType::UInt16), Box::new(DataType::Utf8));
-            Field::new(field.name(), texts, field.is_nullable()).with_metadata(field.metadata().clone())
-        }
-        _ => in_memory(field),
-    }
-}
-
 /// Decodes one checksum-verified page to an array of the SQL type's Arrow type. Malformed bytes give an error, never a panic.
 pub fn decode(
     footer: &Footer,
@@ -193,7 +173,7 @@ pub fn decode_packed(
     bytes: Bytes,
 ) -> Result<ArrayRef, SegmentError> {
     let chunk = Chunk::of(footer, segment, row_group, column, bytes)?;
-    if column == ROW_ID_COLUMN { chunk.decode(ty) } else { chunk.decode_packed(ty) }
+    if column == ROW_ID_COLUMN { chunk.numbers(size_of::<i64>()) } else { chunk.decode_packed(ty) }
 }
 
 /// One page of a segment, which is a Parquet column chunk, ready to decode.
@@ -223,53 +203,47 @@ impl Chunk<'_> {
     }
 
     fn decode(&self, ty: SqlType) -> Result<ArrayRef, SegmentError> {
-        let array = guarded("page", || self.read(&self.footer.reader))?;
+        let array = guarded("page", || self.read())?;
         if array.len() != self.rows {
-            return Err(self.wrong_rows(array.len()));
+            return Err(SegmentError::Inconsistent(format!("a page of {} rows decodes to {}", self.rows, array.len())));
         }
         in_type(&array, ty)
     }
 
     fn decode_packed(&self, ty: SqlType) -> Result<ArrayRef, SegmentError> {
+        // The column may have had another type when the segment was written.
         let in_file = self.footer.reader.schema().field(self.ordinal).data_type();
-        match (ty, self.metadata.column_type()) {
-            // Otherwise the column had another type when the segment was written.
-            (SqlType::Numeric { scale, .. }, physical) if matches!(in_file, DataType::Decimal128(_, as_written) if *as_written == scale) => {
-                match physical {
-                    PhysicalType::INT32 => guarded("page", || self.numbers::<Int32Type>()),
-                    PhysicalType::INT64 => guarded("page", || self.numbers::<Int64Type>()),
-                    _ => Ok(pack(self.decode(ty)?)),
-                }
-            }
-            (SqlType::Int4 | SqlType::Date, PhysicalType::INT32) if *in_file == ty.arrow() => {
-                guarded("page", || self.numbers::<Int32Type>())
-            }
-            (SqlType::Int8, PhysicalType::INT64) if *in_file == ty.arrow() => guarded("page", || self.numbers::<Int64Type>()),
-            (ty, PhysicalType::BYTE_ARRAY) if ty.arrow() == DataType::Utf8View && self.repeats()? => {
-                match guarded("page", || self.read(&self.footer.dictionaries))?.as_dictionary_opt::<UInt16Type>() {
-                    Some(texts) if texts.len() == self.rows => Ok(of_dictionary(texts)?),
-                    _ => self.decode(ty),
-                }
-            }
-            _ => Ok(pack(self.decode(ty)?)),
+        let is_integer = match ty {
+            SqlType::Numeric { scale, .. } => matches!(in_file, DataType::Decimal128(_, as_written) if *as_written == scale),
+            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 | SqlType::Date => *in_file == ty.arrow(),
+            _ => false,
+        };
+        if is_integer && let Some(width) = decode_narrow::width_of(self.metadata) {
+            return self.numbers(width);
         }
+        if *in_file == DataType::Utf8View && *in_file == ty.arrow() && self.has_only_codes() {
+            let texts = guarded("page", || decode_narrow::texts(&mut self.pages()?, self.rows))?;
+            return texts.map_or_else(|| self.decode(ty).map(pack), Ok);
+        }
+        self.decode(ty).map(pack)
     }
 
-    /// Whether the page is fully dictionary-encoded, with few enough entries to stay that way in memory.
-    fn repeats(&self) -> Result<bool, SegmentError> {
+    fn numbers(&self, width: usize) -> Result<ArrayRef, SegmentError> {
+        guarded("page", || decode_narrow::numbers(&mut self.pages()?, self.metadata.column_type(), self.rows, width))
+    }
+
+    /// Whether all of the page's values are dictionary codes.
+    fn has_only_codes(&self) -> bool {
         let only = |mask: &EncodingMask| mask.is_only(Encoding::RLE_DICTIONARY) || mask.is_only(Encoding::PLAIN_DICTIONARY);
-        if self.metadata.dictionary_page_offset().is_none() || !self.metadata.page_encoding_stats_mask().is_some_and(only) {
-            return Ok(false);
-        }
-        let first = guarded("page", || Ok(self.pages()?.get_next_page()?))?;
-        Ok(matches!(first, Some(ParquetPage::DictionaryPage { num_values, .. }) if repeat_enough(num_values as usize, self.rows)))
+        self.metadata.dictionary_page_offset().is_some() && self.metadata.page_encoding_stats_mask().is_some_and(only)
     }
 
     fn pages(&self) -> Result<SerializedPageReader<Page>, ParquetError> {
         SerializedPageReader::new(Arc::new(self.page.clone()), self.metadata, self.rows, None)
     }
 
-    fn read(&self, reader: &ArrowReaderMetadata) -> Result<ArrayRef, SegmentError> {
+    fn read(&self) -> Result<ArrayRef, SegmentError> {
+        let reader = &self.footer.reader;
         let mask = ProjectionMask::leaves(reader.parquet_schema(), [self.ordinal]);
         let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(self.page.clone(), reader.clone())
             .with_row_groups(vec![self.row_group])
@@ -284,44 +258,6 @@ impl Chunk<'_> {
             1 => parts.swap_remove(0),
             _ => concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?,
         })
-    }
-
-    /// Decodes values that the file stores as integers into the narrowest integer array.
-    fn numbers<T: ParquetType>(&self) -> Result<ArrayRef, SegmentError>
-    where
-        T::T: Copy + Default + Into<i64>,
-    {
-        let mut reader = ColumnReaderImpl::<T>::new(self.metadata.column_descr_ptr(), Box::new(self.pages()?));
-        let defined = self.metadata.column_descr().max_def_level();
-        let (mut numbers, mut valid) = (NarrowNumbers::new(self.rows), NullBufferBuilder::new(self.rows));
-        let (mut values, mut levels) = (Vec::with_capacity(PART_ROWS), Vec::with_capacity(PART_ROWS));
-        while numbers.len() < self.rows {
-            values.clear();
-            levels.clear();
-            let part = PART_ROWS.min(self.rows - numbers.len());
-            let (rows, present, _) = reader.read_records(part, Some(&mut levels), None, &mut values)?;
-            if rows == 0 {
-                return Err(self.wrong_rows(numbers.len()));
-            }
-            if present == rows {
-                valid.append_n_non_nulls(rows);
-            } else {
-                let mut present = values.iter().copied();
-                let value = |level: &i16| if *level == defined { present.next().unwrap_or_default() } else { T::T::default() };
-                let spread: Vec<T::T> = levels.iter().map(value).collect();
-                levels.iter().for_each(|level| valid.append(*level == defined));
-                values = spread;
-            }
-            numbers.extend(&values);
-        }
-        if reader.read_records(1, Some(&mut levels), None, &mut values)?.0 != 0 {
-            return Err(self.wrong_rows(self.rows + 1));
-        }
-        Ok(numbers.finish(valid.finish()))
-    }
-
-    fn wrong_rows(&self, found: usize) -> SegmentError {
-        SegmentError::Inconsistent(format!("a page of {} rows decodes to {found}", self.rows))
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-/// Parquet packs values in groups of this many.
-const GROUP: usize = 8;
+use crate::bit_packing::{self, GROUP};
+
 /// The maximum number of bit-packed groups that a one-byte header can count.
 const GROUPS_MAX: usize = 63;
 /// The minimum number of bits that a run-length encoded run must replace, since it costs a header, its value and another header for the
@@ -62,8 +62,7 @@ fn write_group(group: &[u16; GROUP], width: usize, out: &mut Vec<u8>) {
     out.truncate(end);
 }
 
-/// Reads single values at ascending positions from Parquet's hybrid of run-length encoding and bit packing, and skips the runs between
-/// them.
+/// Reads Parquet's hybrid of run-length encoding and bit packing: all values, or single ones at ascending positions.
 pub(crate) struct Reader<'a> {
     width: usize,
     /// The value positions that the current run-length encoded or bit-packed run covers.
@@ -81,14 +80,48 @@ impl<'a> Reader<'a> {
         Reader { width: width.min(32).into(), run: 0..0, bytes: &[], is_packed: false, rest: bytes, ones: 0 }
     }
 
+    /// Appends the `entries` that the first `count` values number. Returns `None` if the data ends first, or a value has no entry.
+    pub(crate) fn entries<T: Copy + Default>(mut self, count: usize, entries: &[T], out: &mut Vec<T>) -> Option<()> {
+        let mut codes = [0; GROUP * GROUPS_MAX];
+        let mut are_known = true;
+        while self.run.end < count {
+            self.next_run()?;
+            let wanted = self.run.end.min(count) - self.run.start;
+            if !self.is_packed {
+                let entry = *entries.get(self.value_in_run(0))?;
+                out.extend(std::iter::repeat_n(entry, wanted));
+                continue;
+            }
+            for first in (0..wanted).step_by(GROUP * GROUPS_MAX) {
+                let part = (wanted - first).min(codes.len());
+                bit_packing::unpack(&self.bytes[first / GROUP * self.width..], self.width, &mut codes);
+                out.extend(codes[..part].iter().map(|code| {
+                    entries.get(*code as usize).copied().unwrap_or_else(|| {
+                        std::hint::cold_path();
+                        are_known = false;
+                        T::default()
+                    })
+                }));
+            }
+        }
+        are_known.then_some(())
+    }
+
+    /// Whether the first run is run-length encoded, and has at least `count` ones.
+    pub(crate) fn begins_with_ones(mut self, count: usize) -> bool {
+        self.next_run().is_some() && !self.is_packed && self.run.end >= count && self.bytes == [1]
+    }
+
     /// Returns the value at a position, which must not precede the last one read. `None` if the data ends first.
     pub(crate) fn value(&mut self, at: usize) -> Option<usize> {
         while at >= self.run.end {
             self.next_run()?;
         }
-        let bit = if self.is_packed { (at - self.run.start) * self.width } else { 0 };
-        let bits = self.bytes[bit / 8..].iter().take(5).rfold(0u64, |bits, byte| (bits << 8) | u64::from(*byte));
-        Some(((bits >> (bit % 8)) & ((1 << self.width) - 1)) as usize)
+        Some(self.value_in_run(if self.is_packed { at - self.run.start } else { 0 }))
+    }
+
+    fn value_in_run(&self, at: usize) -> usize {
+        bit_packing::wide_value(self.bytes, self.width, at) as usize
     }
 
     /// Returns the number of ones before `at`, the position last read. The bit width must be 1.
@@ -126,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn single_values_are_those_that_were_written(
+        fn the_values_are_those_that_were_written(
             runs in vec((any::<u16>(), prop_oneof![1..3usize, 1..200usize]), 0..40),
             width in prop_oneof![Just(1u8), 1..=16u8],
             step in 1..300usize,
@@ -142,6 +175,12 @@ mod tests {
                 }
             }
             prop_assert_eq!(reader.value(values.len() + GROUP), None);
+            let entries: Vec<u16> = (0..=values.iter().copied().max().unwrap_or(0)).collect();
+            let mut all = vec![];
+            prop_assert_eq!(Reader::new(&bytes, width).entries(values.len(), &entries, &mut all), Some(()));
+            prop_assert_eq!(&all, &values);
+            let without_last = Reader::new(&bytes, width).entries(values.len(), &entries[..entries.len() - 1], &mut all);
+            prop_assert_eq!(without_last.is_some(), values.is_empty());
         }
     }
 }

@@ -30,6 +30,10 @@ mod plain;
 
 mod hybrid;
 
+mod delta;
+
+mod bit_packing;
+
 pub mod field_ids;
 
 mod bounds;
@@ -66,6 +70,9 @@ pub use packed::{pack, unpack};
 
 mod decode;
 pub use decode::{Footer, decode, decode_packed};
+
+mod decode_narrow;
+pub use decode_narrow::narrow_width;
 
 mod place;
 pub use place::is_run_block;

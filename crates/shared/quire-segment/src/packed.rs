@@ -15,7 +15,7 @@ use arrow::array::types::{
 };
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, DictionaryArray, PrimitiveArray, StringViewArray, UInt32Array};
 use arrow::buffer::{NullBuffer, ScalarBuffer};
-use arrow::compute::{cast, take};
+use arrow::compute::take;
 use arrow::datatypes::{ArrowNativeType, DataType};
 use arrow::error::ArrowError;
 
@@ -26,7 +26,7 @@ const ROWS_PER_ENTRY: usize = 8;
 /// The maximum number of dictionary entries with which a decoded page is kept dictionary-encoded in memory.
 const ENTRIES_MAX: usize = 1 << 16;
 /// The number of values that are converted to a narrower integer type at a time, so that they stay in a core's L1 cache.
-pub(crate) const PART_ROWS: usize = 4096;
+const PART_ROWS: usize = 4096;
 
 /// Packs an array into narrower integers or a dictionary, if possible. [`unpack`] reverses this.
 pub fn pack(array: ArrayRef) -> ArrayRef {
@@ -88,7 +88,7 @@ fn narrowed_integers<T: ArrowNativeType + Into<i64>>(values: &ScalarBuffer<T>, n
 }
 
 /// A builder that stores integers in the narrowest type that fits them all.
-pub(crate) struct NarrowNumbers {
+struct NarrowNumbers {
     rows: usize,
     numbers: Numbers,
 }
@@ -102,21 +102,12 @@ enum Numbers {
 
 impl NarrowNumbers {
     /// Creates an empty builder with capacity for `rows` integers.
-    pub(crate) fn new(rows: usize) -> NarrowNumbers {
+    fn new(rows: usize) -> NarrowNumbers {
         NarrowNumbers { rows, numbers: Numbers::Int8(Vec::with_capacity(rows)) }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        match &self.numbers {
-            Numbers::Int8(numbers) => numbers.len(),
-            Numbers::Int16(numbers) => numbers.len(),
-            Numbers::Int32(numbers) => numbers.len(),
-            Numbers::Int64(numbers) => numbers.len(),
-        }
-    }
-
     /// Appends values, first widening the storage to fit all of them. Meant for a few thousand values at a time.
-    pub(crate) fn extend<T: Copy + Into<i64>>(&mut self, values: &[T]) {
+    fn extend<T: Copy + Into<i64>>(&mut self, values: &[T]) {
         // A negative number needs as many bits as its complement.
         let used = values.iter().fold(0, |bits: u64, value| bits | sign_less((*value).into()));
         self.widen(65 - used.leading_zeros());
@@ -142,7 +133,7 @@ impl NarrowNumbers {
         };
     }
 
-    pub(crate) fn finish(self, nulls: Option<NullBuffer>) -> ArrayRef {
+    fn finish(self, nulls: Option<NullBuffer>) -> ArrayRef {
         match self.numbers {
             Numbers::Int8(numbers) => Arc::new(PrimitiveArray::<Int8Type>::new(numbers.into(), nulls)),
             Numbers::Int16(numbers) => Arc::new(PrimitiveArray::<Int16Type>::new(numbers.into(), nulls)),
@@ -210,13 +201,6 @@ fn with_dictionary(values: &StringViewArray) -> Option<ArrayRef> {
     }
     let entries = take(values, &UInt32Array::from(firsts), None).ok()?;
     by_number(PrimitiveArray::new(keys.into(), values.nulls().cloned()), Arc::new(entries.as_string_view().gc()))
-}
-
-/// Converts a dictionary array read from Parquet to the packed in-memory form.
-pub(crate) fn of_dictionary(texts: &DictionaryArray<UInt16Type>) -> Result<ArrayRef, ArrowError> {
-    let entries = cast(texts.values(), &DataType::Utf8View)?;
-    let wrong = || ArrowError::InvalidArgumentError("a number beyond the entries of its dictionary".into());
-    by_number(texts.keys().clone(), entries).ok_or_else(wrong)
 }
 
 /// Whether `rows` rows with `entries` distinct values repeat enough for a dictionary to save memory.

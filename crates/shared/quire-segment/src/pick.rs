@@ -129,10 +129,12 @@ impl<'a> PickedColumn<'a> {
     ) -> Result<bool, SegmentError> {
         if let Some(layout) = Layout::of(self.footer, pick.ordinal).filter(|_| pick.is_strip)
             && let Page::DataPage { buf, encoding, .. } = pick.decompressed(self.footer, bytes.clone())?
-            && matches!(encoding, Encoding::PLAIN | Encoding::RLE_DICTIONARY)
+            && matches!(encoding, Encoding::PLAIN | Encoding::DELTA_BINARY_PACKED | Encoding::RLE_DICTIONARY)
         {
+            let mut plain = vec![];
             let values = match encoding {
                 Encoding::PLAIN => layout.find(&buf, &pick.rows),
+                Encoding::DELTA_BINARY_PACKED => layout.find_by_differences(&buf, &pick.rows, &mut plain),
                 _ => dictionary.and_then(|dictionary| dictionary.entries.as_ref()?.find(&buf, &pick.rows)),
             };
             let values = values.ok_or_else(malformed)?;

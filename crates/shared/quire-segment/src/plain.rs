@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::buffer::NullBuffer;
 use arrow::datatypes::{
     DECIMAL64_MAX_PRECISION, DataType, Date32Type, Decimal128Type, Int16Type, Int32Type, Int64Type, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
@@ -41,6 +42,25 @@ impl<'a> Values<'a> {
             _ => return None,
         })
     }
+
+    /// Appends the integers of `rows`, without those that are NULL.
+    pub(crate) fn append_integers(&self, rows: Range<usize>, nulls: Option<&NullBuffer>, out: &mut Vec<i64>) {
+        let start = out.len();
+        match self {
+            Values::Int16(values) => out.extend(values[rows.clone()].iter().map(|value| i64::from(*value))),
+            Values::Int32(values) => out.extend(values[rows.clone()].iter().map(|value| i64::from(*value))),
+            Values::Int64(values) => out.extend_from_slice(&values[rows.clone()]),
+            Values::Decimal(values) => out.extend(values[rows.clone()].iter().map(|value| *value as i64)),
+            Values::Text(_) => unreachable!("only integers have differences"),
+        }
+        let Some(nulls) = nulls else { return };
+        let mut end = start;
+        for row in nulls.slice(rows.start, rows.len()).valid_indices() {
+            out[end] = out[start + row];
+            end += 1;
+        }
+        out.truncate(end);
+    }
 }
 
 /// Appends the values of `rows`, without the NULLs, until `out` has `bytes_max` bytes. Returns the first row that is left.
@@ -73,4 +93,9 @@ pub(crate) fn write(
         }
     }
     Ok(end)
+}
+
+/// Returns the bytes that an integer takes in the plain encoding.
+pub(crate) fn width(physical: PhysicalType) -> usize {
+    if physical == PhysicalType::INT32 { size_of::<i32>() } else { size_of::<i64>() }
 }

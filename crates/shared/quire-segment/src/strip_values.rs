@@ -8,7 +8,7 @@ use arrow::datatypes::DataType;
 use bytes::{Buf, Bytes};
 use parquet::basic::Type as PhysicalType;
 
-use crate::{Footer, SegmentError, hybrid};
+use crate::{Footer, SegmentError, delta, hybrid};
 
 /// How Parquet's plain encoding stores the values of a column.
 #[derive(Clone, Copy)]
@@ -40,7 +40,7 @@ impl Layout {
         let levels = counted_bytes(&mut page)?;
         let (mut passed, mut last) = (0, None);
         present(levels, rows, |at| match self {
-            Layout::Bits => Some(if (page.get(at / 8)? >> (at % 8)) & 1 == 1 { &[1] } else { &[0] }),
+            Layout::Bits => Some(if (page.get(at / 8)? >> (at % 8)) & 1 == 1 { &[1][..] } else { &[0] }),
             Layout::Numbers { width } => page.chunks_exact(width).nth(at),
             Layout::Counted => {
                 while passed <= at {
@@ -49,6 +49,24 @@ impl Layout {
                 last
             }
         })
+    }
+
+    /// The bytes of the values in ascending rows of a delta-encoded data page, which are decoded into `plain`. `None` if the page is
+    /// malformed.
+    pub(crate) fn find_by_differences<'a>(
+        self,
+        mut page: &[u8],
+        rows: &[u32],
+        plain: &'a mut Vec<[u8; 8]>,
+    ) -> Option<Vec<Option<&'a [u8]>>> {
+        let Layout::Numbers { width } = self else { return None };
+        let places = present(counted_bytes(&mut page)?, rows, Some)?;
+        let count = places.iter().flatten().next_back().map_or(0, |last| last + 1);
+        let mut numbers: Vec<i64> = Vec::with_capacity(count);
+        delta::read(page, count, &mut numbers)?;
+        plain.extend(places.iter().map(|at| at.map_or(0, |at| numbers[at]).to_le_bytes()));
+        let plain: &'a [[u8; 8]] = plain;
+        Some(places.iter().zip(plain).map(|(at, bytes)| at.map(|_| &bytes[..width])).collect())
     }
 
     /// Builds an Arrow array of `data_type` from raw plain-encoded values.
@@ -109,7 +127,7 @@ impl Entries {
 
 /// Looks up ascending rows through a page's definition levels. NULLs are not stored, so `value` gets a row's position among the non-null
 /// rows.
-fn present<'a>(levels: &[u8], rows: &[u32], mut value: impl FnMut(usize) -> Option<&'a [u8]>) -> Option<Vec<Option<&'a [u8]>>> {
+fn present<T>(levels: &[u8], rows: &[u32], mut value: impl FnMut(usize) -> Option<T>) -> Option<Vec<Option<T>>> {
     let (mut levels, mut values) = (hybrid::Reader::new(levels, 1), Vec::with_capacity(rows.len()));
     for row in rows {
         let is_null = levels.value(*row as usize)? == 0;
@@ -120,7 +138,7 @@ fn present<'a>(levels: &[u8], rows: &[u32], mut value: impl FnMut(usize) -> Opti
 
 /// Consumes and returns one length-prefixed byte string.
 #[inline]
-fn counted_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn counted_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = bytes.try_get_u32_le().ok()?;
     bytes.split_off(..length as usize)
 }

@@ -13,7 +13,7 @@ use parquet::file::metadata::{KeyValue, RowGroupMetaData};
 use quire_types::{ColumnId, PageRead, SegmentMeta, SqlType, TableDef, compact};
 
 use crate::place::{CheckedRange, FIRST_STRIP};
-use crate::{RowDecoder, SegmentError, encode_rows};
+use crate::{RowDecoder, SegmentError, delta, encode_rows};
 
 /// The Parquet metadata key that locates the directory of separately readable data pages.
 pub(crate) const STRIPS_KEY: &str = "quire.strips";
@@ -104,7 +104,9 @@ impl DirectoryWriter {
     pub(crate) fn add(&mut self, row_group: usize, ordinal: usize, page: &mut ColumnCloseResult) {
         let Some(index) = page.offset_index.take() else { return };
         let is_coded = page.metadata.dictionary_page_offset().is_some();
-        if self.size == StripSize::LARGE && (is_coded || page.metadata.compressed_size() <= i64::from(WHOLE_BYTES_MAX)) {
+        // A delta-encoded chunk may be small, and yet take long to decode and much room in a cache.
+        let bytes = delta::plain_bytes(&page.metadata).unwrap_or(page.metadata.compressed_size());
+        if self.size == StripSize::LARGE && (is_coded || bytes <= i64::from(WHOLE_BYTES_MAX)) {
             return;
         }
         let entry = |kind: u32, first_row: i64, offset: i64, length: i64| Entry {

@@ -79,6 +79,8 @@ pub fn table_metadata(location: &str, earlier: &[Snapshot], current: &Snapshot) 
     let hash = page_checksum(location.as_bytes());
     // Another engine's clean-up would remove Quire's segments.
     let mut properties = json!({ "gc.enabled": "false" });
+    // Before version 1.10, the vectorized reader of Iceberg's Java library fails on delta-encoded integers.
+    properties["read.parquet.vectorization.enabled"] = Value::from("false");
     if let Some(retired) = &current.retired_fields {
         properties[RETIRED_FIELDS] = Value::from(&**retired);
     }

@@ -2,6 +2,7 @@
 
 use arrow::array::{Array, AsArray};
 use arrow::compute::cast;
+use parquet::basic::Encoding;
 use parquet::file::statistics::Statistics;
 
 use super::strips::scattered;
@@ -52,6 +53,25 @@ fn runs_nulls_and_slices_of_each_type_are_read_back() {
             check(ty, column(ty, 1100, distinct, run, nulls).slice(3, 1093));
         }
     }
+}
+
+#[test]
+fn integers_without_a_small_dictionary_are_differences_unless_those_could_overflow() {
+    let rows = 2 * StripSize::LARGE.rows_max + 5;
+    let encoded = |ty: SqlType, array: ArrayRef| {
+        let footer = check(ty, array);
+        let chunk = footer.reader.metadata().row_group(0).column(0);
+        (chunk.encodings().any(|encoding| encoding == Encoding::DELTA_BINARY_PACKED), 8 * chunk.compressed_size() as usize / rows)
+    };
+    assert_eq!(encoded(SqlType::Int8, Arc::new(Int64Array::from_iter_values(0..rows as i64))), (true, 0));
+    assert_eq!(encoded(SqlType::Int4, column(SqlType::Int4, rows, 200_000, 1, 0)), (true, 19));
+    assert_eq!(encoded(SqlType::Timestamp, column(SqlType::Timestamp, rows, 1 << 44, 1, 0)), (true, 45));
+    assert_eq!(encoded(MONEY, column(MONEY, rows, 1000, 1, 0)), (false, 11));
+    assert!(!encoded(SqlType::Int4, column(SqlType::Int4, rows, 1 << 31, 1, 0)).0);
+    assert!(!encoded(SqlType::Int8, column(SqlType::Int8, rows, i64::MAX, 1, 1)).0);
+    // Whole data pages are NULL, and the last one has a single value.
+    let sparse = (0..rows).map(|row| (row < 8000 || row == rows - 1).then(|| scattered(row) >> 40));
+    assert!(encoded(SqlType::Int8, Arc::new(sparse.collect::<Int64Array>())).0);
 }
 
 #[test]
