@@ -14,6 +14,9 @@ mod objects;
 mod open_object;
 pub use objects::{ObjectInfo, Objects, PutOutcome};
 
+mod health;
+pub use health::Outage;
+
 mod write_lock;
 pub use write_lock::WriteLock;
 
@@ -24,6 +27,8 @@ mod credentials;
 mod s3_delete;
 
 mod timeouts;
+
+mod stragglers;
 
 mod local;
 pub use open_object::OpenObject;

@@ -6,18 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use tokio::sync::Semaphore;
 
 use crate::error::ObjectError;
+use crate::health::{Health, Outage};
 use crate::local::Local;
 use crate::open_object::OpenObject;
 use crate::remote::Remote;
 use crate::write_lock::WriteLock;
 
-/// The maximum number of concurrent object store requests. A store answers a hundred as fast as one, but sockets are limited.
-const REQUESTS_MAX: usize = 128;
+/// The maximum number of concurrent object store requests. A store answers hundreds as fast as one, but sockets are limited.
+const REQUESTS_MAX: usize = 256;
 /// The number of concurrent range reads within one call.
 const RANGES_AT_ONCE: usize = 8;
 /// The minimum interval between warnings about failed deletes, which are retried many times a minute.
@@ -49,6 +51,7 @@ pub struct ObjectInfo {
 pub struct Objects {
     backend: Backend,
     requests: Arc<Semaphore>,
+    health: Arc<Health>,
     /// When a failed delete was last logged.
     delete_warned: Arc<Mutex<Option<Instant>>>,
     url: Arc<str>,
@@ -59,6 +62,16 @@ pub struct Objects {
 enum Backend {
     Local(Local),
     Remote(Remote),
+}
+
+impl Backend {
+    /// Asks the store for anything, to see whether it answers.
+    async fn probe(self) -> Result<(), ObjectError> {
+        match self {
+            Backend::Local(local) => local.head(PROBE_KEY).await.map(drop),
+            Backend::Remote(remote) => remote.probe(PROBE_KEY).await,
+        }
+    }
 }
 
 impl Objects {
@@ -90,22 +103,21 @@ impl Objects {
                 return Err(ObjectError::BadUrl { url: shown, reason });
             }
         };
-        Ok(Objects {
-            backend,
-            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            url: Arc::from(shown),
-            write_lock: WriteLock::default(),
-            delete_warned: Arc::default(),
-        })
+        Ok(Objects::of(backend, &shown))
     }
 
     /// Wraps a bucket that a test or a simulation has created.
     pub(crate) fn over(store: Arc<dyn object_store::ObjectStore>) -> Objects {
-        let backend = Backend::Remote(Remote::over(store));
+        Objects::of(Backend::Remote(Remote::over(store)), "test")
+    }
+
+    fn of(backend: Backend, url: &str) -> Objects {
+        let probed = backend.clone();
         Objects {
             backend,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            url: Arc::from("test"),
+            health: Health::new(Box::new(move || probed.clone().probe().boxed())),
+            url: Arc::from(url),
             write_lock: WriteLock::default(),
             delete_warned: Arc::default(),
         }
@@ -119,6 +131,31 @@ impl Objects {
     /// Returns the store's URL without secrets.
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Whether the store is a directory, which is read about as fast as a cache on disk.
+    pub fn is_local(&self) -> bool {
+        matches!(self.backend, Backend::Local(_))
+    }
+
+    /// Returns the largest gap between two ranges that [`Objects::get_ranges`] reads with one request.
+    pub fn gap_bytes_max(&self) -> u64 {
+        if self.is_local() { u64::MAX } else { crate::remote::GAP_BYTES_MAX }
+    }
+
+    /// Returns the store's outage, if this process has asked it in vain for some seconds. Requests are still sent meanwhile.
+    pub fn outage(&self) -> Option<Outage> {
+        self.health.outage()
+    }
+
+    /// Waits until an outage is known.
+    pub async fn down(&self) -> Outage {
+        self.health.until(|outage| outage).await
+    }
+
+    /// Waits until no outage is known.
+    pub async fn up(&self) {
+        self.health.until(|outage| outage.is_none().then_some(())).await;
     }
 
     /// Writes an object unless there is one with this key. Whatever the outcome, the object is durable when this returns.
@@ -184,10 +221,7 @@ impl Objects {
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         use futures::{StreamExt, TryStreamExt};
         check_key(key)?;
-        let requests = match &self.backend {
-            Backend::Local(_) => merge(ranges, u64::MAX),
-            Backend::Remote(_) => merge(ranges, crate::remote::GAP_BYTES_MAX),
-        };
+        let requests = merge(ranges, self.gap_bytes_max());
         let reads: Vec<_> = requests.iter().map(|request| self.get(key, ranges, request)).collect();
         let read: Vec<Vec<Bytes>> = futures::stream::iter(reads).buffered(RANGES_AT_ONCE).try_collect().await?;
         let mut found = vec![Bytes::new(); ranges.len()];
@@ -303,7 +337,9 @@ impl Objects {
     async fn request<T>(&self, operation: &'static str, work: impl Future<Output = Result<T, ObjectError>>) -> Result<T, ObjectError> {
         let _permit = self.requests.acquire().await.expect("the semaphore is never closed");
         let start = clock::now();
+        let asked = self.health.ask();
         let result = work.await;
+        asked.end(result.as_ref().err());
         let outcome = match &result {
             Ok(_) => "ok",
             Err(ObjectError::NotFound { .. }) => "not_found",

@@ -19,10 +19,12 @@ use crate::credentials::{CredentialsFile, Environment};
 use crate::error::ObjectError;
 use crate::objects::{ObjectInfo, PutOutcome};
 use crate::s3_delete::S3Delete;
+use crate::stragglers::Stragglers;
 use crate::timeouts::{BytesReceived, ConnectionKind, Failure, POOLED_REQUEST_TIMEOUT, first_answer, first_answer_to_put};
 
-/// The largest gap between two ranges that are read in one request. 256 KiB cost 2 ms of a 1 Gbit/s link; a request costs 10 to 50 ms.
-pub(crate) const GAP_BYTES_MAX: u64 = 256 << 10;
+/// The largest gap between two ranges that are read in one request. Requests run side by side, so one more costs no wait, but only processor
+/// time. A wider gap would often be a whole page of small numbers.
+pub(crate) const GAP_BYTES_MAX: u64 = 32 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a request is retried after its first failure. Callers have their own retries and deadlines.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -38,6 +40,7 @@ pub(crate) struct Remote {
     over_new_connections: Arc<dyn ObjectStore>,
     s3_delete: Option<Arc<S3Delete>>,
     prefix: Path,
+    stragglers: Arc<Stragglers>,
 }
 
 impl Remote {
@@ -78,7 +81,7 @@ impl Remote {
                 let options = client_options(environment, "AWS_", timeout);
                 let store = build(options.clone())?;
                 let s3_delete = Some(Arc::new(S3Delete::new(store.clone(), &options)?));
-                Ok(Remote { store, over_new_connections: build(unpooled(&options))?, s3_delete, prefix })
+                Ok(Remote { s3_delete, ..Remote::of(store, build(unpooled(&options))?, prefix) })
             }
             "gs" => {
                 let mut builder = GoogleCloudStorageBuilder::new().with_url(url).with_retry(retry);
@@ -88,7 +91,7 @@ impl Remote {
                 let builder = environment.configure("GOOGLE_", builder, GoogleCloudStorageBuilder::with_config);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
                 let options = client_options(environment, "GOOGLE_", timeout);
-                Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
+                Ok(Remote::of(build(options.clone())?, build(unpooled(&options))?, prefix))
             }
             _ => {
                 let mut builder = environment.configure("AZURE_", MicrosoftAzureBuilder::new(), MicrosoftAzureBuilder::with_config);
@@ -98,14 +101,18 @@ impl Remote {
                 let builder = builder.with_url(url).with_retry(retry);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
                 let options = client_options(environment, "AZURE_", timeout);
-                Ok(Remote { over_new_connections: build(unpooled(&options))?, store: build(options)?, s3_delete: None, prefix })
+                Ok(Remote::of(build(options.clone())?, build(unpooled(&options))?, prefix))
             }
         }
     }
 
     /// Wraps an existing store client, which serves both pooled and new-connection requests.
     pub(crate) fn over(store: Arc<dyn ObjectStore>) -> Remote {
-        Remote { store: store.clone(), over_new_connections: store, s3_delete: None, prefix: Path::default() }
+        Remote::of(store.clone(), store, Path::default())
+    }
+
+    fn of(store: Arc<dyn ObjectStore>, over_new_connections: Arc<dyn ObjectStore>, prefix: Path) -> Remote {
+        Remote { store, over_new_connections, s3_delete: None, prefix, stragglers: Arc::default() }
     }
 
     fn store(&self, way: ConnectionKind) -> Arc<dyn ObjectStore> {
@@ -189,8 +196,12 @@ impl Remote {
             let (store, path, range) = (self.store(way), self.path(key), range.clone());
             let read = async move {
                 let mut filling = PartBuffers::new(range.start, parts);
-                let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-                let mut chunks = store.get_opts(&path, options).await?.into_stream();
+                let ask = || store.get_opts(&path, GetOptions { range: Some(range.clone().into()), ..GetOptions::default() });
+                let answer = match way {
+                    ConnectionKind::Usual => self.stragglers.repeat_while_late(ask).await,
+                    ConnectionKind::New => ask().await,
+                };
+                let mut chunks = answer?.into_stream();
                 while let Some(chunk) = chunks.try_next().await? {
                     brought.add(chunk.len());
                     filling.take(&chunk, parts);
@@ -208,6 +219,11 @@ impl Remote {
             async move { store.head(&path).await }.boxed()
         };
         Ok(self.info(first_answer(0, head).await.map_err(|failure| failure.of(key))?))
+    }
+
+    /// Asks for an object's metadata over a new connection, since those of the pool may have died.
+    pub(crate) async fn probe(&self, key: &str) -> Result<(), ObjectError> {
+        self.over_new_connections.head(&self.path(key)).await.map(drop).map_err(|error| ObjectError::of_store(key, &error))
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), ObjectError> {

@@ -1,4 +1,4 @@
-//! Hedged requests and timeouts for an object store that may have hung.
+//! Repeated requests and timeouts for an object store that may have hung.
 //!
 //! A connection can die silently, because the other end vanished or a middlebox dropped it. A request on it is never answered, even after
 //! the store is back. So a request that receives nothing for a while is repeated over a new connection.
