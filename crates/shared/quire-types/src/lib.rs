@@ -160,7 +160,7 @@ mod publication;
 pub use publication::Publication;
 
 mod page_source;
-pub use page_source::{PageError, PageRead, PageSource, ScanExtent};
+pub use page_source::{PageError, PageRead, PageSource, PendingPage, ScanExtent};
 
 /// The maximum page bytes in one reply of a storage node: 13 ms of a 10 Gbit/s link, so a small scan never waits long behind a big one.
 pub const READ_BYTES_MAX: usize = 16 << 20;

@@ -1,5 +1,7 @@
 //! `PageSource`: the trait for sources of encoded pages.
 
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -59,7 +61,17 @@ pub enum PageError {
         /// The error message of the last attempt.
         reason: String,
     },
+    /// The object store has failed, and no cache has the page.
+    #[error("the object store is unavailable, and no cache has page {page}: {reason}")]
+    StoreDown {
+        page: PageId,
+        /// The object store's last error.
+        reason: String,
+    },
 }
+
+/// The encoded bytes of a page that has been requested.
+pub type PendingPage = Pin<Box<dyn Future<Output = Result<Bytes, PageError>> + Send>>;
 
 /// A source of encoded pages: the gRPC client, a storage node's cache tiers, or memory in tests.
 #[async_trait]
@@ -69,4 +81,14 @@ pub trait PageSource: Send + Sync + 'static {
     /// Cheap to call many times at once: an implementer that crosses a network gathers concurrent calls
     /// into few requests.
     async fn page(&self, read: PageRead) -> Result<Bytes, PageError>;
+
+    /// Reads pages like [`PageSource::page`]. An implementer that crosses a network requests them together, so that neighbours in a
+    /// segment are sure to share a request to the object store.
+    fn pages(self: Arc<Self>, reads: &[PageRead]) -> Vec<PendingPage> {
+        let pending = |&read: &PageRead| -> PendingPage {
+            let source = self.clone();
+            Box::pin(async move { source.page(read).await })
+        };
+        reads.iter().map(pending).collect()
+    }
 }
