@@ -3,11 +3,15 @@
 //! A table that applications write to has thousands of delta batches of a row or two. A scan would spend its time on batches, not on rows,
 //! and a key lookup would search each batch. So decoded batches are concatenated into runs of consecutive rows ([`MemoryRows`]). A snapshot
 //! may see only a part of a run: the first rows may be sealed, and the last ones newer.
+//!
+//! During an outage of the object store a delta grows to millions of batches. The runs of such a backlog are concatenated further, and are
+//! not evicted: each statement would have to fetch all of them again. Storage bounds a backlog by back-pressure.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use arrow::record_batch::RecordBatch;
@@ -16,7 +20,7 @@ use parking_lot::Mutex;
 use quire_client::View;
 use quire_operators::tally::{Tallies, Tally};
 use quire_scan::{MemoryRows, ScanError};
-use quire_types::{ColumnDef, Delta, DeltaMeta, Lsn, RowId, TableDef, TableId};
+use quire_types::{ColumnDef, Delta, DeltaMeta, Lsn, ROW_GROUP_ROWS, RowId, TableDef, TableId};
 use smallvec::SmallVec;
 
 use crate::page_reader::widen;
@@ -28,6 +32,14 @@ const BYTES_MAX: usize = 256 << 20;
 const COUNTED_STEP_BYTES: usize = 1 << 20;
 /// The most versions of one table's definition for which decoded delta rows are cached. A further version evicts the oldest entry.
 const DEFINITIONS_MAX: usize = 4;
+/// The number of batches from which a delta is a backlog. Storage lets so many wait only because of an outage of the object store.
+const BACKLOG_BATCHES_MIN: usize = 32_768;
+/// The fewest rows in a long run of a backlog, which has at most those of a row group. A key lookup searches every run.
+const LONG_RUN_ROWS_MIN: usize = ROW_GROUP_ROWS * 3 / 4;
+/// The most bytes that are copied into a long run, which takes some 30 ms.
+const LONG_RUN_BYTES_MAX: usize = 64 << 20;
+/// The size of a new run at which a long run may be due. Smaller runs are made all the time, and soon concatenated with others.
+const SETTLED_RUN_ROWS_MIN: usize = 1024;
 
 /// A delta batch's identity: its first row id and its commit's LSN. The row id alone is not enough, since a table may reuse the id of a
 /// dropped table.
@@ -87,19 +99,22 @@ impl DeltaRuns {
         held[0].clone()
     }
 
-    /// Accounts for batches that are about to be inserted into the cache of delta rows. Returns true if the whole cache was evicted to make
-    /// room.
+    /// Accounts for batches that are about to be inserted into the cache of delta rows. Returns true if all rows but backlogs were evicted
+    /// to make room.
     pub(crate) fn make_room(&self, deltas: &[DeltaMeta]) -> bool {
         let bytes: usize = deltas.iter().map(|delta| delta.bytes as usize).sum();
         if self.bytes.fetch_add(bytes, Ordering::Relaxed) <= BYTES_MAX {
             return false;
         }
         let mut tables = self.tables.lock();
-        let held: usize = tables.values().flatten().map(|runs| runs.bytes()).sum();
+        let held: usize = tables.values().flatten().filter(|runs| !runs.has_backlog()).map(|runs| runs.bytes()).sum();
         // The margin keeps a node that is nearly full from measuring again after each commit.
         let is_full = held > BYTES_MAX - BYTES_MAX / 8;
         if is_full {
-            tables.clear();
+            tables.retain(|_, definitions| {
+                definitions.retain(|runs| runs.has_backlog());
+                !definitions.is_empty()
+            });
         }
         self.bytes.store(if is_full { bytes } else { held + bytes }, Ordering::Relaxed);
         is_full
@@ -248,6 +263,10 @@ impl TableRuns {
         Ok(())
     }
 
+    fn has_backlog(&self) -> bool {
+        is_backlog(&self.runs.lock())
+    }
+
     fn bytes(&self) -> usize {
         self.runs.lock().iter().map(|run| quire_types::bytes_of_rows(&run.rows.rows)).sum()
     }
@@ -265,13 +284,40 @@ fn add(runs: &mut Vec<Run>, run: Run, unsealed: RowId) -> Result<(), ArrowError>
     runs.insert(at, run);
     loop {
         let pairs = runs[..=at].windows(2).rev().take_while(|pair| pair[0].end() == pair[1].first && pair[0].first >= unsealed.0);
-        let neighbours = std::iter::once(&runs[at]).chain(pairs.map(|pair| &pair[0]));
-        let Some((count, joined)) = MemoryRows::joined(neighbours.map(|run| &run.rows.rows))? else { return Ok(()) };
+        let neighbours = std::iter::once(&runs[at]).chain(pairs.map(|pair| &pair[0])).map(|run| &run.rows.rows);
+        let joined = match MemoryRows::joined(neighbours.clone())? {
+            None if runs[at].rows.rows.num_rows() >= SETTLED_RUN_ROWS_MIN && is_backlog(runs) => long_run(neighbours)?,
+            joined => joined,
+        };
+        let Some((count, joined)) = joined else { return Ok(()) };
         at -= count - 1;
         let later: Vec<Start> = runs.drain(at + 1..at + count).flat_map(|run| run.starts).collect();
         runs[at].starts.extend(later);
         runs[at].rows = Arc::new(joined);
     }
+}
+
+fn is_backlog(runs: &[Run]) -> bool {
+    runs.iter().map(|run| run.starts.len()).sum::<usize>() >= BACKLOG_BATCHES_MIN
+}
+
+/// Concatenates the newest of some consecutive runs if they make a long run, and returns their number with the result.
+fn long_run<'a>(newest_first: impl Iterator<Item = &'a RecordBatch>) -> Result<Option<(usize, MemoryRows)>, ArrowError> {
+    let mut taken: Vec<&RecordBatch> = vec![];
+    let mut rows = 0;
+    for batch in newest_first {
+        let is_alike = taken.first().is_none_or(|newest| newest.schema_ref() == batch.schema_ref());
+        if !is_alike || batch.num_rows() >= LONG_RUN_ROWS_MIN || rows + batch.num_rows() > ROW_GROUP_ROWS {
+            break;
+        }
+        rows += batch.num_rows();
+        taken.push(batch);
+    }
+    if rows < LONG_RUN_ROWS_MIN || taken.iter().copied().map(quire_types::bytes_of_rows).sum::<usize>() > LONG_RUN_BYTES_MAX {
+        return Ok(None);
+    }
+    let joined = concat_batches(taken[0].schema_ref(), taken.iter().rev().copied())?;
+    Ok(Some((taken.len(), MemoryRows::new(quire_types::compact(&joined)?))))
 }
 
 #[cfg(test)]
@@ -334,6 +380,41 @@ mod tests {
                 prop_assert_eq!(rows_of(&runs.cover(&seen.into_iter().collect()).unwrap()), expected);
             }
         }
+    }
+
+    /// Caches so many one-row commits, 1,024 at a time, and returns their delta.
+    fn insert_commits(runs: &TableRuns, commits: u64) -> Delta {
+        let all: Vec<DeltaMeta> =
+            (0..commits).map(|first| DeltaMeta { first: RowId(first), rows: 1, bytes: 8, version: 1, lsn: Lsn(1) }).collect();
+        for some in all.chunks(1024) {
+            runs.insert(some, batch(&runs.def, some[0].first.0, some.len() as u64).1, RowId(0)).unwrap();
+        }
+        all.into_iter().collect()
+    }
+
+    #[test]
+    fn a_backlog_has_few_runs() {
+        let runs = DeltaRuns::default().of(&table());
+        let delta = insert_commits(&runs, 400_000);
+        let found = runs.cover(&delta).unwrap();
+        assert!(found.len() < 20 && found.iter().all(|run| run.positions.len() <= ROW_GROUP_ROWS), "{} runs", found.len());
+        assert!(rows_of(&found).into_iter().eq((0..400_000_u64).zip(0_i64..)));
+    }
+
+    #[test]
+    fn a_full_cache_keeps_only_backlogs() {
+        let cache = DeltaRuns::default();
+        let busy = table();
+        let backlog = insert_commits(&cache.of(&busy), BACKLOG_BATCHES_MIN as u64);
+        let other = Arc::new(TableDef { id: TableId(2), ..TableDef::clone(&busy) });
+        let (meta, rows) = batch(&other, 0, 1 << 20);
+        let large: Delta = (0..32_u64).map(|number| DeltaMeta { first: RowId(number << 21), ..meta }).collect();
+        for delta in large.iter() {
+            assert!(!cache.make_room(&[DeltaMeta { bytes: 8 << 20, ..*delta }]));
+            cache.of(&other).insert(&[*delta], rows.clone(), RowId(0)).unwrap();
+        }
+        assert!(!cache.make_room(&[meta]) && cache.make_room(&[meta]), "the second batch finds the cache above its limit");
+        assert!(cache.of(&busy).cover(&backlog).is_ok() && cache.of(&other).cover(&large).is_err());
     }
 
     #[test]

@@ -190,9 +190,17 @@ impl Compactor {
         }
     }
 
-    /// Begins the jobs that are due for one table, or for all tables, as far as the workers can soon take them.
+    /// Begins the jobs that are due for one table, or for all tables, as far as the workers can soon take them. No job begins while
+    /// the object store is known to be down.
     fn plan(&self, only: Option<TableId>) -> Vec<Begun<'_>> {
         if !self.replica.is_leader() {
+            return vec![];
+        }
+        if self.objects.outage().is_some() {
+            // The first pass after the outage tries every table at once.
+            for known in self.tables.lock().values_mut() {
+                known.retry = None;
+            }
             return vec![];
         }
         let (view, capacity, mut begun) = (self.replica.view(), self.workers.capacity(), vec![]);

@@ -239,6 +239,14 @@ impl PublishedState {
         Some(ViewUpdate { log_name: name, lsn, full: true, told: vec![Arc::new(AppliedEntry::new(lsn, changes, vec![]))], ids_only })
     }
 
+    /// Returns the view if a caller knows this log up to `known`, and the recent changes do not reach back that far.
+    pub(crate) fn view_beyond_recent(&self, log_name: &str, known: Lsn) -> Option<Arc<View>> {
+        let shown = self.inner.lock();
+        let is_behind = Lsn(0) < known && known < shown.view.lsn;
+        let is_beyond = is_behind && shown.recent.front().is_none_or(|first| first.lsn.0 > known.0 + 1);
+        (is_beyond && shown.log_name.as_deref() == Some(log_name)).then(|| shown.view.clone())
+    }
+
     /// Returns the current LSN and the notifications committed after `lsn`, which are `None` if some may have been evicted.
     pub(crate) fn notified(&self, lsn: Lsn) -> (Lsn, Option<Vec<Arc<CommitNotifications>>>) {
         let shown = self.inner.lock();

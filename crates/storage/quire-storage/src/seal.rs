@@ -6,6 +6,8 @@
 //!
 //! Already deleted rows are left out, and the same entry removes their ids from the table's delete set. So a row that is updated a hundred
 //! times between two seals is written once.
+//!
+//! No seal begins while the object store is known to be down. The backlog of an outage is sealed afterwards, a piece in each round.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -27,6 +29,9 @@ pub(crate) mod rows;
 /// The maximum size of the encoded delta rows that are written to segments at once (one seal). They are in memory a few times over while
 /// being sorted and encoded.
 const SEAL_BYTES_MAX: u64 = 256 << 20;
+/// The most delta batches in one seal. Only the backlog of an outage has more. The limit bounds a seal's memory, and the time
+/// for which other tables wait for the next round.
+const SEAL_BATCHES_MAX: usize = 65_536;
 /// The number of tables that are sealed concurrently. A seal of few rows spends its time waiting for the object store.
 const SEALS_AT_ONCE: usize = 8;
 /// The initial backoff after writing a table's delta rows to segments has failed.
@@ -182,6 +187,10 @@ impl Sealer {
         if !self.replica.is_leader() {
             return;
         }
+        if self.objects.outage().is_some() {
+            watch.end_backoffs();
+            return;
+        }
         let tables = view.tables.iter().filter(|(table, rows)| !watch.waits(**table) && due(rows, watch.age(**table), &self.options));
         let seals: Vec<_> = tables.map(|(&table, _)| self.seal_while_due(table).map(move |result| (table, result)).boxed()).collect();
         let mut seals = futures::stream::iter(seals).buffer_unordered(SEALS_AT_ONCE);
@@ -193,12 +202,13 @@ impl Sealer {
         }
     }
 
-    /// Writes a table's delta rows to segments once, and again while the delta still exceeds a size threshold.
+    /// Writes a table's delta rows to segments once, and again while the delta still exceeds a size threshold. A backlog waits for the
+    /// next round, so that the other tables get their turns.
     async fn seal_while_due(&self, table: TableId) -> Result<(), SealError> {
         loop {
             self.seal(table).await?;
             let view = self.replica.view();
-            if !view.tables.get(&table).is_some_and(|rows| due(rows, None, &self.options)) {
+            if !view.tables.get(&table).is_some_and(|rows| due(rows, None, &self.options) && rows.delta.len() < SEAL_BATCHES_MAX) {
                 return Ok(());
             }
         }
@@ -218,7 +228,8 @@ impl Sealer {
         let (Some(oldest), Some(newest)) = (chosen.first().copied(), chosen.last().copied()) else {
             return Ok(SealCounts::default());
         };
-        let kib = chosen.iter().map(|batch| batch.bytes).sum::<u64>().min(SEAL_BYTES_MAX) >> 10;
+        // A decoded batch takes about a KiB beside its rows.
+        let kib = chosen.iter().map(|batch| batch.bytes + 1024).sum::<u64>().min(SEAL_BYTES_MAX) >> 10;
         let _room = self.room.acquire_many(kib as u32).await.expect("the semaphore is never closed");
         let (first, end) = (oldest.first, RowId(newest.first.0 + newest.rows));
         let rows::SealOutput { segments, dropped } = self.encode(&def, chosen, rows.deleted.clone(), term).await?;
@@ -288,7 +299,7 @@ fn due(rows: &TableView, age: Option<Duration>, options: &SealOptions) -> bool {
 fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
     let (mut rows, mut bytes) = (0, 0);
     let mut chosen = Vec::new();
-    for batch in delta {
+    for batch in delta.take(SEAL_BATCHES_MAX) {
         rows += batch.rows;
         bytes += batch.bytes;
         if !chosen.is_empty() && (rows > SEGMENT_ROWS as u64 || bytes > SEAL_BYTES_MAX) {
@@ -353,6 +364,13 @@ impl DeltaTracker {
             (Some((at, _)), Some(now)) => now < *at,
             _ => false,
         })
+    }
+
+    /// Forgets all failures, so that the next round tries every table at once.
+    fn end_backoffs(&mut self) {
+        for seen in self.tables.values_mut() {
+            seen.retry = None;
+        }
     }
 
     fn succeeded(&mut self, table: TableId) {

@@ -18,6 +18,7 @@ use super::queue::rows_of;
 use super::segment_descriptions::SegmentDescriptions;
 use super::upload::ArchiveStatus;
 use super::{ArchiveError, encoding, names};
+use crate::pressure::has_backlog;
 use crate::raft::Horizon;
 use crate::raft::agreed::LogStatus;
 use crate::replica::Replica;
@@ -37,7 +38,7 @@ const CHANGED_BYTES_MIN: u64 = 64 << 20;
 const OBJECTS_MAX: u64 = 300;
 /// The age of the archive's last checkpoint beyond which any committed change triggers a new checkpoint.
 const AGE_MAX: Duration = Duration::from_secs(3600);
-/// The delay before a failed checkpoint is retried.
+/// The delay before a failed checkpoint is retried, unless an outage of the object store explains the failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Writes archive checkpoints while its node is the leader.
@@ -77,7 +78,7 @@ pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutd
         tokio::select! {
             biased;
             () = shutdown.triggered() => return,
-            () = clock::sleep(wait) => {}
+            () = checkpointer.pause(wait) => {}
         }
         tokio::select! {
             biased;
@@ -94,6 +95,13 @@ pub(crate) async fn run_checkpointer(checkpointer: Checkpointer, shutdown: Shutd
 }
 
 impl Checkpointer {
+    /// Waits for `wait`, or else for the end of an outage of the object store that is known by then.
+    async fn pause(&self, wait: Duration) {
+        if clock::timeout(wait, self.objects.down()).await.is_ok() {
+            self.objects.up().await;
+        }
+    }
+
     async fn run_round(&self, last: &mut Option<LastCheckpoint>) -> Result<(), ArchiveError> {
         let (agreed, term) = (self.replica.published().agreed(), self.replica.term());
         let log = self.replica.published().log_name().filter(|_| self.replica.is_leader() && agreed.level() >= Level::THIRD);
@@ -113,6 +121,8 @@ impl Checkpointer {
         let changed = queued_bytes.saturating_sub(known.queued_bytes);
         let uploaded = self.archived.uploaded();
         let is_much = changed >= CHANGED_BYTES_MIN.max(known.bytes) || known.objects_before + (uploaded - known.uploaded) >= OBJECTS_MAX;
+        // A checkpoint contains the delta rows, so it is far smaller once a backlog is sealed.
+        let is_much = is_much && !has_backlog(&view);
         let is_due = match known.made {
             // A gap also needs a checkpoint: changes after a gap can only be replayed from one.
             Some(made) => is_much || clock::since(made) >= AGE_MAX || known.lsn < gap,

@@ -116,7 +116,12 @@ pub(crate) fn queued_bytes(store: &dyn OrderedStore) -> Result<u64, StoreFailure
 }
 
 fn read(value: Bytes) -> Result<v1::Decided, ArchiveError> {
-    v1::Decided::decode(value).map_err(|e| ArchiveError::Damaged { key: "the queue of the archive".to_string(), reason: e.to_string() })
+    v1::Decided::decode(value).map_err(|error| damaged(&error))
+}
+
+/// Returns the error for a queued record that does not decode.
+pub(crate) fn damaged(reason: &impl ToString) -> ArchiveError {
+    ArchiveError::Damaged { key: "the queue of the archive".to_string(), reason: reason.to_string() }
 }
 
 /// Returns the table and first row id of the delta batch that a change adds, if it adds one.

@@ -178,6 +178,9 @@ impl Uploader {
     async fn upload(&self, leading: &mut UploaderState) -> Result<(), ArchiveError> {
         loop {
             leading.through = leading.through.max(self.replica.published().agreed().terms().archived);
+            if let Some(outage) = self.objects.outage() {
+                return Err(unavailable(&outage.reason));
+            }
             let (store, after, log) = (self.store.clone(), leading.through, leading.log.clone());
             let Some(PendingUpload { first, last, bytes, is_full }) = task::blocking(move || gather(store.as_ref(), log, after)).await?
             else {

@@ -23,6 +23,7 @@ pub(crate) mod known_segments;
 mod listen;
 pub(crate) mod locks;
 pub(crate) mod members;
+mod missed_changes;
 pub(crate) mod pages;
 pub(crate) mod parts;
 pub(crate) mod raft;

@@ -143,6 +143,19 @@ fn a_seal_takes_about_one_segment() {
     assert_eq!(choose(&[(0, 2 * rows, 1), (2 * rows, 1, 1)]).len(), 1);
     assert_eq!(choose(&[(0, rows / 2, 1), (rows / 2, rows / 2, 1), (rows, 1, 1)]).len(), 2);
     assert_eq!(choose(&[(0, 1, SEAL_BYTES_MAX), (1, 1, 1)]).len(), 1);
+    let backlog: Vec<_> = (0..SEAL_BATCHES_MAX as u64 + 10).map(|first| (first, 1, 200)).collect();
+    assert_eq!(choose(&backlog).len(), SEAL_BATCHES_MAX);
+}
+
+#[test]
+fn an_outage_ends_the_backoff_of_failed_seals() {
+    let table = TableId(1);
+    let mut watch = DeltaTracker::default();
+    watch.notice(std::iter::once((table, &view(&[(0, 1, 1)]))), clock::now() - Duration::from_millis(1));
+    watch.failed(table, &SealError::NotLeader);
+    assert!(watch.waits(table));
+    watch.end_backoffs();
+    assert!(!watch.waits(table));
 }
 
 #[test]
