@@ -100,7 +100,16 @@ async fn without_the_bucket_small_commits_go_on_and_the_rest_waits_for_it() -> R
     ensure!(failed.code().is_some_and(|c| c.code() == "58030"), "{failed:?}");
 
     s3.restart().await?;
-    let rows = client.query("SELECT id FROM before ORDER BY id", &[]).await.context("the bucket is back")?;
+    // Reads fail until the storage nodes have noticed the bucket's return.
+    let reading = async {
+        loop {
+            match client.query("SELECT id FROM before ORDER BY id", &[]).await {
+                Ok(rows) => return rows,
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+    };
+    let rows = tokio::time::timeout(ERROR_WITHIN, reading).await.context("the bucket is back")?;
     ensure!(rows.len() == 3);
     cluster.sealed().await?;
     let seen: i64 = client.query_one("SELECT count(*) FROM meanwhile", &[]).await?.get(0);

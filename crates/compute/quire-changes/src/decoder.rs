@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quire_client::{FollowError, FollowedEntry, View};
 use quire_kit::clock;
+use quire_operators::errors::storage_error;
 use quire_types::{CatalogChange, Change, DatabaseId, LogTime, Lsn, RowId, SlotLoss, StreamPosition};
 use tokio::sync::mpsc;
 
@@ -50,7 +51,9 @@ pub async fn decode(setup: Setup, out: mpsc::Sender<Chunk>) -> Result<(), Decode
                 let loss = SlotLoss { is_removed: true, detail: format!("The log after LSN {} is gone: {why}.", decoder.view.lsn) };
                 DecodeError::Lost { lsn: Lsn(decoder.view.lsn.0 + 1), loss }
             }
-            FollowError::Failed(error) => unreadable(error).into(),
+            FollowError::Failed(error) => {
+                storage_error(unreadable(error).message.clone(), "Check that the storage nodes are running and reachable.").into()
+            }
         })?;
         for entry in entries {
             if decoder.waiting_rows >= WINDOW_ROWS || entry.changes.iter().any(moves_rows) {

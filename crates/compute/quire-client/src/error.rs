@@ -12,6 +12,12 @@ pub enum ClientError {
         /// The error of the last attempt.
         reason: String,
     },
+    /// The request needs the object store, which is down. Nothing was changed, and the call can be retried later.
+    #[error("the object store is unavailable: {reason}")]
+    StoreDown {
+        /// The error of the last request to the object store.
+        reason: String,
+    },
     /// A commit timed out and may have succeeded. A retry with the same transaction id returns its outcome.
     #[error("no answer from storage: the outcome of transaction {0} is unknown")]
     Unknown(TxnId),
@@ -70,6 +76,34 @@ pub(crate) enum RetryVerdict {
 
 /// The metadata key under which a node that is not the leader names the leader.
 pub(crate) const LEADER_KEY: &str = "quire-leader";
+
+/// The metadata key with which a node says that a call has failed because the object store is known to be down.
+const STORE_DOWN_KEY: &str = "quire-store-down";
+/// The words with which storage nodes of all releases begin to say that a request to the object store has failed.
+const STORE_DOWN: &str = "the object store is unavailable: ";
+
+/// Whether a node has given a call up because the object store is known to be down. The call had no effect, and no other node can serve it.
+pub(crate) fn is_store_down(status: &Status) -> bool {
+    status.metadata().contains_key(STORE_DOWN_KEY)
+}
+
+/// Returns the error for a status that reports a failed request to the object store, whether or not an outage is known.
+pub(crate) fn store_error(status: &Status) -> Option<ClientError> {
+    status.message().strip_prefix(STORE_DOWN).map(|reason| ClientError::StoreDown { reason: reason.to_string() })
+}
+
+/// Returns the error for a status that reports a known outage of the object store.
+pub(crate) fn outage_error(status: &Status) -> Option<ClientError> {
+    if is_store_down(status) { store_error(status) } else { None }
+}
+
+/// Makes a known outage of the object store the final answer of an attempt, so that the call to the leader is not repeated.
+pub(crate) fn ending_at_outage<T>(attempt: Result<T, Status>) -> Result<Result<T, ClientError>, Status> {
+    match attempt {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(status) => outage_error(&status).map(Err).ok_or(status),
+    }
+}
 
 impl RetryVerdict {
     pub(crate) fn of(status: &Status) -> RetryVerdict {
@@ -131,6 +165,15 @@ mod tests {
         assert_eq!(leader_address("2=10.0.0.2:7101").as_deref(), Some("10.0.0.2:7101"));
         assert_eq!(leader_address(""), None);
         assert_eq!(leader_address("2="), None);
+    }
+
+    #[test]
+    fn only_a_known_outage_ends_a_call() {
+        let mut status = Status::unavailable("the object store is unavailable: no answer");
+        assert!(ending_at_outage::<()>(Err(status.clone())).is_err());
+        status.metadata_mut().insert(STORE_DOWN_KEY, tonic::metadata::MetadataValue::from_static("1"));
+        let Ok(Err(error)) = ending_at_outage::<()>(Err(status)) else { panic!("the call is repeated") };
+        assert_eq!(error.to_string(), "the object store is unavailable: no answer");
     }
 
     #[test]

@@ -6,6 +6,16 @@ use quire_error::{SqlError, sqlstate};
 use quire_scan::ScanError;
 use quire_types::PageError;
 
+/// The hint for every error that the object store has caused.
+const STORE_HINT: &str = "Check that the object store is running, and that the storage nodes and page servers can reach it and may use it.";
+
+/// Builds the error 58030 for a failed call to storage. `hint` is used unless the object store has caused the failure. The causes cross
+/// several nodes as text, also nodes of earlier releases, and each error of the store has its name.
+pub fn storage_error(message: String, hint: &str) -> SqlError {
+    let hint = if message.contains("the object store") { STORE_HINT } else { hint };
+    SqlError::new(sqlstate::IO_ERROR, message).with_hint(hint)
+}
+
 /// Converts an error of DataFusion's planning or execution to an SQL error.
 pub fn datafusion_error(error: DataFusionError) -> SqlError {
     match error {
@@ -29,7 +39,7 @@ pub fn scan_error(error: ScanError) -> SqlError {
         ScanError::Page(page) => page_error(&page),
         ScanError::SnapshotTooOld { .. } => snapshot_too_old(&error),
         ScanError::Delta { .. } | ScanError::Manifest { .. } => {
-            SqlError::new(sqlstate::IO_ERROR, error.to_string()).with_hint("Retry; the storage nodes may be electing a leader.")
+            storage_error(error.to_string(), "Retry; the storage nodes may be electing a leader.")
         }
         ScanError::Decode { .. } => SqlError::new(sqlstate::DATA_CORRUPTED, error.to_string()),
         ScanError::Expression(error) => datafusion_error(error),
@@ -46,9 +56,8 @@ fn page_error(error: &PageError) -> SqlError {
     match error {
         PageError::Corrupt { .. } => SqlError::new(sqlstate::DATA_CORRUPTED, error.to_string()),
         PageError::Missing { .. } => SqlError::new(sqlstate::UNDEFINED_FILE, error.to_string()),
-        PageError::Unavailable { .. } => {
-            SqlError::new(sqlstate::IO_ERROR, error.to_string()).with_hint("Check that the storage nodes are running and reachable.")
-        }
+        PageError::Unavailable { .. } => storage_error(error.to_string(), "Check that the storage nodes are running and reachable."),
+        PageError::StoreDown { .. } => SqlError::new(sqlstate::IO_ERROR, error.to_string()).with_hint(STORE_HINT),
     }
 }
 
@@ -205,4 +214,16 @@ fn arrow_message(message: &str) -> SqlError {
         return SqlError::new(sqlstate::CARDINALITY_VIOLATION, "more than one row returned by a subquery used as an expression");
     }
     SqlError::internal(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_names_the_object_store_if_the_cause_does() {
+        let hint = |message: &str| storage_error(message.to_string(), "Check the nodes.").hint.clone();
+        assert_eq!(hint("storage is unavailable: no answer").as_deref(), Some("Check the nodes."));
+        assert_eq!(hint("storage is unavailable: the object store denies access: 403").as_deref(), Some(STORE_HINT));
+    }
 }

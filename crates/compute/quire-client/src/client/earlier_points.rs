@@ -9,7 +9,7 @@ use quire_types::{Change, LogTime, Lsn};
 use tonic::Status;
 
 use crate::client::StorageClient;
-use crate::error::ClientError;
+use crate::error::{ClientError, ending_at_outage};
 use crate::group::leader::FailedKind;
 use crate::group::node::Node;
 use crate::snapshots::manifest::View;
@@ -64,14 +64,15 @@ impl StorageClient {
         };
         let attempt = |node: Arc<Node>| {
             let request = request.clone();
-            async move { ask(&node, request, kept).await }
+            async move { ending_at_outage(ask(&node, request, kept).await) }
         };
         match self.inner.leader.call(DEADLINE, attempt).await {
-            Ok(Ok(view)) => {
+            Ok(Ok(Ok(view))) => {
                 kept.keep(&view, KEPT_MAX);
                 Ok(view)
             }
-            Ok(Err(reason)) => Err(ClientError::Unreadable { reason }),
+            Ok(Ok(Err(reason))) => Err(ClientError::Unreadable { reason }),
+            Ok(Err(outage)) => Err(outage),
             Err(failed) if failed.not_yet => Err(ClientError::NotYet { reason: failed.reason }),
             Err(failed) if failed.kind == FailedKind::Refused => Err(ClientError::Refused { reason: failed.reason }),
             Err(failed) => Err(ClientError::Unavailable { reason: failed.reason }),

@@ -11,7 +11,7 @@ use quire_types::{Change, LogTime, Lsn};
 use tonic::{Code, Status, Streaming};
 
 use crate::client::StorageClient;
-use crate::error::{ClientError, reason};
+use crate::error::{ClientError, outage_error, reason};
 use crate::group::leader::{FailedKind, Leadership};
 use crate::group::node::Node;
 
@@ -95,6 +95,10 @@ impl LogFollower {
             self.call = None;
             if status.code() == Code::OutOfRange {
                 return Err(FollowError::Gone(status.message().to_string()));
+            }
+            if let Some(outage) = outage_error(&status) {
+                self.failing_since = None;
+                return Err(outage.into());
             }
             if clock::since(*self.failing_since.get_or_insert_with(clock::now)) > self.client.inner.deadlines.snapshot {
                 self.failing_since = None;

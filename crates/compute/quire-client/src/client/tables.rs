@@ -8,7 +8,7 @@ use quire_types::{DatabaseId, Event, Lsn, Publication, TableId};
 use tonic::Status;
 
 use crate::client::StorageClient;
-use crate::error::ClientError;
+use crate::error::{ClientError, ending_at_outage};
 use crate::group::leader::LeaderCallError;
 use crate::group::node::Node;
 
@@ -31,13 +31,16 @@ impl StorageClient {
             let request =
                 v1::TableHistoryRequest { database: database.0, through_lsn: through.0, dropped_name: dropped_name.map(String::from) };
             async move {
-                let reply = node.tables()?.history(request).await?.into_inner();
+                let reply = match ending_at_outage(node.tables()?.history(request).await)? {
+                    Ok(reply) => reply.into_inner(),
+                    Err(outage) => return Ok(Err(outage)),
+                };
                 let events = reply.events.into_iter().map(Event::try_from).collect::<Result<_, _>>();
                 let events = events.map_err(|error| Status::data_loss(format!("malformed history: {error}")))?;
-                Ok(History { events, thinned_through: reply.thinned_through_lsn.map(Lsn) })
+                Ok(Ok(History { events, thinned_through: reply.thinned_through_lsn.map(Lsn) }))
             }
         };
-        self.inner.leader.call(HISTORY_DEADLINE, attempt).await.map_err(error)
+        self.inner.leader.call(HISTORY_DEADLINE, attempt).await.map_err(error)?
     }
 
     /// Fetches the latest Iceberg publication of each table in a database, without the metadata.

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use quire_kit::{Backoff, clock};
 use quire_proto::v1;
 use quire_types::{SegmentId, TRANSFER_BYTES_PER_SECOND_MIN, TableId, Term, UPLOAD_BYTES_MAX};
-use tonic::Status;
+use tonic::{Code, Status};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::client::StorageClient;
-use crate::error::{ClientError, RetryVerdict, reason};
+use crate::error::{ClientError, RetryVerdict, reason, store_error};
 use crate::group::node::Node;
 
 /// The size of one upload message: large enough to amortize framing, small enough to interleave with other calls.
@@ -27,6 +27,8 @@ impl StorageClient {
     ///
     /// The upload is idempotent: a retry stores the same bytes under the same id, at worst under another term, and the last answer's name
     /// counts. An object that no commit names is an orphan, which garbage collection removes.
+    ///
+    /// During an outage of the object store the upload is repeated until its deadline.
     pub async fn upload(&self, table: TableId, segment: SegmentId, file: Vec<Bytes>) -> Result<Term, ClientError> {
         let length = file.iter().map(|part| part.len() as u64).sum();
         if length > UPLOAD_BYTES_MAX {
@@ -45,6 +47,8 @@ impl StorageClient {
         let nodes = self.inner.nodes.in_order(segment, 0).into_iter().map(|member| member.node).cycle();
         let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_MAX);
         let mut last = String::from("no storage address is configured");
+        // The deadline usually cuts the last attempt short, so the reason of that attempt would hide a failure of the object store.
+        let mut of_store = None;
         for node in nodes {
             let left = end.saturating_duration_since(clock::now());
             if left.is_zero() {
@@ -56,9 +60,15 @@ impl StorageClient {
                 Err(_) => Status::deadline_exceeded("the upload was not acknowledged in time"),
             };
             last = reason(node.address(), &status);
+            let is_page_server = page_servers.iter().any(|server| Arc::ptr_eq(&server.node, &node));
+            match store_error(&status) {
+                Some(error) => of_store = Some(error),
+                None if is_page_server || status.code() == Code::DeadlineExceeded => {}
+                None => of_store = None,
+            }
             match RetryVerdict::of(&status) {
                 // A page server's address may belong to another process by now, so only a storage node's refusal is final.
-                _ if page_servers.iter().any(|server| Arc::ptr_eq(&server.node, &node)) => {}
+                _ if is_page_server => {}
                 RetryVerdict::Full => return Err(ClientError::Full { reason: last }),
                 RetryVerdict::Refused => return Err(ClientError::Refused { reason: last }),
                 RetryVerdict::NotLeader(_) | RetryVerdict::Elsewhere => {}
@@ -67,7 +77,7 @@ impl StorageClient {
             metrics::counter!("quire_client_upload_retries_total").increment(1);
             clock::sleep(backoff.next_delay().min(end.saturating_duration_since(clock::now()))).await;
         }
-        Err(ClientError::Unavailable { reason: last })
+        Err(of_store.unwrap_or(ClientError::Unavailable { reason: last }))
     }
 }
 

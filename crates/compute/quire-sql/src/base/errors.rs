@@ -2,6 +2,7 @@
 
 use quire_client::ClientError;
 use quire_error::sqlstate;
+use quire_operators::errors::storage_error;
 use quire_types::{Outcome, TableDef};
 
 use crate::SqlError;
@@ -21,7 +22,7 @@ pub(crate) fn client_error(error: ClientError) -> SqlError {
         ClientError::Full { .. } => {
             SqlError::new(sqlstate::DISK_FULL, message).with_hint("Free space on the storage nodes or in the object store.")
         }
-        _ => SqlError::new(sqlstate::IO_ERROR, message).with_hint("Check that a majority of the storage nodes is running and reachable."),
+        _ => storage_error(message, "Check that a majority of the storage nodes is running and reachable."),
     }
 }
 

@@ -16,6 +16,7 @@ use tonic::Status;
 use super::admission::Admission;
 use super::locks::CommitGuard;
 use super::propose_status;
+use super::store_outage::unless_down;
 use crate::raft::Leadership;
 use crate::replica::Replica;
 
@@ -162,7 +163,7 @@ impl Decisions {
             let objects = self.objects.clone();
             async move { objects.head(&key).await }
         });
-        match futures::future::try_join_all(heads).await {
+        match unless_down(&self.objects, futures::future::try_join_all(heads)).await? {
             Ok(_) => Ok(Some(kept)),
             Err(ObjectError::NotFound { key }) => Err(Status::invalid_argument(format!(
                 "uploaded rows are gone ({key}): the transaction was open for longer than such rows are kept"

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::propose_status;
+use super::store_outage::unless_down;
 use crate::archive::names::ArchiveKeys;
 use crate::archive::replay::{ReadAhead, RestoreTarget, unbroken_run};
 use crate::archive::{ArchiveError, queue};
@@ -83,7 +84,7 @@ impl Feed {
                 };
                 after = match task::blocking(read).await {
                     Ok(entries) if !entries.is_empty() => self.send(after, entries).await?,
-                    Ok(_) | Err(ArchiveError::Gap(_)) => Box::pin(self.send_archived(after, through)).await?,
+                    Ok(_) | Err(ArchiveError::Gap(_)) => unless_down(&self.objects, Box::pin(self.send_archived(after, through))).await??,
                     Err(error) => return Err(unavailable(error)),
                 };
             }

@@ -29,6 +29,7 @@ pub(crate) mod parts;
 pub(crate) mod raft;
 pub(crate) mod scans;
 pub(crate) mod storage;
+mod store_outage;
 pub(crate) mod tables;
 mod watched_tables;
 

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::propose_status;
+use super::store_outage::unless_down;
 use crate::archive::history::{EVENTS_MAX, HistorySearch};
 use crate::persist::losses;
 use crate::publish::Publications;
@@ -60,7 +61,8 @@ impl v1::tables_server::Tables for TablesService {
         let published = self.replica.published();
         let (log, horizon) = (published.log_name().unwrap_or_default(), published.agreed().terms().horizon.lsn);
         let search = HistorySearch { tables, horizon, next: through, events: vec![] };
-        let search = search.run(self.replica.store.clone(), &self.objects, &log).await.map_err(unavailable)?;
+        let search = Box::pin(search.run(self.replica.store.clone(), &self.objects, &log));
+        let search = unless_down(&self.objects, search).await?.map_err(unavailable)?;
         // A loss record has more detail than the archive's version of the same event, so it wins.
         let mut events = BTreeMap::new();
         events.extend(search.events.into_iter().chain(losses).map(|event| ((event.lsn, event.table), event.into())));
