@@ -1,11 +1,12 @@
 //! Announces a page server to each member of the storage group, and learns the group's log and term from the answers.
 //!
 //! A member lists the server only once the server names the group's log, which it does after it has found that name in its object store.
+//! While the store is down, a server that has found the name there before its restart names the log too. It then serves reads only.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,12 +14,14 @@ use parking_lot::Mutex;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_log::Level;
-use quire_objects::Objects;
+use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::Term;
 use tonic::Status;
 
 use super::jobs::{JobCounts, VERSION};
+use super::verified_log::VerifiedLog;
+use crate::archive::ArchiveError;
 use crate::archive::identity::names_log;
 use crate::raft::peer_connections::{Connector, PeerChannel};
 use crate::{PageServerOptions, StorageError};
@@ -37,6 +40,11 @@ pub(crate) struct Announcer {
     pub(crate) jobs: Arc<JobCounts>,
     /// The log whose name the object store has, and the highest term that a member has reported.
     log: Mutex<Option<(String, Term)>>,
+    note: VerifiedLog,
+    /// The log that the server had found in the object store before it started.
+    remembered: Option<String>,
+    /// Whether the server announces the remembered log, because the object store is down.
+    serves_from_cache: AtomicBool,
     /// Why no member lists the server, if none does, and when to log that next.
     trouble: Mutex<Option<(String, Instant)>>,
 }
@@ -48,9 +56,23 @@ impl Announcer {
     pub(crate) fn new(options: &PageServerOptions, listen: SocketAddr, connector: Connector, objects: Objects) -> Announcer {
         let (server, configured) = (description(options, listen), options.storage.clone());
         let trouble = Mutex::new(Some(("no storage node has answered yet".into(), clock::now() + WARNING_AFTER)));
-        Announcer { server, configured, connector, objects, jobs: Arc::default(), log: Mutex::default(), trouble }
+        let note = VerifiedLog::new(options.cache_dir.as_deref(), objects.url());
+        let remembered = note.read();
+        Announcer {
+            server,
+            configured,
+            connector,
+            objects,
+            jobs: Arc::default(),
+            log: Mutex::default(),
+            note,
+            remembered,
+            serves_from_cache: AtomicBool::new(false),
+            trouble,
+        }
     }
 
+    /// Returns the log for which the server may write to its object store, with the log's term.
     pub(crate) fn log(&self) -> Option<(String, Term)> {
         self.log.lock().clone()
     }
@@ -84,7 +106,7 @@ impl Announcer {
         Ok(())
     }
 
-    /// Announces the server once. Returns false if the server has just found the group's log, and should say so at once.
+    /// Announces the server once. Returns false if the server has just begun to name the group's log, and should say so at once.
     async fn round(&self, channels: &mut Channels) -> Result<bool, StorageError> {
         let (replies, failures): (Vec<_>, Vec<_>) = self.announce(channels, false).await.into_iter().partition(Result::is_ok);
         let replies: Vec<_> = replies.into_iter().flatten().filter_map(|reply| Some((reply.group?, Term(reply.term)))).collect();
@@ -99,14 +121,32 @@ impl Announcer {
             self.set_trouble(None);
             return Ok(true);
         }
-        match Box::pin(names_log(&self.objects, &group.log)).await {
-            Ok(true) => *self.log.lock() = Some((group.log.clone(), *term)),
+        let is_remembered = self.log().is_none() && self.remembered.as_ref() == Some(&group.log);
+        let found = tokio::select! {
+            biased;
+            // A request that hangs must not hold up the announcements.
+            outage = self.objects.down(), if is_remembered => Err(ArchiveError::from(ObjectError::Unavailable { reason: outage.reason })),
+            found = Box::pin(names_log(&self.objects, &group.log)) => found,
+        };
+        match found {
+            Ok(true) => {
+                *self.log.lock() = Some((group.log.clone(), *term));
+                self.note.write(&group.log).await;
+            }
             Ok(false) => {
                 return Err(StorageError::ObjectStore(format!(
                     "{} does not hold the database of the storage group, whose log is {}: give --object-store the URL that the storage nodes have",
                     self.objects.url(),
                     group.log
                 )));
+            }
+            Err(ArchiveError::Objects(ObjectError::Unavailable { reason })) if is_remembered => {
+                if self.serves_from_cache.swap(true, Ordering::Relaxed) {
+                    self.set_trouble(None);
+                    return Ok(true);
+                }
+                tracing::info!(reason, "the object store is unavailable: this page server serves its cached pages, and stores nothing yet");
+                return Ok(false);
             }
             Err(error) => self.set_trouble(Some(format!("cannot read the object store: {error}"))),
         }
@@ -145,7 +185,12 @@ impl Announcer {
     async fn announce(&self, channels: &Channels, is_leaving: bool) -> Vec<Result<v1::AnnounceReply, String>> {
         let (running, finished_jobs) = (self.jobs.running.load(Ordering::Relaxed), self.jobs.finished.load(Ordering::Relaxed));
         let server = v1::PageServer { running_jobs: running as u32, finished_jobs, ..self.server.clone() };
-        let request = v1::AnnounceRequest { server: Some(server), log: self.log().map(|(log, _)| log).unwrap_or_default(), is_leaving };
+        let log = match self.log() {
+            Some((log, _)) => log,
+            None if self.serves_from_cache.load(Ordering::Relaxed) => self.remembered.clone().unwrap_or_default(),
+            None => String::new(),
+        };
+        let request = v1::AnnounceRequest { server: Some(server), log, is_leaving };
         let tell = |(address, channel): (&String, &PeerChannel)| {
             let (address, mut client, request) =
                 (address.clone(), v1::members_client::MembersClient::new(channel.clone()), request.clone());

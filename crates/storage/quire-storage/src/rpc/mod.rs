@@ -31,6 +31,7 @@ pub(crate) mod scans;
 pub(crate) mod storage;
 mod store_outage;
 pub(crate) mod tables;
+mod verified_log;
 mod watched_tables;
 
 /// The maximum size of a client's message: a commit of up to 48 MiB plus the manifest entries of its loaded segments, which take 3 KiB per
