@@ -12,7 +12,7 @@ use quire_proto::v1;
 use quire_types::{COMMIT_BYTES_MAX, Commit, LogEntry, LogTime, Lsn, Outcome, RowId, TableId, TableRead, TxnId};
 use tokio::sync::{RwLock, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::decisions::Decisions;
 use super::follow::{self, Feed};
@@ -368,7 +368,8 @@ impl v1::storage_server::Storage for StorageService {
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, ?answers);
             }
             Err(status) => {
-                commits_total("error").increment(1);
+                // A compute node that is turned away by a follower sends its commit on to the leader.
+                commits_total(if status.code() == Code::FailedPrecondition { "not_leader" } else { "error" }).increment(1);
                 tracing::debug!(rpc = "commit", milliseconds = seconds * 1e3, outcome = ?status.code(), reason = status.message());
             }
         }
