@@ -51,6 +51,7 @@ async fn page_servers_do_the_work_and_storage_nodes_none() -> Result<()> {
     }
     let status = program::run(&["admin", "status", "--storage", &cluster.storage_addresses().join(",")]).await?;
     ensure!(status.out.contains("| pages-2"), "{}", status.out);
+    ensure!(status.err.is_empty(), "the command has logged: {}", status.err);
     cluster.stop().await
 }
 

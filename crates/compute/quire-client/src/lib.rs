@@ -28,7 +28,7 @@ pub use client::members::{CatchingUp, MembershipChange};
 pub use client::notifications::{NotificationSubscription, NotificationsMissed};
 pub use client::peers::{LoadSample, Peer, PeerLoad, Peers};
 pub use client::scans::ScanReply;
-pub use client::status::{Hold, MemberStatus, NodeStatus, PageServerStatus};
+pub use client::status::{Hold, MemberStatus, NodeStatus, PageServerStatus, StoreOutage};
 pub use client::tables::History;
 pub use client::{StorageClient, host_name};
 pub use quire_types::PICKED_ROWS_MAX;

@@ -6,10 +6,14 @@ use bytesize::ByteSize;
 use comfy_table::{Table, presets};
 use quire_client::{NodeStatus, PageServerStatus, StorageClient};
 use serde::Serialize;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
 
 use crate::cli::{Format, Status};
 
 const STORE_PAGE: &str = "docs/operating/wrong-store.md";
+const OUTAGE_PAGE: &str = "docs/operating/store-down.md";
+const DISK_PAGE: &str = "docs/operating/disk-full.md";
 
 /// One storage node's status, or the error of the request for it.
 #[derive(Serialize)]
@@ -26,7 +30,9 @@ struct Node {
 /// Runs `quire admin status`. The exit code is a failure if no node answers or none is the leader.
 pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
     let client = StorageClient::trusting(args.storage.storage, args.storage.node.open()?);
-    let (answers, page_servers) = futures::future::join(client.status(), client.page_servers()).await;
+    // A client logs the members and page servers that are new to it, which here are all that the command prints.
+    let listed = client.page_servers().with_subscriber(NoSubscriber::default());
+    let (answers, page_servers) = futures::future::join(client.status(), listed).await;
     let leader_index =
         answers.iter().filter_map(|(_, a)| a.as_ref().ok()).filter(|s| s.leader == Some(s.node_id)).map(|s| s.last_log_index).max();
     let nodes: Vec<Node> = answers
@@ -49,6 +55,9 @@ pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
         Format::Table => {
             print(&nodes);
             print_page_servers(&page_servers);
+            for alarm in nodes.iter().filter_map(|node| node.status.as_ref()).flat_map(alarms) {
+                quire_kit::say!("ALARM: {alarm}");
+            }
         }
     }
     Ok(if leader_index.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -81,6 +90,26 @@ fn store_notes(nodes: &[Node]) -> Vec<String> {
     notes
 }
 
+/// Returns a line for each fault that a storage node reports. Only the leader's word on seals and page servers counts.
+fn alarms(status: &NodeStatus) -> Vec<String> {
+    let node = status.node_id;
+    let mut alarms = vec![];
+    if let Some(outage) = &status.store_outage {
+        let seconds = outage.lasted_ms / 1000;
+        alarms.push(format!("the object store has not answered node {node} for {seconds} s ({}): see {OUTAGE_PAGE}", outage.reason));
+    }
+    if status.is_disk_full {
+        alarms.push(format!("the disk of node {node} is full: see {DISK_PAGE}"));
+    }
+    if status.leader == Some(node) {
+        if status.tables_failing_to_seal > 0 {
+            alarms.push(format!("node {node} cannot seal {} of the tables: its log has the reason", status.tables_failing_to_seal));
+        }
+        alarms.extend(status.down_page_servers.iter().map(|server| format!("page server {} at {} is down", server.name, server.address)));
+    }
+    alarms
+}
+
 fn print(nodes: &[Node]) {
     let mut table = Table::new();
     table.load_style(presets::ASCII_MARKDOWN).set_header([
@@ -97,6 +126,7 @@ fn print(nodes: &[Node]) {
         "delta rows",
         "delta",
         "deleted rows",
+        "disk free",
     ]);
     for node in nodes {
         let Some(status) = &node.status else {
@@ -117,6 +147,7 @@ fn print(nodes: &[Node]) {
             status.delta_rows.to_string(),
             ByteSize(status.delta_bytes).to_string(),
             status.deleted_rows.to_string(),
+            if status.disk_total_bytes > 0 { ByteSize(status.disk_free_bytes).to_string() } else { String::new() },
         ]);
     }
     quire_kit::say!("{table}");

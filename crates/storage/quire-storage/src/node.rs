@@ -194,6 +194,7 @@ impl StorageNode {
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), workers, uploads.clone(), options.compact.tick));
         let changes = MembershipChanger::new(replica.clone(), connector.clone());
+        let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(page_service.into_server())
             .add_service(
@@ -206,7 +207,7 @@ impl StorageNode {
                 cluster: cluster.clone(),
                 gate: gate.clone(),
                 published: published.clone(),
-                announced,
+                announced: announced.clone(),
                 log: current_log,
                 stopping: shutdown.clone(),
             }))
@@ -216,13 +217,15 @@ impl StorageNode {
             .add_service(v1::locks_server::LocksServer::new(locks.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::admin_server::AdminServer::new(AdminService {
                 replica: replica.clone(),
-                object_store: objects.url().to_string(),
+                objects: objects.clone(),
                 store_check: store_check.clone(),
                 space: space.clone(),
                 archived: archived.clone(),
                 gate: gate.clone(),
                 changes: changes.clone(),
                 holds: holds.clone(),
+                sealer: sealer.clone(),
+                page_servers: announced,
             }));
         task::spawn("raft watch", stop_when_raft_fails(raft.clone(), published.clone(), shutdown.clone()));
         let leaving = leadership_transfer::leave(replica.clone(), connector.clone(), shutdown.clone());
@@ -230,7 +233,6 @@ impl StorageNode {
         let has_left = Shutdown::new();
         let leaves = has_left.clone();
         let mut serving = (port.serve)(services, leaving.map(move |()| leaves.trigger()).boxed());
-        let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
         let uploader = Uploader {
             replica: replica.clone(),
             store: store.clone(),

@@ -71,6 +71,27 @@ pub struct NodeStatus {
     pub is_store_checked: Option<bool>,
     /// Whether the object store marks the node's log as permanently gone.
     pub is_forgotten: bool,
+    /// The outage of the object store, while the store does not answer the node.
+    pub store_outage: Option<StoreOutage>,
+    /// Whether the disk of the node's log is too full for new commits.
+    pub is_disk_full: bool,
+    /// The free space on the disk of the node's log.
+    pub disk_free_bytes: u64,
+    /// The size of the disk of the node's log, or 0 if the node does not report it.
+    pub disk_total_bytes: u64,
+    /// The number of tables whose last seal has failed. Only the leader seals.
+    pub tables_failing_to_seal: u64,
+    /// The page servers that have lately fallen silent without saying that they leave.
+    pub down_page_servers: Vec<PageServerStatus>,
+}
+
+/// An outage of the object store, as one storage node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct StoreOutage {
+    /// How long the node has had no good answer from the store, in milliseconds.
+    pub lasted_ms: u64,
+    /// The last error. It may name the store's host and bucket.
+    pub reason: String,
 }
 
 /// A member of the Raft group.
@@ -186,15 +207,7 @@ impl StorageClient {
 
     /// Returns the page servers as of the last poll of [`StorageClient::follow_members`].
     pub fn known_page_servers(&self) -> Vec<PageServerStatus> {
-        let status = |v1::PageServer { name, address, version, started_us, running_jobs, finished_jobs, .. }| PageServerStatus {
-            name,
-            address,
-            version,
-            started_us,
-            running_jobs,
-            finished_jobs,
-        };
-        self.inner.nodes.announced().into_iter().map(status).collect()
+        self.inner.nodes.announced().into_iter().map(PageServerStatus::from).collect()
     }
 
     /// Fetches the status from each configured node, in the order of the addresses.
@@ -210,6 +223,13 @@ async fn ask(node: &Node) -> Result<NodeStatus, ClientError> {
         Ok(Ok(reply)) => Ok(NodeStatus::from(reply.into_inner())),
         Ok(Err(status)) => Err(unavailable(status)),
         Err(_) => Err(ClientError::Unavailable { reason: format!("{}: no answer within {} s", node.address(), DEADLINE.as_secs()) }),
+    }
+}
+
+impl From<v1::PageServer> for PageServerStatus {
+    fn from(server: v1::PageServer) -> PageServerStatus {
+        let v1::PageServer { name, address, version, started_us, running_jobs, finished_jobs, .. } = server;
+        PageServerStatus { name, address, version, started_us, running_jobs, finished_jobs }
     }
 }
 
@@ -245,6 +265,12 @@ impl From<v1::StatusReply> for NodeStatus {
             is_changing: reply.is_changing,
             is_store_checked: reply.store_log_id.map(|log| !log.is_empty()),
             is_forgotten: reply.is_forgotten,
+            store_outage: reply.store_outage.map(|outage| StoreOutage { lasted_ms: outage.lasted_ms, reason: outage.reason }),
+            is_disk_full: reply.has_room == Some(false),
+            disk_free_bytes: reply.disk_free_bytes,
+            disk_total_bytes: reply.disk_total_bytes,
+            tables_failing_to_seal: reply.tables_failing_to_seal,
+            down_page_servers: reply.down_page_servers.into_iter().map(PageServerStatus::from).collect(),
         }
     }
 }

@@ -7,6 +7,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::task;
 use quire_log::Level;
+use quire_objects::{Objects, Outage};
 use quire_proto::v1;
 use tonic::{Request, Response, Status};
 
@@ -16,7 +17,9 @@ use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipR
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Replica;
 use crate::report::Sizes;
+use crate::rpc::announced::AnnouncedServers;
 use crate::rpc::holds::Holds;
+use crate::seal::Sealer;
 use crate::space::DiskMonitor;
 use crate::store_watch::StoreCheck;
 
@@ -24,8 +27,7 @@ use crate::store_watch::StoreCheck;
 #[derive(Clone)]
 pub(crate) struct AdminService {
     pub(crate) replica: Arc<Replica>,
-    /// The object store's URL, without secrets.
-    pub(crate) object_store: String,
+    pub(crate) objects: Objects,
     pub(crate) store_check: Arc<StoreCheck>,
     /// The monitor of free space on the log's disk.
     pub(crate) space: Arc<DiskMonitor>,
@@ -34,6 +36,8 @@ pub(crate) struct AdminService {
     pub(crate) gate: RejoinGate,
     pub(crate) changes: MembershipChanger,
     pub(crate) holds: Arc<Holds>,
+    pub(crate) sealer: Arc<Sealer>,
+    pub(crate) page_servers: Arc<AnnouncedServers>,
 }
 
 #[tonic::async_trait]
@@ -43,6 +47,8 @@ impl v1::admin_server::Admin for AdminService {
         let view = self.replica.view();
         let sizes = Sizes::of(&view);
         let archived = self.archived.progress();
+        let (disk_free_bytes, disk_total_bytes) = self.space.measure().unwrap_or_default();
+        let outage = |outage: Outage| v1::StoreOutage { lasted_ms: outage.lasted.as_millis() as u64, reason: outage.reason };
         let members = metrics.membership_config.nodes().map(|(id, node)| {
             let role = match metrics.current_leader {
                 Some(leader) if leader == *id => "leader",
@@ -72,7 +78,7 @@ impl v1::admin_server::Admin for AdminService {
             deleted_rows: sizes.deleted_rows,
             live_bytes: sizes.live_bytes,
             tables: view.catalog.tables.len() as u64,
-            object_store: self.object_store.clone(),
+            object_store: self.objects.url().to_string(),
             level: self.replica.published().agreed().level().0,
             newest_level: Level::NEWEST.0,
             version: env!("CARGO_PKG_VERSION").to_string(),
@@ -83,6 +89,11 @@ impl v1::admin_server::Admin for AdminService {
             is_changing: metrics.membership_config.get_joint_config().len() > 1,
             store_log_id: Some(self.store_check.identity.checked_log().unwrap_or_default()),
             is_forgotten: self.store_check.identity.is_forgotten(),
+            store_outage: self.objects.outage().map(outage),
+            disk_free_bytes,
+            disk_total_bytes,
+            tables_failing_to_seal: self.sealer.failing_tables(),
+            down_page_servers: self.page_servers.down(),
         }))
     }
 
