@@ -22,6 +22,7 @@ if [ "$(cat "$folder/installed" 2>/dev/null)" != "$playwright" ]; then
 fi
 # Node.js looks for packages beside the files that import them.
 cp tests/console/*.mjs "$folder"
-export QUIRE CHROMIUM
+export QUIRE CHROMIUM S3_SERVER=$PWD/tests/s3/server.py
 node --test-reporter=spec "$folder/console.test.mjs"
-exec node --test-reporter=spec "$folder/outage.test.mjs"
+node --test-reporter=spec "$folder/outage.test.mjs"
+exec node --test-reporter=spec "$folder/store-down.test.mjs"

@@ -235,6 +235,46 @@ describe('the console', () => {
     }
   })
 
+  it('marks a page server that has died as down, and forgets one that has left', async () => {
+    let stop = server.startPageServer('pages-2')
+    try {
+      await onPage(ADMIN, 'Cluster', async () => {
+        const row = rows('Page servers').filter({ hasText: 'pages-2' })
+        await row.filter({ hasText: 'ready' }).waitFor()
+        await stop('SIGKILL')
+        await row.filter({ hasText: 'down' }).waitFor()
+        stop = server.startPageServer('pages-2')
+        await row.filter({ hasText: 'ready' }).waitFor()
+        await stop()
+        await row.waitFor({ state: 'detached' })
+      })
+    } finally {
+      await stop()
+    }
+  })
+
+  it('shows the disks of the storage nodes', () =>
+    onPage(ADMIN, 'Cluster', () => rows('Storage nodes').getByText(/^\d+ % of [\d.,]+ .iB$/).nth(2).waitFor()))
+
+  it('shows failed jobs, and views that fail to refresh', async () => {
+    try {
+      await onPage(ADMIN, 'Jobs', async () => {
+        await page.getByText('This database has no pg_cron').waitFor()
+        await server.psql('CREATE TABLE divisor AS SELECT 1 AS n')
+        await server.psql("CREATE MATERIALIZED VIEW quotient WITH (refresh_every = '1s') AS SELECT 1 / n AS q FROM divisor")
+        await server.psql('CREATE EXTENSION pg_cron')
+        await server.psql("SELECT cron.schedule('divide', '1 seconds', 'SELECT 1 / 0')")
+        await rows('Materialized views').filter({ hasText: 'quotient' }).filter({ hasText: 'fresh' }).waitFor()
+        await server.psql('INSERT INTO divisor VALUES (0)')
+        await rows('Failed jobs').filter({ hasText: 'divide' }).filter({ hasText: 'division by zero' }).waitFor()
+        await rows('Materialized views').filter({ hasText: 'failing' }).filter({ hasText: 'division by zero' }).waitFor()
+      })
+    } finally {
+      await server.psql('DROP EXTENSION IF EXISTS pg_cron')
+      await server.psql('DROP TABLE IF EXISTS divisor CASCADE')
+    }
+  })
+
   it('shows a replication slot and its lag', async () => {
     await server.psql("SELECT pg_create_logical_replication_slot('unread', 'pgoutput')")
     try {

@@ -12,14 +12,15 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 /** @typedef {{user: string, password: string}} Role */
+/** @typedef {{url: string, environment: Record<string, string>}} ObjectStore */
 
 export const ADMIN = { user: 'quire', password: 'the admin’s password' }
 
 /** Two compute nodes, three storage nodes and HTTP. */
 const PORTS = 6
 
-/** The environment without the settings of another Quire or PostgreSQL. */
-const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(QUIRE_|PG)/.test(name)))
+/** The environment without the settings of another Quire, PostgreSQL or object store. */
+const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(QUIRE_|PG|AWS_)/.test(name)))
 
 /**
  * @param {number} port
@@ -33,7 +34,7 @@ function isFree(port) {
 }
 
 /** The first of consecutive free ports, below those that the kernel gives to outgoing connections. */
-async function freePorts() {
+export async function freePorts() {
   for (let attempt = 0; attempt < 1000; attempt++) {
     const first = randomInt(15_000, 32_000)
     if ((await Promise.all(Array.from({ length: PORTS }, (_, index) => isFree(first + index)))).every(Boolean)) return first
@@ -115,7 +116,7 @@ export class Server {
   }
 
   /**
-   * Starts a page server on a free port, and returns the function that stops it.
+   * Starts a page server on a free port, and returns the function that stops it with a signal.
    * @param {string} name
    */
   startPageServer(name) {
@@ -124,8 +125,8 @@ export class Server {
     const ended = once(child, 'close')
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (this.log += text))
     process.on('exit', () => child.kill('SIGKILL'))
-    return async () => {
-      child.kill('SIGTERM')
+    return async (/** @type {NodeJS.Signals} */ signal = 'SIGTERM') => {
+      child.kill(signal)
       await ended
     }
   }
@@ -143,19 +144,24 @@ export class Cluster {
   /** @type {Map<number | 'compute', {child: import('node:child_process').ChildProcess, ended: Promise<unknown>}>} */
   #running = new Map()
 
-  /** @param {string} program */
-  static async launch(program) {
+  /**
+   * @param {string} program
+   * @param {ObjectStore} [store] by default a directory
+   */
+  static async launch(program, store) {
     const folder = await mkdtemp(join(tmpdir(), 'quire-console-'))
     await writeFile(join(folder, 'password'), ADMIN.password)
-    return new Cluster(program, folder, await freePorts())
+    return new Cluster(program, folder, await freePorts(), store ?? { url: `file://${folder}/objects`, environment: {} })
   }
 
   /**
    * @param {string} program
    * @param {string} folder
    * @param {number} port
+   * @param {ObjectStore} store
    */
-  constructor(program, folder, port) {
+  constructor(program, folder, port, store) {
+    this.store = store
     this.program = program
     this.folder = folder
     this.port = port
@@ -176,10 +182,11 @@ export class Cluster {
             listen: address(node),
             peers: [1, 2, 3].map((id) => `${id}=${address(id)}`),
             'data-dir': `storage-${node}`,
-            'object-store': `file://${this.folder}/objects`,
+            'object-store': this.store.url,
           }
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`)
-    const child = spawn(this.program, [node === 'compute' ? 'compute' : 'storage', ...args], { cwd: this.folder, env: ENVIRONMENT })
+    const env = { ...ENVIRONMENT, ...this.store.environment }
+    const child = spawn(this.program, [node === 'compute' ? 'compute' : 'storage', ...args], { cwd: this.folder, env })
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (this.log += text))
     this.#running.set(node, { child, ended: once(child, 'close') })
   }
@@ -195,6 +202,12 @@ export class Cluster {
   /** @param {string} statement */
   psql(statement) {
     return psql(statement, this.port, ADMIN)
+  }
+
+  /** What `quire admin status` prints. */
+  status() {
+    const storage = [1, 2, 3].map((id) => `127.0.0.1:${this.port + id}`)
+    return promisify(execFile)(this.program, ['admin', 'status', `--storage=${storage}`], { env: ENVIRONMENT })
   }
 
   /**

@@ -53,6 +53,21 @@ const ACTIVITY: &str = "SELECT a.pid, a.usename, a.datname, a.application_name, 
 /// The query for the console's list of commits. Small writes sort last, since under a steady load they would displace all other events.
 const HISTORY: &str = "SELECT * FROM quire_history ORDER BY event = 'write' AND deleted < 1000, lsn DESC LIMIT 500";
 
+/// The query that has a row if the role may read the tables of pg_cron. They must belong to a superuser: another role could have put views
+/// in their place, and so run its functions as the console's role.
+const CRON: &str = "SELECT n.nspname FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner JOIN pg_class c ON c.relnamespace = n.oid \
+    WHERE n.nspname = 'cron' AND r.rolsuper AND c.relowner = n.nspowner AND c.relname IN ('job', 'job_run_details') \
+    AND has_schema_privilege(n.oid, 'USAGE') GROUP BY n.nspname HAVING count(*) = 2";
+
+/// The query for the last failure of each job that has failed within a day.
+const FAILED_JOBS: &str = "SELECT d.jobid, coalesce(j.jobname, d.jobid::text) AS job, d.username, f.failures, d.end_time, d.return_message \
+    FROM (SELECT max(runid) AS runid, count(*) AS failures FROM cron.job_run_details \
+    WHERE status = 'failed' AND end_time > now() - interval '1 day' GROUP BY jobid) f \
+    JOIN cron.job_run_details d ON d.runid = f.runid LEFT JOIN cron.job j ON j.jobid = d.jobid";
+
+const MATERIALIZED_VIEWS: &str = "SELECT schemaname || '.' || matviewname AS name, extract(epoch FROM refresh_every) * 1000 AS every_ms, \
+    extract(epoch FROM clock_timestamp() - fresh_as_of) * 1000 AS age_ms, refresh_ms, last_error FROM quire_materialized_views";
+
 struct Console {
     server: Server,
     access: Arc<Access>,
@@ -169,6 +184,9 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
         "load" | "statements" | "profiles" | "tables" | "holds" | "databases" | "slots" => format!("SELECT * FROM quire_{name}"),
         "activity" => ACTIVITY.into(),
         "history" => HISTORY.into(),
+        "cron" => CRON.into(),
+        "failed_jobs" => FAILED_JOBS.into(),
+        "materialized_views" => MATERIALIZED_VIEWS.into(),
         "columns" => format!(
             "SELECT attname AS name, format_type(atttypid, atttypmod) AS type, attnotnull AS not_null FROM pg_attribute \
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",

@@ -20,4 +20,5 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("profiles.js", include_str!("files/profiles.js")),
     ("sql.js", include_str!("files/sql.js")),
     ("tables.js", include_str!("files/tables.js")),
+    ("jobs.js", include_str!("files/jobs.js")),
 ];

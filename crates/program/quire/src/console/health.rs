@@ -1,8 +1,10 @@
 //! What the console says about storage. It needs no SQL and no quorum, so that it is true in an outage too.
+//!
+//! Every role that can log in reads it, so it has no addresses and no error texts, which may name hosts and buckets.
 
 use std::time::Duration;
 
-use quire_client::{MemberStatus, NodeStatus};
+use quire_client::{MemberStatus, NodeStatus, PageServerStatus};
 use serde_json::{Value, json};
 
 /// How long storage may take to answer. Pages ask a second after each answer, so they show an outage within five seconds.
@@ -14,8 +16,35 @@ pub(super) fn describe(is_available: bool, answers: &[NodeStatus]) -> Value {
     let members = newest.map(|answer| answer.members.as_slice()).unwrap_or_default();
     let is_up = |member: &MemberStatus| answers.iter().any(|answer| answer.node_id == member.node_id);
     let voters: Vec<bool> = members.iter().filter(|member| member.role != "learner").map(is_up).collect();
-    let nodes: Vec<Value> = members.iter().map(|member| json!({ "node_id": member.node_id.0, "is_up": is_up(member) })).collect();
-    json!({ "state": state(is_available, &voters), "nodes": nodes })
+    let nodes: Vec<Value> = members.iter().map(|member| node(member, answers)).collect();
+    let leader = answers.iter().filter(|answer| answer.leader == Some(answer.node_id)).max_by_key(|answer| answer.term.0);
+    let down_page_servers: Vec<Value> = leader.iter().flat_map(|leader| &leader.down_page_servers).map(page_server).collect();
+    json!({
+        "state": state(is_available, &voters),
+        "nodes": nodes,
+        "tables_failing_to_seal": leader.map_or(0, |leader| leader.tables_failing_to_seal),
+        "down_page_servers": down_page_servers,
+    })
+}
+
+/// Describes a storage node. The use of its disk is in whole percent, because a page is redrawn whenever the description changes.
+fn node(member: &MemberStatus, answers: &[NodeStatus]) -> Value {
+    let Some(status) = answers.iter().find(|answer| answer.node_id == member.node_id) else {
+        return json!({ "node_id": member.node_id.0, "is_up": false });
+    };
+    let used_bytes = status.disk_total_bytes.saturating_sub(status.disk_free_bytes);
+    json!({
+        "node_id": member.node_id.0,
+        "is_up": true,
+        "is_store_down": status.store_outage.is_some(),
+        "is_disk_full": status.is_disk_full,
+        "disk_total_bytes": status.disk_total_bytes,
+        "disk_used_percent": used_bytes.saturating_mul(100).checked_div(status.disk_total_bytes),
+    })
+}
+
+fn page_server(server: &PageServerStatus) -> Value {
+    json!({ "name": server.name, "version": server.version })
 }
 
 /// Names the state of storage. `voters` says for each voting member whether it answers.

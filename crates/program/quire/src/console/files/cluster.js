@@ -4,7 +4,7 @@ import { problemOf, view } from './api.js'
 import { h } from './dom.js'
 import { bytes, counted, duration, hitShare, instant, moment, percent, rough, sum, UNKNOWN } from './format.js'
 import { Grid, numbers } from './grid.js'
-import { storageHealth } from './health.js'
+import { storageHealth, storeOutage } from './health.js'
 import { alert, badge, card, choice, empty, heading, meter, tiles } from './parts.js'
 import { drawPlot, Timeline } from './plot.js'
 
@@ -17,6 +17,11 @@ const SAMPLE_MS = 5000
 const POINTS_MAX = 120
 /** A young cluster's plots show this much, however little there is. */
 const SPAN_MS_MIN = 60_000
+/** The archive is normally a second behind. At the higher figure Prometheus counts it as behind. */
+const ARCHIVE_LAG_MS = { warning: 10_000, bad: 60_000 }
+
+/** @type {Record<string, import('./parts.js').Tone>} */
+const STATE_TONES = { ready: 'good', down: 'bad' }
 
 /** @type {[number, string][]} */
 const SPANS = [[300_000, '5 min'], [900_000, '15 min'], [3_600_000, '1 hour']]
@@ -24,7 +29,7 @@ const SPANS = [[300_000, '5 min'], [900_000, '15 min'], [3_600_000, '1 hour']]
 /** @type {Column} */
 const NAME = { title: 'Node', by: 'name', cell: (row) => h('b', { title: row.address }, row.name) }
 /** @type {Column} */
-const STATE = { title: 'State', by: 'state', cell: (row) => badge(row.state, row.state === 'ready' ? 'good' : 'warning') }
+const STATE = { title: 'State', by: 'state', cell: (row) => badge(row.state, STATE_TONES[row.state ?? ''] ?? 'warning') }
 /** @type {Column[]} */
 const ORIGIN = [{ title: 'Version', by: 'version' }, { title: 'Started', by: 'started', cell: (row) => moment(row.started) }]
 
@@ -58,6 +63,7 @@ const STORAGE = [
   { title: 'Role', by: 'role', cell: (row) => badge(row.role, row.role === 'leader' ? 'busy' : 'plain') },
   { title: 'State', by: 'is_up', cell: (row) => (row.is_up === 't' ? badge('up', 'good') : badge('down', 'bad')) },
   numbers('Entries behind', 'entries_behind'),
+  { title: 'Disk', kind: 'number', cell: drawDisk },
   { title: 'Version', by: 'version' },
 ]
 
@@ -70,6 +76,15 @@ const SLOTS = [
   { title: 'Behind since', by: 'behind_since', cell: (row) => moment(row.behind_since) },
   { title: 'Detail', by: 'detail' },
 ]
+
+/** @param {Row} row a storage node */
+function drawDisk(row) {
+  const node = storageHealth()?.nodes.find((one) => String(one.node_id) === row.node_id)
+  if (node?.is_disk_full) return badge('full', 'bad')
+  if (!node?.disk_total_bytes) return UNKNOWN
+  const share = Number(node.disk_used_percent) / 100
+  return meter(`${percent(share)} of ${bytes(node.disk_total_bytes)}`, share)
+}
 
 /**
  * Sorts samples into evenly spaced points that end with the latest. The server's clock decides, never the browser's.
@@ -163,6 +178,29 @@ function currentStorage(viewed) {
 }
 
 /**
+ * The page servers that run, and those that have lately failed.
+ * @param {Row[]} running
+ * @returns {Row[]}
+ */
+function currentPageServers(running) {
+  const down = storageHealth()?.down_page_servers ?? []
+  const others = running.filter((row) => !down.some((server) => server.name === row.name))
+  return [...others, ...down.map((server) => ({ ...server, state: 'down' }))]
+}
+
+/**
+ * @param {Row | undefined} leader
+ * @returns {Parameters<typeof tiles>[0]}
+ */
+function objectStoreTile(leader) {
+  const label = 'Object store'
+  if (storeOutage()) return { label, value: 'Unavailable', note: `${bytes(leader?.object_bytes)} in use`, tone: 'bad' }
+  const failing = storageHealth()?.tables_failing_to_seal
+  if (failing) return { label, value: bytes(leader?.object_bytes), note: `seals fail for ${counted(failing, 'table')}`, tone: 'bad' }
+  return { label, value: bytes(leader?.object_bytes), note: 'in use' }
+}
+
+/**
  * @param {Row[]} compute
  * @param {Row[]} storage
  */
@@ -170,6 +208,7 @@ function drawSummary(compute, storage) {
   const leader = storage.find((node) => node.role === 'leader')
   const up = storage.filter((node) => node.is_up === 't').length
   const groups = new Set(compute.map((node) => node.node_group)).size
+  const lagMs = Number(leader?.archive_lag_ms)
   return tiles(
     {
       label: 'Compute',
@@ -182,8 +221,13 @@ function drawSummary(compute, storage) {
       note: leader ? `node ${leader.node_id} leads` : storageHealth()?.state === 'no quorum' ? 'no quorum' : 'no leader is known',
       tone: !leader ? 'bad' : up < storage.length ? 'warning' : undefined,
     },
-    { label: 'Archive lag', value: duration(leader?.archive_lag_ms), note: 'until a commit is in the object store' },
-    { label: 'Object store', value: bytes(leader?.object_bytes), note: 'in use' },
+    {
+      label: 'Archive lag',
+      value: duration(leader?.archive_lag_ms),
+      note: lagMs > ARCHIVE_LAG_MS.warning ? 'behind: newer commits are only on the storage nodes' : 'until a commit is in the object store',
+      tone: lagMs > ARCHIVE_LAG_MS.bad ? 'bad' : lagMs > ARCHIVE_LAG_MS.warning ? 'warning' : undefined,
+    },
+    objectStoreTile(leader),
   )
 }
 
@@ -228,6 +272,11 @@ export function cluster() {
     return h('div', { class: 'plots' }, plots(chosen).map((plot) => drawPlot(plot, timeline)))
   }
 
+  /** @param {Row[]} servers */
+  function drawPageServers(servers) {
+    return servers.length > 0 && card('Page servers', pageServerGrid.draw(PAGE_SERVERS, servers, null))
+  }
+
   async function load() {
     const [nodes, storage, history, slots] = await Promise.all(['nodes', 'storage', 'load', 'slots'].map(attempt))
     if (nodes.error) throw nodes.error
@@ -250,7 +299,7 @@ export function cluster() {
           storage.error ? alert(problemOf(storage.error)) : null,
           storageGrid.draw(STORAGE, currentStorage(storage.rows), empty('None is known')),
         ),
-        pageServers.length > 0 && card('Page servers', pageServerGrid.draw(PAGE_SERVERS, pageServers, null)),
+        drawPageServers(currentPageServers(pageServers)),
         proxies.length > 0 && card('Proxies', proxyGrid.draw(PROXIES, proxies, null)),
       ),
       // An outage of storage fails this view too, and is shown once.

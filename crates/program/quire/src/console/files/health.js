@@ -4,7 +4,25 @@ import { call, currentLogin, problemOf } from './api.js'
 import { redraw } from './dom.js'
 
 /** @typedef {import('./api.js').Problem} Problem */
-/** @typedef {{state: 'available' | 'no answer' | 'no quorum', nodes: {node_id: number, is_up: boolean}[]}} Storage */
+
+/**
+ * A storage node. One that is down has only the first two properties.
+ * @typedef {object} StorageNode
+ * @property {number} node_id
+ * @property {boolean} is_up
+ * @property {boolean} [is_store_down]
+ * @property {boolean} [is_disk_full]
+ * @property {number} [disk_total_bytes]
+ * @property {number | null} [disk_used_percent]
+ */
+
+/**
+ * @typedef {object} Storage
+ * @property {'available' | 'no answer' | 'no quorum'} state
+ * @property {StorageNode[]} nodes
+ * @property {number} tables_failing_to_seal
+ * @property {{name: string, version: string}[]} down_page_servers
+ */
 
 /** The pause between two checks. The server waits 1.5 s for storage, so an outage shows within five seconds. */
 const PAUSE_MS = 1000
@@ -37,6 +55,20 @@ export function outage() {
   }
   const hint = 'The storage nodes may be electing a leader, overloaded, or cut off from each other.'
   return { word: 'Stalled', problem: { message: 'Statements are waiting: no storage leader answers.', detail, hint } }
+}
+
+/**
+ * What to say of an outage of the object store. It is null while the store answers all storage nodes.
+ * @returns {Problem | null}
+ */
+export function storeOutage() {
+  const cutOff = last.storage?.nodes.filter((node) => node.is_store_down).map((node) => node.node_id) ?? []
+  if (cutOff.length === 0) return null
+  return {
+    message: `The object store is unavailable to storage ${cutOff.length === 1 ? 'node' : 'nodes'} ${cutOff.join(', ')}.`,
+    detail: 'Small commits and queries on cached pages go on. Queries that need other pages fail, large loads wait, and the archive falls behind.',
+    hint: '“quire admin status” shows the store’s error.',
+  }
 }
 
 /** Checks the database for as long as the console is open. */

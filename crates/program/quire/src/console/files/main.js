@@ -5,7 +5,8 @@ import { abandonViews, currentLogin, logOut, problemOf } from './api.js'
 import { cluster } from './cluster.js'
 import { h, redraw, show } from './dom.js'
 import { clock, duration } from './format.js'
-import { outage, watchHealth } from './health.js'
+import { outage, storeOutage, watchHealth } from './health.js'
+import { jobs } from './jobs.js'
 import { showLogin } from './login.js'
 import { address, alert, empty } from './parts.js'
 import { profiles } from './profiles.js'
@@ -23,6 +24,7 @@ const PAGES = [
   { name: 'profiles', title: 'Profiles', open: profiles },
   { name: 'sql', title: 'SQL', open: sql },
   { name: 'tables', title: 'Tables', open: tables },
+  { name: 'jobs', title: 'Jobs', open: jobs },
 ]
 
 /** How soon a page that could not be loaded is tried again. */
@@ -57,7 +59,7 @@ function switchPause() {
 }
 
 /**
- * The header's word on the figures. It is green only while they are fresh and the database answers.
+ * The header's word on the figures. It is green only while they are fresh and both the database and its object store answer.
  * @param {boolean} refreshes whether the page refreshes by itself
  * @param {boolean} isBehind whether its last refresh has failed or is late
  */
@@ -66,7 +68,7 @@ function drawLiveness(refreshes, isBehind) {
   if (down) return h('span', { class: 'live down' }, down.word)
   if (!refreshes) return null
   const title = isPaused ? 'Refresh again' : 'Stop refreshing'
-  const word = isPaused ? 'Paused' : isBehind ? 'Delayed' : 'Live'
+  const word = isPaused ? 'Paused' : storeOutage() ? 'Degraded' : isBehind ? 'Delayed' : 'Live'
   return h('button', { class: word === 'Live' ? 'live' : 'live paused', title, onclick: switchPause, 'data-key': 'pause' }, word)
 }
 
@@ -91,6 +93,11 @@ function drawHeader(current, liveness) {
       h('button', { onclick: logOut }, 'Log out'),
     ),
   )
+}
+
+function drawStoreOutage() {
+  const problem = storeOutage()
+  return problem && h('div', { 'data-key': 'store' }, alert(problem))
 }
 
 /** The parts of the address after `#/`; none if it is malformed. */
@@ -135,7 +142,7 @@ async function visit() {
   document.title = `${title} · Quire`
   show(() => [
     drawHeader(name, drawLiveness(refreshes, problem !== null || isLate())),
-    h('main', { 'data-key': number }, drawProblem(), drawContent()),
+    h('main', { 'data-key': number }, drawProblem(), drawStoreOutage(), drawContent()),
   ])
   scrollTo(0, 0)
   const ageing = setInterval(() => {
