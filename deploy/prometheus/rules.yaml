@@ -17,6 +17,10 @@
 # Durations are summaries: {quantile="0.99"} is of one node over the last minute or so and cannot be averaged over nodes;
 # _sum / _count can. A counter appears when it first counts, so for what should never happen "is new" counts as "rose".
 # `severity: page` wakes a person, `ticket` can wait until the morning. The annotation `page` names the page that helps.
+#
+# A failing object store pages once for the cluster, as QuireObjectStoreDown or QuireObjectStoreFails. The paging alerts for its
+# consequences wait longer than these two, and end with `unless quire:objects_blamed:bool`. A ratio over minutes outlasts its cause, so
+# the alerts that the store can cause also ask for a recent failure.
 
 groups:
   - name: quire-ratios
@@ -79,7 +83,9 @@ groups:
         # commits that ended with neither success, conflict nor refusal / commits, on the node that led them
         expr: |
           sum by (namespace, instance) (rate(quire_storage_commits_total{outcome="error"}[5m]))
-            / sum by (namespace, instance) (rate(quire_storage_commits_total[5m])) > 0.01
+            / sum by (namespace, instance) (rate(quire_storage_commits_total{outcome!="not_leader"}[5m])) > 0.01
+            and on (namespace, instance) increase(quire_storage_commits_total{outcome="error"}[2m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -120,12 +126,18 @@ groups:
           page: docs/operating/disk-full.md
       - alert: QuireArchiveBehind
         # about a second is normal; commits do not wait for it
-        expr: quire_archive_lag_seconds > 60
-        for: 1m
-        labels: { severity: ticket }
+        expr: quire_archive_lag_seconds > 60 unless on (namespace, instance) quire:objects_blamed:bool
+        for: 5m
+        labels: { severity: page }
         annotations:
           summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind: were all storage nodes lost now, so much would be gone"
           page: docs/operating/backup.md#is-it-up-to-date-and-whole
+      - alert: QuireArchiveGap
+        expr: increase(quire_archive_gaps_total[1h]) > 0 or (quire_archive_gaps_total unless quire_archive_gaps_total offset 1h) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has left a gap in the archive: some points cannot be restored"
+          page: docs/operating/archive-gap.md
       - alert: QuireStoreUnchecked
         expr: quire_storage_store_checked == 0
         for: 5m
@@ -154,6 +166,13 @@ groups:
         annotations:
           summary: "No storage node leads: no commits and no snapshots"
           page: docs/operating/running.md#after-a-crash
+      - alert: QuireElectionsRepeat
+        # a rolling restart of five nodes takes up to five
+        expr: max by (namespace) (changes(quire_storage_term[30m])) > 5
+        labels: { severity: ticket }
+        annotations:
+          summary: "Storage has had {{ $value }} elections in 30 minutes: look at the nodes' disks, processors and network"
+          page: docs/operating/sizing.md
       - alert: QuireCommitsDelayed
         # rows come in faster than they are sealed and compacted
         expr: rate(quire_storage_delayed_commits_total[5m]) > 0
@@ -202,17 +221,27 @@ groups:
       - alert: QuireSealsFail
         # rows that cannot become segments stay in the log's memory and disk, which grow
         expr: |
-          increase(quire_storage_seals_failed_total[15m]) > 3
+          increase(quire_storage_seals_failed_total[15m]) > 3 and increase(quire_storage_seals_failed_total[3m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot seal rows into segments: is the object store writable?"
+          summary: "{{ $labels.instance }} cannot seal rows into segments: its log has the reason"
           page: docs/operating/s3.md#requests-and-errors
+      - alert: QuireIcebergPublicationsFail
+        expr: increase(quire_iceberg_failures_total[5m]) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot publish tables as Iceberg, so other engines read old rows: its log has the reason"
+          page: docs/guide/other-engines.md
       - alert: QuirePagesFail
         # pages that were asked for and could not be had / pages
         expr: |
           sum by (namespace, instance) (rate(quire_storage_pages_failed_total[5m]))
             / sum by (namespace, instance) (rate(quire_storage_pages_total[5m])) > 0.01
+            and on (namespace, instance) increase(quire_storage_pages_failed_total[2m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -221,13 +250,30 @@ groups:
 
   - name: quire-objects
     rules:
-      - alert: QuireObjectStoreFails
-        expr: quire:objects_errors:ratio_rate5m > 0.05
-        for: 5m
+      - alert: QuireObjectStoreDown
+        expr: count by (namespace) (max by (namespace, instance) (quire_objects_down) == 1)
+        for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s requests to the object store fail"
+          summary: "The object store does not answer {{ $value }} of the nodes: reads of uncached pages fail, and commits are not archived"
+          page: docs/operating/store-down.md
+      - alert: QuireObjectStoreFails
+        # the store answers, but fails some requests, or comes and goes
+        expr: |
+          max by (namespace) (
+            quire:objects_errors:ratio_rate5m > 0.05
+              and on (namespace, instance) increase(quire_objects_requests_total{outcome="error"}[2m]) > 0
+          ) unless on (namespace) max_over_time(ALERTS{alertname="QuireObjectStoreDown", alertstate="firing"}[5m])
+        for: 4m
+        labels: { severity: page }
+        annotations:
+          summary: "Up to {{ $value | humanizePercentage }} of a node's requests to the object store fail"
           page: docs/operating/s3.md#requests-and-errors
+      # the nodes that the object store has failed within five minutes, in which they catch up, if a person has been paged for that
+      - record: quire:objects_blamed:bool
+        expr: |
+          group by (namespace, instance) (max_over_time(quire_objects_down[5m]) == 1 or quire:objects_errors:ratio_rate5m > 0.05)
+            and on (namespace) max_over_time(ALERTS{alertname=~"QuireObjectStoreDown|QuireObjectStoreFails", alertstate="firing"}[5m])
       - alert: QuireObjectDeletesFail
         # deletes fail and none succeeds; they may be too few to show in the ratio above
         expr: |
@@ -334,8 +380,10 @@ groups:
           summary: "Large queries keep waiting on {{ $labels.instance }}, {{ $value }} now: add a compute node"
           page: docs/operating/scaling.md#the-queue
       - alert: QuireLeaderNotFound
-        # attempts that did not find a leader, each second
-        expr: rate(quire_client_leader_retries_total[5m]) > 1
+        # attempts that did not find a leader, each second; calls for which the leader needs the object store are repeated too
+        expr: |
+          rate(quire_client_leader_retries_total[5m]) > 1 and increase(quire_client_leader_retries_total[2m]) > 0
+            unless on (namespace) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -349,6 +397,27 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s page requests fail"
           page: docs/operating/page-servers.md#when-one-does-not-work
+
+  - name: quire-background
+    rules:
+      - alert: QuireJobsFail
+        # a job's runs move between compute nodes, so there is one alert for all of them
+        expr: |
+          group by (namespace) (
+            increase(quire_sql_job_runs_total{status="failed"}[1h]) > 0
+              or (quire_sql_job_runs_total{status="failed"} unless quire_sql_job_runs_total{status="failed"} offset 1h) > 0
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "A scheduled job has failed within the last hour: cron.job_run_details has the error"
+          page: docs/guide/jobs.md
+      - alert: QuireViewRefreshesFail
+        expr: sum by (namespace) (quire_sql_failing_views) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} of the materialized views cannot be refreshed: quire_materialized_views has the error"
+          page: docs/guide/materialized-views.md#how-fresh-a-view-is
 
   - name: quire-locks
     rules:

@@ -74,6 +74,7 @@ tests:
       - { series: 'quire_storage_commits_total{outcome="committed", instance="well"}', values: 0+1000x30 }
       - { series: 'quire_storage_commits_total{outcome="error", instance="well"}', values: 0+1x30 }
       - { series: 'quire_storage_commits_total{outcome="conflict", instance="well"}', values: 0+100x30 }
+      - { series: 'quire_storage_commits_total{outcome="not_leader", instance="follower"}', values: 0+10x30 }
     promql_expr_test:
       - expr: *firing
         eval_time: 30m
@@ -248,7 +249,157 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples:
-          - { labels: '{alertname="QuireObjectStoreFails", instance="ill"}', value: 1 }
+          - { labels: '{alertname="QuireObjectStoreFails"}', value: 1 }
+
+  - name: the object store is down from minute 10 to 15, which pages once, during the outage
+    interval: 1m
+    input_series:
+      - { series: 'quire_objects_down{instance="leader"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="leader"}', values: 0+20x10 200+0x4 220+20x24 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="leader"}', values: 0+0x10 20+20x5 120+0x23 }
+      - { series: 'quire_storage_pages_total{instance="leader"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="leader"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_objects_down{instance="follower-1"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="follower-1"}', values: 0+20x10 200+0x4 220+20x24 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="follower-1"}', values: 0+0x10 20+20x5 120+0x23 }
+      - { series: 'quire_storage_pages_total{instance="follower-1"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="follower-1"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_objects_down{instance="follower-2"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="follower-2"}', values: 0+20x10 200+0x4 220+20x24 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="follower-2"}', values: 0+0x10 20+20x5 120+0x23 }
+      - { series: 'quire_storage_pages_total{instance="follower-2"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="follower-2"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_objects_down{instance="pages-1"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="pages-1"}', values: 0+20x10 200+0x4 220+20x24 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="pages-1"}', values: 0+0x10 20+20x5 120+0x23 }
+      - { series: 'quire_storage_pages_total{instance="pages-1"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="pages-1"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_objects_down{instance="pages-2"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="pages-2"}', values: 0+20x10 200+0x4 220+20x24 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="pages-2"}', values: 0+0x10 20+20x5 120+0x23 }
+      - { series: 'quire_storage_pages_total{instance="pages-2"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="pages-2"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_storage_seals_failed_total{instance="leader"}', values: 0+0x10 8+8x5 48+0x23 }
+      - { series: 'quire_storage_compactions_failed_total{instance="leader"}', values: 0+0x10 2+2x5 12+0x23 }
+      - { series: 'quire_iceberg_failures_total{instance="leader"}', values: 0+0x10 9+9x5 54+0x23 }
+      - { series: 'quire_archive_lag_seconds{instance="leader"}', values: 1+0x10 60+60x5 200 1+0x22 }
+      - { series: 'quire_storage_commits_total{outcome="committed", instance="leader"}', values: 0+600x40 }
+      - { series: 'quire_storage_commits_total{outcome="error", instance="leader"}', values: 0+0x10 60+60x5 360+0x23 }
+      - { series: 'quire_storage_commits_total{outcome="not_leader", instance="follower-1"}', values: 0+0x10 60+60x5 360+0x23 }
+      - { series: 'quire_client_leader_retries_total{instance="compute"}', values: 0+0x10 300+300x5 1800+0x23 }
+      - { series: 'quire_client_page_requests_total{instance="compute"}', values: 0+1000x40 }
+      - { series: 'quire_client_page_requests_failed_total{instance="compute"}', values: 0+0x10 300+300x5 1800+0x23 }
+    promql_expr_test:
+      - expr: &paging count by (alertname, instance) (ALERTS{alertstate="firing", severity="page"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: *paging
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreDown"}', value: 1 }
+      - expr: *paging
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreDown"}', value: 1 }
+      - expr: *paging
+        eval_time: 16m
+        exp_samples: []
+      - expr: &ever_paged count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing", severity="page"}[1h]))
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreDown"}', value: 1 }
+
+  - name: an outage of under a minute pages nobody, also not afterwards
+    interval: 1m
+    input_series:
+      - { series: 'quire_objects_down{instance="leader"}', values: 0+0x10 1 0+0x28 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="leader"}', values: 0+20x40 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="leader"}', values: 0+0x10 40 80+0x28 }
+      - { series: 'quire_storage_pages_total{instance="leader"}', values: 0+1000x40 }
+      - { series: 'quire_storage_pages_failed_total{instance="leader"}', values: 0+0x10 300 600+0x28 }
+      - { series: 'quire_storage_seals_failed_total{instance="leader"}', values: 0+0x10 8 16+0x28 }
+    promql_expr_test:
+      - expr: *ever_paged
+        eval_time: 40m
+        exp_samples: []
+
+  - name: an object store that comes and goes pages once
+    interval: 1m
+    input_series:
+      - { series: 'quire_objects_down{instance="leader"}', values: 0 1 0 1 0 1 0 1 0 1 0 1 0 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="leader"}', values: 0+20x12 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="leader"}', values: 0+20x12 }
+      - { series: 'quire_storage_pages_total{instance="leader"}', values: 0+1000x12 }
+      - { series: 'quire_storage_pages_failed_total{instance="leader"}', values: 0+300x12 }
+      - { series: 'quire_objects_down{instance="follower"}', values: 0 1 0 1 0 1 0 1 0 1 0 1 0 }
+      - { series: 'quire_objects_requests_total{outcome="ok", instance="follower"}', values: 0+20x12 }
+      - { series: 'quire_objects_requests_total{outcome="error", instance="follower"}', values: 0+20x12 }
+      - { series: 'quire_storage_pages_total{instance="follower"}', values: 0+1000x12 }
+      - { series: 'quire_storage_pages_failed_total{instance="follower"}', values: 0+300x12 }
+      - { series: 'quire_storage_seals_failed_total{instance="leader"}', values: 0+8x12 }
+      - { series: 'quire_archive_lag_seconds{instance="leader"}', values: 1+60x12 }
+    promql_expr_test:
+      - expr: *ever_paged
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreFails"}', value: 1 }
+
+  - name: an archive that stays behind after an outage pages
+    interval: 1m
+    input_series:
+      - { series: 'quire_objects_down{instance="leader"}', values: 0+0x10 1+0x4 0+0x24 }
+      - { series: 'quire_archive_lag_seconds{instance="leader"}', values: 1+0x10 60+60x29 }
+    promql_expr_test:
+      - expr: *paging
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreDown"}', value: 1 }
+      - expr: *paging
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="QuireArchiveBehind", instance="leader"}', value: 1 }
+
+  - name: a page server that is cut off from the store hides no fault of the archive
+    interval: 1m
+    input_series:
+      - { series: 'quire_objects_down{instance="pages"}', values: 1+0x30 }
+      - { series: 'quire_objects_down{instance="leader"}', values: 0+0x30 }
+      - { series: 'quire_archive_lag_seconds{instance="leader"}', values: 1+60x30 }
+    promql_expr_test:
+      - expr: *paging
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="QuireObjectStoreDown"}', value: 1 }
+          - { labels: '{alertname="QuireArchiveBehind", instance="leader"}', value: 1 }
+
+  - name: jobs, refreshes and publications fail, the archive has a gap, and elections repeat
+    interval: 1m
+    input_series:
+      - { series: 'quire_sql_job_runs_total{status="failed", namespace="first-time"}', values: _x85 1+0x5 }
+      - { series: 'quire_sql_job_runs_total{status="failed", namespace="again"}', values: 1+0x84 2+0x5 }
+      - { series: 'quire_sql_job_runs_total{status="failed", namespace="well"}', values: 1+0x90 }
+      - { series: 'quire_sql_job_runs_total{status="succeeded", namespace="well"}', values: 0+1x90 }
+      - { series: 'quire_sql_failing_views{namespace="ill"}', values: 1+0x90 }
+      - { series: 'quire_sql_failing_views{namespace="well"}', values: 0+0x84 1+0x5 }
+      - { series: 'quire_iceberg_failures_total{instance="ill"}', values: 0+9x90 }
+      - { series: 'quire_iceberg_failures_total{instance="well"}', values: 0+0x84 1+0x5 }
+      - { series: 'quire_archive_gaps_total{instance="first-time"}', values: _x85 1+0x5 }
+      - { series: 'quire_archive_gaps_total{instance="well"}', values: 1+0x90 }
+      - { series: 'quire_storage_term{namespace="ill"}', values: 1+1x90 }
+      - { series: 'quire_storage_term{namespace="well"}', values: 1+0x85 2+1x4 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="QuireJobsFail", namespace="first-time"}', value: 1 }
+          - { labels: '{alertname="QuireJobsFail", namespace="again"}', value: 1 }
+          - { labels: '{alertname="QuireViewRefreshesFail", namespace="ill"}', value: 1 }
+          - { labels: '{alertname="QuireIcebergPublicationsFail", instance="ill"}', value: 1 }
+          - { labels: '{alertname="QuireArchiveGap", instance="first-time"}', value: 1 }
+          - { labels: '{alertname="QuireElectionsRepeat", namespace="ill"}', value: 1 }
+      - expr: *ever_paged
+        eval_time: 90m
+        exp_samples: []
 
   - name: only deletes fail
     interval: 1m

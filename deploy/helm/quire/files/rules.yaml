@@ -50,7 +50,9 @@ groups:
       - alert: QuireCommitsFail
         expr: |
           sum by (namespace, instance) (rate(quire_storage_commits_total{outcome="error"}[5m]))
-            / sum by (namespace, instance) (rate(quire_storage_commits_total[5m])) > 0.01
+            / sum by (namespace, instance) (rate(quire_storage_commits_total{outcome!="not_leader"}[5m])) > 0.01
+            and on (namespace, instance) increase(quire_storage_commits_total{outcome="error"}[2m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -87,12 +89,18 @@ groups:
           summary: "Storage node {{ $labels.node }} at {{ $labels.instance }} has {{ $value | humanize1024 }}B left on its disk: next, commits are refused"
           page: docs/operating/disk-full.md
       - alert: QuireArchiveBehind
-        expr: quire_archive_lag_seconds > 60
-        for: 1m
-        labels: { severity: ticket }
+        expr: quire_archive_lag_seconds > 60 unless on (namespace, instance) quire:objects_blamed:bool
+        for: 5m
+        labels: { severity: page }
         annotations:
           summary: "The archive of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind: were all storage nodes lost now, so much would be gone"
           page: docs/operating/backup.md#is-it-up-to-date-and-whole
+      - alert: QuireArchiveGap
+        expr: increase(quire_archive_gaps_total[1h]) > 0 or (quire_archive_gaps_total unless quire_archive_gaps_total offset 1h) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} has left a gap in the archive: some points cannot be restored"
+          page: docs/operating/archive-gap.md
       - alert: QuireStoreUnchecked
         expr: quire_storage_store_checked == 0
         for: 5m
@@ -120,6 +128,12 @@ groups:
         annotations:
           summary: "No storage node leads: no commits and no snapshots"
           page: docs/operating/running.md#after-a-crash
+      - alert: QuireElectionsRepeat
+        expr: max by (namespace) (changes(quire_storage_term[30m])) > 5
+        labels: { severity: ticket }
+        annotations:
+          summary: "Storage has had {{ $value }} elections in 30 minutes: look at the nodes' disks, processors and network"
+          page: docs/operating/sizing.md
       - alert: QuireCommitsDelayed
         expr: rate(quire_storage_delayed_commits_total[5m]) > 0
         for: 15m
@@ -164,16 +178,26 @@ groups:
           page: docs/operating/s3.md#requests-and-errors
       - alert: QuireSealsFail
         expr: |
-          increase(quire_storage_seals_failed_total[15m]) > 3
+          increase(quire_storage_seals_failed_total[15m]) > 3 and increase(quire_storage_seals_failed_total[3m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot seal rows into segments: is the object store writable?"
+          summary: "{{ $labels.instance }} cannot seal rows into segments: its log has the reason"
           page: docs/operating/s3.md#requests-and-errors
+      - alert: QuireIcebergPublicationsFail
+        expr: increase(quire_iceberg_failures_total[5m]) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot publish tables as Iceberg, so other engines read old rows: its log has the reason"
+          page: docs/guide/other-engines.md
       - alert: QuirePagesFail
         expr: |
           sum by (namespace, instance) (rate(quire_storage_pages_failed_total[5m]))
             / sum by (namespace, instance) (rate(quire_storage_pages_total[5m])) > 0.01
+            and on (namespace, instance) increase(quire_storage_pages_failed_total[2m]) > 0
+            unless on (namespace, instance) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -181,13 +205,28 @@ groups:
           page: docs/operating/s3.md#requests-and-errors
   - name: quire-objects
     rules:
-      - alert: QuireObjectStoreFails
-        expr: quire:objects_errors:ratio_rate5m > 0.05
-        for: 5m
+      - alert: QuireObjectStoreDown
+        expr: count by (namespace) (max by (namespace, instance) (quire_objects_down) == 1)
+        for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s requests to the object store fail"
+          summary: "The object store does not answer {{ $value }} of the nodes: reads of uncached pages fail, and commits are not archived"
+          page: docs/operating/store-down.md
+      - alert: QuireObjectStoreFails
+        expr: |
+          max by (namespace) (
+            quire:objects_errors:ratio_rate5m > 0.05
+              and on (namespace, instance) increase(quire_objects_requests_total{outcome="error"}[2m]) > 0
+          ) unless on (namespace) max_over_time(ALERTS{alertname="QuireObjectStoreDown", alertstate="firing"}[5m])
+        for: 4m
+        labels: { severity: page }
+        annotations:
+          summary: "Up to {{ $value | humanizePercentage }} of a node's requests to the object store fail"
           page: docs/operating/s3.md#requests-and-errors
+      - record: quire:objects_blamed:bool
+        expr: |
+          group by (namespace, instance) (max_over_time(quire_objects_down[5m]) == 1 or quire:objects_errors:ratio_rate5m > 0.05)
+            and on (namespace) max_over_time(ALERTS{alertname=~"QuireObjectStoreDown|QuireObjectStoreFails", alertstate="firing"}[5m])
       - alert: QuireObjectDeletesFail
         expr: |
           increase(quire_objects_requests_total{operation="delete", outcome="error"}[1h]) > 0
@@ -285,7 +324,9 @@ groups:
           summary: "Large queries keep waiting on {{ $labels.instance }}, {{ $value }} now: add a compute node"
           page: docs/operating/scaling.md#the-queue
       - alert: QuireLeaderNotFound
-        expr: rate(quire_client_leader_retries_total[5m]) > 1
+        expr: |
+          rate(quire_client_leader_retries_total[5m]) > 1 and increase(quire_client_leader_retries_total[2m]) > 0
+            unless on (namespace) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }
         annotations:
@@ -298,6 +339,25 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.instance }}'s page requests fail"
           page: docs/operating/page-servers.md#when-one-does-not-work
+  - name: quire-background
+    rules:
+      - alert: QuireJobsFail
+        expr: |
+          group by (namespace) (
+            increase(quire_sql_job_runs_total{status="failed"}[1h]) > 0
+              or (quire_sql_job_runs_total{status="failed"} unless quire_sql_job_runs_total{status="failed"} offset 1h) > 0
+          )
+        labels: { severity: ticket }
+        annotations:
+          summary: "A scheduled job has failed within the last hour: cron.job_run_details has the error"
+          page: docs/guide/jobs.md
+      - alert: QuireViewRefreshesFail
+        expr: sum by (namespace) (quire_sql_failing_views) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} of the materialized views cannot be refreshed: quire_materialized_views has the error"
+          page: docs/guide/materialized-views.md#how-fresh-a-view-is
   - name: quire-locks
     rules:
       - alert: QuireLockWaitsLong

@@ -120,14 +120,29 @@ struct Ownership {
 impl Ownership {
     fn report(&self, change: impl FnOnce(&mut Freshness)) {
         let new = || Freshness { view: self.table.0, node: self.sessions.node.clone(), ..Freshness::default() };
-        change(self.sessions.freshness.lock().entry(self.table.0).or_insert_with(new));
+        let mut views = self.sessions.freshness.lock();
+        let state = views.entry(self.table.0).or_insert_with(new);
+        let had_error = state.error.is_some();
+        change(state);
+        match (had_error, state.error.is_some()) {
+            (false, true) => failing_views().increment(1.0),
+            (true, false) => failing_views().decrement(1.0),
+            _ => {}
+        }
     }
 }
 
 impl Drop for Ownership {
     fn drop(&mut self) {
-        self.sessions.freshness.lock().remove(&self.table.0);
+        if self.sessions.freshness.lock().remove(&self.table.0).is_some_and(|state| state.error.is_some()) {
+            failing_views().decrement(1.0);
+        }
     }
+}
+
+/// Returns the gauge of the views whose last refresh has failed.
+fn failing_views() -> metrics::Gauge {
+    metrics::gauge!("quire_sql_failing_views")
 }
 
 /// Takes a view's lock. Returns `None` if another node has it, or the leader does not answer.
