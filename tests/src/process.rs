@@ -64,6 +64,10 @@ impl Process {
         }
         // Tests stop nodes while their clients are in transactions.
         command.env("QUIRE_DRAIN_TIMEOUT", "5s");
+        // Tests count the pages that a restarted node reads. A released version would warn of the variable.
+        if self.program.is_none() {
+            command.env("QUIRE_WARM_UP_TIME", "0s");
+        }
         // A plan that DataFusion would have to coerce is an error.
         command.env("QUIRE_CHECK_PLANS", "1");
         command.envs(ALLOCATOR_OPTIONS);

@@ -72,10 +72,11 @@ impl Node {
         std::iter::once(self.peers.own()).chain(others.cloned()).take(NODES_MAX).collect()
     }
 
-    /// Whether `peer` is another node of this group and version that is not draining. Proxies have no group.
+    /// Whether `peer` is another node of this group and version that neither drains nor warms up. Proxies have no group.
     fn is_mate(&self, peer: &Peer) -> bool {
         let own = &self.own;
-        peer.id != own.id && !peer.is_draining && !own.group.is_empty() && peer.group == own.group && peer.version == own.version
+        let is_ready = !peer.is_draining && !peer.is_warming;
+        peer.id != own.id && is_ready && !own.group.is_empty() && peer.group == own.group && peer.version == own.version
     }
 
     pub(crate) fn avoid(&self, peer: u64) {

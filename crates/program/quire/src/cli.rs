@@ -214,6 +214,9 @@ pub(crate) struct Compute {
     /// Page cache on this node's disk
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     pub(crate) cache_disk: ByteSize,
+    /// The longest time for which a starting node loads its group's hot pages; 0 turns the warm-up off
+    #[arg(long, env = "QUIRE_WARM_UP_TIME", value_name = "TIME", default_value = "30s", value_parser = duration)]
+    pub(crate) warm_up_time: Duration,
     #[command(flatten)]
     pub(crate) memory: ComputeMemory,
     #[command(flatten)]

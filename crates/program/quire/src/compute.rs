@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::future::OptionFuture;
 use quire_client::Peer;
 use quire_kit::{Shutdown, clock, random, task, telemetry};
 use quire_link::Trust;
@@ -29,7 +30,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Whether a node runs statements itself or relays sessions as a proxy.
 pub(crate) enum Role {
     /// A compute node, which runs its clients' statements.
-    Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64, events: EventSettings },
+    Compute { group: String, cache_dir: Option<PathBuf>, cache_disk_bytes: u64, events: EventSettings, warm_up_time: Duration },
     /// A proxy, which relays its clients' sessions. The duration is how long it keeps serving after SIGTERM.
     Proxy(ProxyOptions, Duration),
 }
@@ -40,7 +41,13 @@ pub(crate) fn run(args: Compute) -> anyhow::Result<ExitCode> {
     allocator::start_purging_above_limit(args.memory.limit());
 
     let events = EventSettings::of(&args.events)?;
-    let role = Role::Compute { group: args.group, cache_dir: args.cache_dir, cache_disk_bytes: args.cache_disk.as_u64(), events };
+    let role = Role::Compute {
+        group: args.group,
+        cache_dir: args.cache_dir,
+        cache_disk_bytes: args.cache_disk.as_u64(),
+        events,
+        warm_up_time: args.warm_up_time,
+    };
     life::ComputeThreads::start()?.run(serve(args.member, role, args.memory))
 }
 
@@ -109,11 +116,17 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let listener = TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen} (--listen)"))?;
     let peer_listener = listen_for_peers(peer.peer_listen, &storage).await?;
     let (address, peer_address) = (listener.local_addr()?, peer_listener.local_addr()?);
+    let warm_up_time = match &role {
+        Role::Compute { warm_up_time, .. } if !warm_up_time.is_zero() => Some(*warm_up_time),
+        _ => None,
+    };
     let (group, cache_dir, cache_disk_bytes, events, proxy, linger) = match role {
-        Role::Compute { group, cache_dir, cache_disk_bytes, events } => (group, cache_dir, cache_disk_bytes, events, None, Duration::ZERO),
+        Role::Compute { group, cache_dir, cache_disk_bytes, events, .. } => {
+            (group, cache_dir, cache_disk_bytes, events, None, Duration::ZERO)
+        }
         Role::Proxy(proxy, linger) => (String::new(), None, 0, EventSettings::default(), Some(proxy), linger),
     };
-    let node = describe_node(peer, group, address, peer_address);
+    let node = Peer { is_warming: warm_up_time.is_some(), ..describe_node(peer, group, address, peer_address) };
     let (sampling, exporter) = events.start(&node);
     let options = EngineOptions {
         large_queries_max: memory.max_large_queries.map_or(life::processors().max(2), |places| places as usize),
@@ -164,11 +177,13 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
                 () = steps.abandon.triggered() => {}
             }
         };
+        let warming = OptionFuture::from(warm_up_time.map(|time_max| reporting.keep_warm(time_max)));
         tokio::select! {
             () = serving => {}
-            _ = futures::future::join(reporting.keep_reporting(), stopping) => {}
+            _ = futures::future::join3(reporting.keep_reporting(), warming, stopping) => {}
         }
-        reporting.leave().await;
+        let listing = OptionFuture::from(warm_up_time.is_some().then(|| reporting.leave_hot_pages()));
+        futures::future::join(reporting.leave(), listing).await;
     });
     Ok(ComputeNode { engine, console, stop, serving_task, exporter })
 }
@@ -226,12 +241,18 @@ async fn stop_in_steps(engine: &Engine, stop: &Stop, signals: Signals, linger: D
 }
 
 impl ComputeNode {
-    /// Returns a readiness check that passes while the node reaches storage and is not stopping.
+    /// Returns a readiness check that passes while the node reaches storage, is not stopping, and does not warm up beside a warm node.
     pub(crate) fn readiness(&self) -> http::ReadinessCheck {
         let (engine, close) = (self.engine.clone(), self.stop.close.clone());
         http::ready(move || {
             let (engine, is_closed) = (engine.clone(), close.is_triggered());
-            async move { if is_closed { Err("the node is draining".to_string()) } else { engine.ready().await.map_err(|e| e.to_string()) } }
+            async move {
+                if is_closed {
+                    return Err("the node is draining".to_string());
+                }
+                engine.ready().await.map_err(|e| e.to_string())?;
+                if engine.peers().is_held_back() { Err("the node is warming up".to_string()) } else { Ok(()) }
+            }
         })
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use quire_kit::{Shutdown, clock, telemetry};
@@ -73,7 +74,9 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     for i in 0..args.compute_nodes {
         let (listen, cache_dir) = (nth(first.postgres, i)?, data_dir.join(format!("compute-{}", i + 1)));
         let (cache_disk_bytes, events) = (args.cache_disk.as_u64(), events.clone());
-        let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes, events };
+        // All nodes start together, so none has a list of hot pages for another.
+        let warm_up_time = Duration::ZERO;
+        let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes, events, warm_up_time };
         let (storage, peer, access) = (addresses.clone(), PeerPort::default(), access.clone());
         let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
         compute_nodes.push(compute::start(options, signals.clone()).await?);
@@ -180,7 +183,7 @@ async fn announce(args: &Dev, first: Addresses, storage: &[String], access: &Acc
     let checks: Vec<_> = compute_nodes.iter().map(ComputeNode::readiness).collect();
     for check in &checks {
         while !stop.is_triggered() && check().await.is_err() {
-            clock::sleep(std::time::Duration::from_millis(50)).await;
+            clock::sleep(Duration::from_millis(50)).await;
         }
     }
     if !stop.is_triggered() {

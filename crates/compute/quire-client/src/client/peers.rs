@@ -23,6 +23,7 @@ use crate::group::leader::FailedKind;
 use crate::group::node::{MESSAGE_BYTES_MAX, Node};
 
 mod history;
+mod hot_pages;
 
 /// The timeout for a load report to the leader or a request to another compute node or proxy: long enough for an election, short enough for
 /// a person who queries a system view.
@@ -65,6 +66,8 @@ pub struct Peer {
     pub started_us: i64,
     /// Whether the node is shutting down and takes no new sessions.
     pub is_draining: bool,
+    /// Whether the compute node is loading its group's hot pages.
+    pub is_warming: bool,
     /// The node's load as of its last report.
     pub load: PeerLoad,
     /// The incarnation under which the log lists the compute node.
@@ -73,15 +76,31 @@ pub struct Peer {
 
 impl From<v1::Peer> for Peer {
     fn from(peer: v1::Peer) -> Peer {
-        let v1::Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, reader: _, incarnation } = peer;
+        let v1::Peer {
+            id,
+            name,
+            group,
+            address,
+            token,
+            version,
+            processors,
+            started_us,
+            is_draining,
+            is_warming,
+            load,
+            reader: _,
+            incarnation,
+        } = peer;
         let load = load.unwrap_or_default().into();
         let incarnation = Incarnation::from_wire(incarnation);
-        Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, incarnation }
+        Peer { id, name, group, address, token, version, processors, started_us, is_draining, is_warming, load, incarnation }
     }
 }
 
 impl From<Peer> for v1::Peer {
-    fn from(Peer { id, name, group, address, token, version, processors, started_us, is_draining, load, incarnation }: Peer) -> v1::Peer {
+    fn from(
+        Peer { id, name, group, address, token, version, processors, started_us, is_draining, is_warming, load, incarnation }: Peer,
+    ) -> v1::Peer {
         v1::Peer {
             id,
             name,
@@ -92,6 +111,7 @@ impl From<Peer> for v1::Peer {
             processors,
             started_us,
             is_draining,
+            is_warming,
             load: Some(load.into()),
             reader: String::new(),
             incarnation: incarnation.unwrap_or_default().0,

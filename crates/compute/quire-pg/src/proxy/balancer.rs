@@ -1,4 +1,5 @@
 //! Chooses the compute node for a session. Each proxy spreads its own sessions evenly over a group's nodes, which also balances the total.
+//! A node that warms up gets a session only if no warm node can take it.
 //!
 //! While statements wait and all nodes of their group are full, idle sessions give up their places and are parked in the proxy.
 
@@ -98,10 +99,11 @@ pub(crate) enum MoveDecision {
 }
 
 impl State {
-    /// Returns the group's node with the fewest sessions of this proxy. Ties go to the node with the fewest sessions in total.
+    /// Returns the group's node with the fewest sessions of this proxy, a warm one if possible. Ties go to the node with the fewest
+    /// sessions in total.
     fn best(&mut self, group: &str, allows: impl Fn(&Node) -> bool) -> Option<&mut Node> {
         let nodes = self.nodes.iter_mut().filter(|node| node.peer.group == group && !node.peer.is_draining && allows(node));
-        nodes.min_by_key(|node| (node.is_avoided(), node.seats, node.peer.load.sessions))
+        nodes.min_by_key(|node| (node.is_avoided(), node.peer.is_warming, node.seats, node.peer.load.sessions))
     }
 
     fn node(&mut self, id: u64) -> Option<&mut Node> {
@@ -120,7 +122,7 @@ impl State {
 
     fn is_uneven(&self) -> bool {
         let is_emptier =
-            |other: &Node, than: &Node| other.peer.group == than.peer.group && !other.peer.is_draining && other.seats + 1 < than.seats;
+            |other: &Node, than: &Node| other.peer.group == than.peer.group && !other.peer.is_draining && other.relieves(than.seats);
         self.nodes.iter().any(|node| node.peer.is_draining && node.seats > 0 || self.nodes.iter().any(|other| is_emptier(other, node)))
     }
 }
@@ -132,6 +134,11 @@ impl Node {
             0 => usize::MAX,
             most => most.saturating_add(if for_superusers { SUPERUSER_CONNECTIONS } else { 0 }).saturating_sub(self.seats + self.others),
         }
+    }
+
+    /// Whether this node should take a session from one that has so many.
+    fn relieves(&self, seats: usize) -> bool {
+        !self.peer.is_warming && self.seats + 1 < seats
     }
 
     fn is_avoided(&self) -> bool {
@@ -265,7 +272,7 @@ impl NodeAssignment {
             return MoveDecision::Stay;
         };
         let lacks_room = state.lacks_room(&self.peer.group);
-        let is_better = |node: &Node| !node.is_avoided() && node.room(false) > 0 && !lacks_room && (is_draining || node.seats + 1 < seats);
+        let is_better = |node: &Node| !node.is_avoided() && node.room(false) > 0 && !lacks_room && (is_draining || node.relieves(seats));
         let better = match state.best(&self.peer.group, is_better) {
             Some(better) => better.seat(&self.balancer),
             None if is_draining => return MoveDecision::Park,
@@ -351,6 +358,20 @@ mod tests {
         balancer.update(&[]);
         let crowd: Vec<_> = (0..9).map(|_| balancer.wait(DEFAULT_GROUP)).collect();
         assert_eq!(crowd[0].ask_for_room(), Demand { running: 0, wanted: 3 });
+    }
+
+    #[test]
+    fn a_node_that_warms_up_gets_sessions_only_if_no_other_takes_them() {
+        let balancer = Arc::new(Balancer::new(std::iter::empty()));
+        let warming = |id| Peer { is_warming: true, ..peer(id, false) };
+        balancer.update(&[peer(1, false), warming(2), warming(3)]);
+        let mut seats: Vec<NodeAssignment> = (0..12).filter_map(|_| balancer.seat(DEFAULT_GROUP, &[], false)).collect();
+        assert_eq!(rebalance(&mut seats), [12, 0, 0]);
+        balancer.update(&[peer(1, false), peer(2, false), warming(3)]);
+        assert_eq!(rebalance(&mut seats), [6, 6, 0]);
+        balancer.update(&[peer(1, true), peer(2, true), warming(3)]);
+        assert_eq!(rebalance(&mut seats), [0, 0, 12]);
+        assert_eq!(balancer.seat(DEFAULT_GROUP, &[], false).map(|seat| seat.peer.id), Some(3));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod lifecycle;
 pub(crate) mod peers;
+mod warm_start;
 
 use std::sync::Arc;
 

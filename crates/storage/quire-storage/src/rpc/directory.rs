@@ -1,5 +1,5 @@
-//! The list of compute nodes and proxies, and the last hour of their load. Both are in the leader's memory only: nodes report twice a
-//! second, so a new leader soon has the list again, and they hand it their copies of the load.
+//! The list of compute nodes and proxies, the last hour of their load, and their hot pages. All are in the leader's memory only: nodes
+//! report twice a second, so a new leader soon has the list again, and they hand it their copies of the load.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,11 +16,13 @@ use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
 use self::history::{DurationCounts, HISTORY, History, oldest_us};
+use self::hot_pages::HotPageLists;
 use self::incarnations::Liveness;
 use super::propose_status;
 use crate::replica::Replica;
 
 mod history;
+mod hot_pages;
 mod incarnations;
 
 /// How long the leader holds back its reply to a compute node's report, waiting for a change in the list of compute nodes and proxies. It
@@ -45,6 +47,7 @@ pub(crate) struct DirectoryService {
     replica: Arc<Replica>,
     directory: Mutex<Directory>,
     liveness: Mutex<Liveness>,
+    hot_pages: Mutex<HotPageLists>,
     changed: Notify,
     /// When this service started, in nanoseconds since 1970. It tells this process's revisions of the load history from those of others.
     started_ns: u64,
@@ -81,7 +84,14 @@ struct Counted {
 impl DirectoryService {
     pub(crate) fn new(replica: Arc<Replica>) -> DirectoryService {
         let started_ns = clock::wall().as_nanos() as u64;
-        DirectoryService { replica, directory: Mutex::default(), liveness: Mutex::default(), changed: Notify::new(), started_ns }
+        DirectoryService {
+            replica,
+            directory: Mutex::default(),
+            liveness: Mutex::default(),
+            hot_pages: Mutex::default(),
+            changed: Notify::new(),
+            started_ns,
+        }
     }
 }
 
@@ -90,8 +100,21 @@ impl v1::directory_server::Directory for DirectoryService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         self.replica.check_leads().map_err(propose_status)?;
         let from = request.extensions().get::<Caller>().and_then(Caller::address);
-        let v1::ReportRequest { node, known, has_left, totals, secret, statement_times, commit_times, wants_incarnation } =
-            request.into_inner();
+        let v1::ReportRequest {
+            node,
+            known,
+            has_left,
+            totals,
+            secret,
+            statement_times,
+            commit_times,
+            wants_incarnation,
+            hot_pages,
+            wants_hot_pages_of,
+        } = request.into_inner();
+        if let Some(list) = hot_pages {
+            self.hot_pages.lock().keep(list, clock::now())?;
+        }
         let mut node = node.map(|node| checked(node, from)).transpose()?;
         if let Some(node) = &mut node {
             self.hear_incarnation(node, wants_incarnation).await.map_err(propose_status)?;
@@ -123,6 +146,7 @@ impl v1::directory_server::Directory for DirectoryService {
         if known == Some(digest) {
             let _unchanged = clock::timeout(WAIT, changed).await;
         }
+        let hot_pages = self.hot_pages.lock().of_group(&wants_hot_pages_of);
         let mut directory = self.directory.lock();
         Ok(Response::new(v1::ReportReply {
             nodes: directory.nodes.values().map(|(node, _)| node.clone()).collect(),
@@ -132,6 +156,7 @@ impl v1::directory_server::Directory for DirectoryService {
             secret: directory.secret.clone(),
             incarnation,
             expelled: if directory.is_complete() { vec![] } else { directory.expelled.iter().copied().collect() },
+            hot_pages,
         }))
     }
 
@@ -194,8 +219,8 @@ impl Directory {
     }
 
     fn digest(&self) -> u64 {
-        let add =
-            |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ node.incarnation ^ u64::from(node.is_draining);
+        let state = |node: &v1::Peer| u64::from(node.is_draining) + 2 * u64::from(node.is_warming);
+        let add = |digest: u64, (node, _): &(v1::Peer, Instant)| digest.rotate_left(7) ^ node.id ^ node.incarnation ^ state(node);
         self.nodes.values().fold(0, add)
     }
 
