@@ -11,7 +11,7 @@ url=${1:?the URL of a PostgreSQL 15}
 url_of_18=${2:?the URL of a PostgreSQL 18}
 cd "$(dirname "${BASH_SOURCE[0]}")/../crates/compute"
 credit="# From the catalogs of PostgreSQL 15 (PostgreSQL License), written by scripts/builtins.sh."
-extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements ltree fuzzystrmatch tablefunc moddatetime)
+extensions=$(printf 'CREATE EXTENSION "%s"; ' citext hstore pgcrypto pg_trgm unaccent uuid-ossp pg_stat_statements ltree fuzzystrmatch tablefunc moddatetime pg_prewarm)
 
 # copy URL QUERY SETUP: prints the query's rows in COPY's text format, with a header. The setup is rolled back.
 copy() {

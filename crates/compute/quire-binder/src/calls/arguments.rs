@@ -134,7 +134,8 @@ impl Binder<'_> {
     fn default_argument(&mut self, function: &Function, place: usize, ty: Type) -> Result<Expr> {
         let text = match function {
             Function::Builtin(signature) => {
-                return Ok(Expr::text(signature.defaults[place + signature.defaults.len() - signature.arguments.len()], Type::UNKNOWN));
+                let default = signature.defaults[place + signature.defaults.len() - signature.arguments.len()];
+                return Ok(if default == "NULL" { Expr::null(Type::UNKNOWN) } else { Expr::text(default, Type::UNKNOWN) });
             }
             Function::User(def) => parameters_of(def, true).nth(place).and_then(|parameter| parameter.default.as_deref()),
             Function::Foreign(..) => None,

@@ -54,7 +54,7 @@ pub(crate) struct Extension {
 }
 
 /// All built-in extensions. Add new ones at the end, since their oids follow from their positions.
-pub(crate) const EXTENSIONS: [Extension; 17] = [
+pub(crate) const EXTENSIONS: [Extension; 18] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
     Extension { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
@@ -76,6 +76,7 @@ pub(crate) const EXTENSIONS: [Extension; 17] = [
     Extension { name: MODDATETIME, version: "1.0", comment: "functions for tracking last modification time" },
     Extension { name: PG_CRON, version: "1.6", comment: "Job scheduler for PostgreSQL" },
     Extension { name: VECTOR, version: "0.8.1", comment: "vector data type and ivfflat and hnsw access methods" },
+    Extension { name: "pg_prewarm", version: "1.2", comment: "prewarm relation data" },
 ];
 
 pub(crate) fn extension(name: &str) -> Option<&'static Extension> {

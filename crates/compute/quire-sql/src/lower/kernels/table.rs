@@ -327,7 +327,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
      Session),
     ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Session),
-    ("pg_logical_emit_message", Session),
+    ("pg_logical_emit_message pg_prewarm", Session),
     ("pg_sleep pg_sleep_for pg_sleep_until", Named("pg_sleep")),
     ("getpgusername", Named("current_user")),
     // Transaction ids do not wrap around here, so none grows old.

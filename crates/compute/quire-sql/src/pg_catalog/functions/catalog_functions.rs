@@ -22,7 +22,7 @@ use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::udf::{
     Body, argument, flags, oids, ordinals, read_as, register_all, repeat, text_of, truths, wrong_argument,
 };
-use crate::pg_catalog::functions::{sizes, updatable};
+use crate::pg_catalog::functions::{prewarm, sizes, updatable};
 use crate::pg_catalog::objects::{comments, constraints, indexes, partitions, policies, procs, routines, text_objects, triggers, types};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -93,6 +93,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_indexes_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::indexes_bytes)),
         ("pg_table_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::relation_bytes)),
         ("pg_relation_size", DataType::Int64, |cell, args, _| measured(cell, args, sizes::relation_bytes)),
+        ("pg_prewarm", DataType::Int64, prewarm::pg_prewarm),
         ("quire_unindexed_rows", DataType::Int64, |cell, args, _| measured(cell, args, sizes::unindexed_rows)),
         ("pg_my_temp_schema", DataType::Int64, |cell, _, n| {
             let schema = cell.get().catalog.schemas.get(&TEMP_SCHEMA).map_or(0, |schema| i64::from(schema.id.0));

@@ -5,6 +5,7 @@ pub(super) mod catalog_functions;
 pub(super) mod connection;
 pub(super) mod exploded;
 pub(super) mod object_names;
+mod prewarm;
 pub(crate) mod sequence_functions;
 pub(super) mod session_control;
 pub(crate) mod session_functions;

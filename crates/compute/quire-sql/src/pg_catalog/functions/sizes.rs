@@ -11,6 +11,7 @@ use quire_operators::errors::datafusion_error;
 use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, RunId};
 use quire_table::indexes::run_forms::{Forms, lacking};
 use quire_table::permits::Permit;
+use quire_table::prewarm::IndexData;
 use quire_table::row_places::BLOCK_ROWS;
 use quire_types::{Catalog, DatabaseId, Manifest, RequiredPrivilege, Rights, RightsTarget, SegmentMeta, TableDef};
 
@@ -25,7 +26,7 @@ use crate::postgres::oids::database_of_oid;
 use crate::transaction::scope::ScopeCell;
 
 /// PostgreSQL's `block_size`.
-const BLOCK_BYTES: u64 = 8192;
+pub(super) const BLOCK_BYTES: u64 = 8192;
 
 fn table_bytes(view: &View, table: &TableDef) -> u64 {
     view.tables.get(&table.id).map_or(0, |rows| rows.delta_bytes() + rows.segments.bytes())
@@ -52,15 +53,22 @@ pub(super) fn relation_bytes(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Opti
         }
         Some(RelationRef::Index(id, ordinal)) => {
             let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
-            let forms = forms_of(seen, table)?;
-            let codes = table.constraints.get(ordinal).and_then(|index| CodeRun::of(table, index.kind.index_form()?));
-            let own = forms.iter().filter(|form| form.ordinal as usize == ordinal).map(|form| form.id);
-            let runs: Vec<RunId> = own.chain(codes.map(|codes| codes.id)).collect();
+            let runs = index_data(seen, table, ordinal)?.runs;
             run_bytes(seen, table, &|run| runs.contains(&run)).map(Some)
         }
         Some(_) => Ok(Some(0)),
         None => Ok(system_relation(oid).map(|_| 0)),
     }
+}
+
+/// Returns the runs of a table's index, and the columns that they are made of.
+pub(super) fn index_data(seen: &VisibleCatalog<'_>, table: &TableDef, ordinal: usize) -> Result<IndexData, SqlError> {
+    let forms = forms_of(seen, table)?;
+    let codes = table.constraints.get(ordinal).and_then(|index| CodeRun::of(table, index.kind.index_form()?));
+    let own = || forms.iter().filter(|form| form.ordinal as usize == ordinal);
+    let runs = own().map(|form| form.id).chain(codes.map(|codes| codes.id)).collect();
+    let columns = own().flat_map(|form| form.reads.iter().copied()).collect();
+    Ok(IndexData { runs, columns })
 }
 
 /// Implements `pg_indexes_size`: the bytes of all index data in a table's segments, including that of dropped indexes.
