@@ -4,128 +4,95 @@ import argparse
 import sys
 
 import harness
-from harness import Cluster
+import psycopg
+from harness import Failed
 from harness.options import bind
-from tpch import memory, texts
-from tpch.again import Again, Recording, say
 from tpch.markdown import bars
 from tpch.options import tpch_options
+from tpch.summary import Record
 
-from . import report
-from .moved import Record, Watch
+from . import first_runs, report
+from .conditions import OUTAGES
+from .join import join
+from .outage import outage
+from .peer import peer
+from .stage import Stage, tell
 from .store import Store
-from .summary import complete
+from .summary import complete, problems
 
-# Until delta rows of small tables are segments, and merges are done.
-SEAL_SECONDS_MAX = 300.0
-# For the load, so that nobody waits for the few rows that are left over.
-SEALED = ("--seal-age", "2s")
-REST_SECONDS_MAX = 300.0
-
-# Reads one page of five rows.
-GREETING = "SELECT count(*) FROM region WHERE r_name <> ''"
-
-ALONE = "each with empty caches"
-IN_TURN = "one after the other"
+# In the order in which they run. A part's docstring describes it in the report.
+PARTS = {
+    "empty": first_runs.empty,
+    "peer": peer,
+    "stragglers": first_runs.stragglers,
+    "chain": first_runs.chain,
+    "in-turn": first_runs.in_turn,
+    "join": join,
+    "outage": outage,
+}
+# Their bounds are ratios to the time of `empty`.
+BESIDE_EMPTY = {"peer", "stragglers"}
 
 
 def arguments() -> argparse.Namespace:
     parser = harness.parser("cold", __doc__)
     tpch_options(parser)
+    usual = [name for name in PARTS if name != "outage"]
+    harness.option(parser, "only", usual, nargs="+", choices=list(PARTS), help="the parts to run; peer and stragglers bring empty along")
     harness.option(parser, "latency-ms", 20.0, type=float, help="before the first byte of each response of the object store")
     harness.option(parser, "mb-per-second", 200.0, type=float, help="of each connection to it")
-    return parser.parse_args()
+    harness.option(parser, "seed", 1, type=int, help="chooses the stragglers")
+    harness.option(parser, "outage", OUTAGES[0], choices=OUTAGES, help="what the store does with requests in the part outage")
+    harness.option(parser, "outage-seconds", 300, type=int, help="for how long clients commit in the outage")
+    parser.add_argument("--profile", type=harness.path, metavar="FILE", help="where `perf record -g` writes the queries of the part empty")
+    args = parser.parse_args()
+    if args.repeats < 1 or args.outage_seconds < 1:
+        parser.error("--repeats and --outage-seconds are at least 1")
+    if BESIDE_EMPTY.intersection(args.only) or args.profile:
+        args.only = ["empty", *args.only]
+    return args
 
 
-class Bench:
-    def __init__(self, args: argparse.Namespace, store: Store, cluster: Cluster) -> None:
-        self.args, self.store, self.cluster, self.again = args, store, cluster, Again(args.scale)
-        self.version = ""
+def run_parts(stage: Stage) -> Record:
+    """Writes the report after each part, so that a later failure loses nothing."""
+    args = stage.args
+    link = {"latency_ms": args.latency_ms, "bytes_per_second": args.mb_per_second * 1e6}
+    record = harness.conditions("cold", args) | {"scale": args.scale, "link": link, "repeats": args.repeats, "seed": args.seed}
+    record |= {"warm": stage.warm(), "parts": {}, "failed": {}}
+    print(report.warm_text(complete(record)), flush=True)
+    for name, part in PARTS.items():
+        if name not in args.only:
+            continue
+        tell(f"{name}:")
+        try:
+            record["parts"][name] = {"what": " ".join(str(part.__doc__).split())} | part(stage)
+            print(report.part_text(complete(record), name), flush=True)
+        except (Failed, psycopg.Error) as error:
+            record["failed"][name] = str(error)
+            tell(f"{name} has failed: {error}")
+        harness.save(record, args.out, stem(args)).with_suffix(".md").write_text(report.report(record))
+    return record
 
-    def connect(self) -> Recording:
-        return Recording(self.cluster.url, self.cluster.pids, self.args.timeout)
 
-    def load(self) -> None:
-        harness.tool(self.args.quire, "tpch", "load", "--url", self.cluster.url, "--scale", f"{self.args.scale:g}")
-        sealed = self.cluster.wait_sealed(SEAL_SECONDS_MAX)
-        rested = memory.rest(self.cluster.pids, REST_SECONDS_MAX)
-        print(f"all rows in segments after {sealed:.0f} s, at rest after {rested:.0f} s more", file=sys.stderr, flush=True)
-
-    def warm(self) -> list[Record]:
-        print(f"warm: median of {self.args.repeats} runs", file=sys.stderr, flush=True)
-        system = self.connect()
-        self.version = system.version()
-        results = self.again.all(system, self.args.repeats)
-        system.close()
-        return [result.record() for result in results]
-
-    def restart_empty(self) -> None:
-        """Nodes with empty caches, which have connections to each other and to the object store as in a cluster that runs."""
-        self.cluster.stop()
-        self.cluster.empty_caches()
-        for voter in self.cluster.storage:
-            voter.flags = ()
-        self.cluster.start()
-        system = self.connect()
-        system.run(GREETING)
-        system.close()
-
-    def first_run(self, number: int) -> Record:
-        """On a new connection, which is made before the clock starts."""
-        system = self.connect()
-        watch = Watch(self.cluster, self.store.control)
-        result = self.again.query(system, number, repeats=0)
-        record = {"query": number, "cold_ms": result.first_ms, "answer": result.answer, "rows": result.rows} | watch.moved()
-        system.close()
-        say(result)
-        return record | ({"problem": result.problem} if result.problem else {})
-
-    def phase(self, title: str, what: str, each_empty: bool) -> Record:
-        print(f"cold: {title}", file=sys.stderr, flush=True)
-        spent, queries = 0.0, []
-        for number in texts.NUMBERS:
-            if each_empty or number == texts.NUMBERS[0]:
-                self.restart_empty()
-            before = self.store.processor_seconds()
-            queries.append(self.first_run(number))
-            spent += self.store.processor_seconds() - before
-        return {"title": title, "what": what, "store_processor_seconds": spent, "queries": queries}
-
-    def run(self) -> Record:
-        self.load()
-        warm = self.warm()
-        what = "Before each query all nodes are stopped, their caches removed and the nodes started again; it runs once."
-        alone = self.phase(ALONE, what, each_empty=True)
-        what = "The caches are removed once; then each query runs once. What an earlier one has fetched, a later one finds."
-        in_turn = self.phase(IN_TURN, what, each_empty=False)
-        return {"version": self.version, "repeats": self.args.repeats, "warm": warm, "cold": [alone, in_turn]}
+def stem(args: argparse.Namespace) -> str:
+    return f"cold-sf{args.scale:g}"
 
 
 def measured(args: argparse.Namespace) -> Record:
     (copies := args.work / "copies").mkdir()
-    store = Store(args, args.work / "s3", "--copies", copies, "--mb-per-second", args.mb_per_second)
+    store = Store(args, args.work / "s3", "--copies", copies, "--mb-per-second", args.mb_per_second, "--seed", args.seed)
     with store.server, store.proxy:
         # the database and this client; the object store stands for machines of its own, if there are processors for it
         bind(args.threads)
-        cluster = Cluster(args.quire, args.work, args.logs, "s3://quire/cold", store.env)
-        for voter in cluster.storage:
-            voter.flags = SEALED
-        with cluster:
-            found = Bench(args, store, cluster).run()
-    link = {"latency_ms": args.latency_ms, "bytes_per_second": args.mb_per_second * 1e6}
-    return complete(harness.conditions("cold", args) | {"scale": args.scale, "link": link} | found)
+        stage = Stage(args, store)
+        with stage.cluster:
+            stage.load()
+            return run_parts(stage)
 
 
 if __name__ == "__main__":
     args = arguments()
     record = harness.conduct("cold", args, measured, is_bound=False)
-    stem = args.out / f"cold-sf{args.scale:g}"
-    harness.save(record, args.out, stem.name)
-    stem.with_name(f"{stem.name}.md").write_text(report.report(record))
     print(bars(record))
-    print(f"report: {stem}.md, .json")
-    runs = [record["warm"], *(phase["queries"] for phase in record["cold"])]
-    bad = sum(one["answer"] in ("wrong", "failed") for queries in runs for one in queries)
-    if bad:
-        print(f"{bad} answers are wrong or missing", file=sys.stderr)
-    sys.exit(1 if bad else 0)
+    print(f"report: {args.out / stem(args)}.md, .json")
+    sys.exit("\n".join(problems(record)) or None)

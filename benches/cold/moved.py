@@ -1,48 +1,62 @@
-"""What a run fetched: differences of the nodes' counters, and what the proxy has seen."""
+"""What a run cost: processor time, what the proxy has seen, and differences of the nodes' counters."""
 
-import json
 import time
-from dataclasses import dataclass
 
-from harness import Cluster, Metrics, page, since
+from harness import Cluster, Metrics, since
+from tpch.memory import REST_SHARE
 from tpch.summary import Record
 
-# Pages that were prefetched may still be on their way when the last row has come.
+from .store import Store
+
+# After the last row, prefetched pages may still be on their way, and caches may still be written.
 SETTLE_SECONDS = 0.1
 SETTLE_SECONDS_MAX = 10.0
 
+# The ids of processes, or their processor seconds, by their role.
+Roles = dict[str, list[int]]
+Seconds = dict[str, float]
 
-@dataclass
+
+def roles(cluster: Cluster) -> Roles:
+    return {"compute": [cluster.compute.pid], "storage": [voter.pid for voter in cluster.storage]}
+
+
+def processor_seconds(pids: Roles) -> Seconds:
+    """User and system time, from the clock that clock_getcpuclockid(3) names. /proc counts in ticks, which are longer than a warm query."""
+    return {role: sum(time.clock_gettime((~pid << 3) | 2) for pid in of) for role, of in pids.items()}
+
+
 class Watch:
-    """Counts from its making to `moved`."""
+    """Counts from its making to `cost`. The processes are at rest at both times."""
 
-    cluster: Cluster
-    control: str
-
-    def __post_init__(self) -> None:
+    def __init__(self, store: Store, pids: Roles) -> None:
+        self.store, self.pids = store, pids
         self.settle()
-        self.storage, self.compute = self.cluster.storage_metrics(), self.cluster.compute.metrics()
-        page(f"{self.control}/reset")
+        store.reset()
+        self.before, self.store_before = processor_seconds(pids), store.processor_seconds()
 
-    def proxy(self) -> Record:
-        stats = json.loads(page(f"{self.control}/stats"))
-        assert isinstance(stats, dict)
-        return stats
-
-    def settle(self) -> Record:
-        """What has passed when nothing is in flight any more."""
+    def settle(self) -> tuple[Seconds, Record]:
+        """Returns the clocks and the proxy's figures as they were when the rest began, so that the rest itself is not counted."""
         end = time.monotonic() + SETTLE_SECONDS_MAX
         while True:
-            before = self.proxy()
+            spent, seen = processor_seconds(self.pids), self.store.seen()
             time.sleep(SETTLE_SECONDS)
-            now = self.proxy()
-            if not now["in_flight"] and now["requests"] == before["requests"] or time.monotonic() > end:
-                return now
+            rests = sum(processor_seconds(self.pids).values()) - sum(spent.values()) < REST_SHARE * SETTLE_SECONDS
+            if rests and not seen["in_flight"] and self.store.seen()["requests"] == seen["requests"] or time.monotonic() > end:
+                return spent, seen
 
-    def moved(self) -> Record:
-        proxy = self.settle()
-        storage, compute = self.cluster.storage_metrics(), self.cluster.compute.metrics()
-        return {"proxy": proxy} | storage_figures(self.storage, storage, proxy) | compute_figures(self.compute, compute)
+    def cost(self) -> Record:
+        spent, seen = self.settle()
+        return {
+            "processor_seconds": {role: seconds - self.before[role] for role, seconds in spent.items()},
+            "store_processor_seconds": self.store.processor_seconds() - self.store_before,
+            # bodies of all responses to GET, also of requests that were given up halfway
+            "bytes": seen["get_bytes"],
+            "requests": sum(seen["requests"].values()),
+            "chain": seen["chain"],
+            "stragglers": seen["stragglers"],
+            "proxy": seen,
+        }
 
 
 def storage_figures(before: Metrics, now: Metrics, proxy: Record) -> Record:
@@ -60,10 +74,8 @@ def storage_figures(before: Metrics, now: Metrics, proxy: Record) -> Record:
 
     page_bytes = count("quire_cache_remote_bytes_total", cache="storage")
     return {
-        # bodies of range reads: what has moved, failed attempts included
-        "bytes": proxy["range_bytes"],
-        "reads": proxy["range_reads"],
         "object_bytes": count("quire_objects_bytes_total", direction="in"),
+        "hedged_requests": count("quire_objects_hedged_requests_total"),
         "page_bytes": page_bytes,
         "page_bytes_again": max(0, page_bytes - (proxy["range_bytes"] - proxy["range_bytes_again"])),
         "pages_asked": count("quire_storage_pages_total"),

@@ -3,69 +3,90 @@
 from tpch.markdown import NOT_TPC, bars, listed, machine_line, ms, number, table, when
 from tpch.summary import Record
 
-HEAD = ("Query", "warm, ms", "cold, ms", "bound, ms", "", "cold / warm", "MB moved", "reads", "reading, ms", "in flight, mean", "most")
-PAGE_HEAD = ("pages", "asked twice", "MB read twice, at most")
+from .summary import COSTED, problems, processor, ratio, sum_ms
 
 
-def mb(count: float) -> str:
-    return number(count / 1e6)
+def cost_cells(one: Record, warm: Record) -> dict[str, str]:
+    """Of one query or of the sum, by the heads of the columns."""
+    note = f" ({one['answer']})" if one.get("answer") in ("wrong", "failed") else ""
+    cells = {"ms": ms(one["ms"]) + note}
+    cells |= {f"{role}, processor s": number(seconds, 3) for role, seconds in one["processor_seconds"].items()}
+    if "bytes" in one:
+        cells["processor time / Quire warm"] = number(ratio(processor(one), processor(warm)))
+        cells |= {"MB": number(one["bytes"] / 1e6), "requests": str(one["requests"]), "chain": str(one["chain"])}
+    return cells
 
 
-def ratio(one: Record) -> str:
-    return number(one["cold_ms"] / one["warm_ms"], 1) if one["warm_ms"] and one["cold_ms"] is not None else "–"
+def cost_table(part: Record, warm: Record) -> str:
+    rows = {f"Q{one['query']}": cost_cells(one, other) for one, other in zip(part["queries"], warm["queries"], strict=True)}
+    rows["Sum"] = cost_cells(part["total"], warm["total"])
+    return table(["Query", *rows["Sum"]], [[name, *cells.values()] for name, cells in rows.items()])
 
 
-def verdict(one: Record) -> str:
-    return "met" if one["met"] else "**missed**"
+def cost_text(part: Record, warm: Record) -> str:
+    total = part["total"]
+    lines = [f"Object store and proxy used {total['store_processor_seconds']:.1f} s of processor time."]
+    counts = {
+        "stragglers": "Requests that were delayed",
+        "hedged_requests": "Requests that storage repeated early",
+        "page_retries": "Pages that compute asked another node for, after a failure",
+    }
+    lines += [f"{what}: {total[name]}." for name, what in counts.items() if total.get(name)]
+    if "version" in part:
+        lines.append(f"The peer is {part['version']}.")
+    return f"{cost_table(part, warm)}\n{listed(lines)}"
 
 
-def query_row(one: Record) -> list[str]:
-    proxy = one["proxy"]
-    note = f" ({one['answer']})" if one["answer"] in ("wrong", "failed") else ""
-    row = [f"Q{one['query']}", ms(one["warm_ms"]), ms(one["cold_ms"]) + note, ms(one["bound_ms"]), verdict(one), ratio(one)]
-    row += [mb(one["bytes"]), str(one["reads"]), ms(proxy["busy_seconds"] * 1e3)]
-    row += [number(proxy["in_flight_mean"]), str(proxy["in_flight_max"])]
-    return [*row, str(one["pages_fetched"]), str(one["pages_again"]), mb(proxy["range_bytes_again"])]
+def join_text(part: Record) -> str:
+    def row(name: str, first_ms: float, warm_ms: float, pages: int) -> list[str]:
+        return [name, ms(first_ms), ms(warm_ms), number(first_ms / warm_ms, 2), str(pages)]
+
+    queries = part["queries"]
+    rows = [row(f"Q{one['query']}", one["ms"], one["warm_ms"], one["pages"]) for one in queries]
+    rows.append(row("All", sum_ms(queries), sum_ms(queries, "warm_ms"), part["pages"]))
+    lines = [f"The proxy gave the node its first session {part['first_session_seconds']:.1f} s after the node's start."]
+    lines.append("The pages are those that the node fetched during the query, for any of its clients.")
+    return f"{table(['Query', 'first run, ms', 'warm, ms', 'first / warm', 'pages'], rows)}\n{listed(lines)}"
 
 
-def total_row(total: Record) -> list[str]:
-    met = "–" if total["ratio"] is None else "met" if total["ratio"] <= 1 else "**missed**"
-    row = ["Sum", ms(total["warm_ms"]), ms(total["cold_ms"]), ms(total["bound_ms"]), met, ratio(total)]
-    row += [mb(total["bytes"]), str(total["reads"]), ms(total["busy_seconds"] * 1e3), "–", str(total["in_flight_max"])]
-    return [*row, str(total["pages_fetched"]), str(total["pages_again"]), mb(total["range_bytes_again"])]
+def outage_text(part: Record) -> str:
+    rates = ", ".join(number(run["per_second"], 0) for run in part["during"])
+    lines = [f"The outage: `{part['kind']}`, with {sum(run['seconds'] for run in part['during'])} s of commits."]
+    lines.append(f"Commits a second: {number(part['before']['per_second'], 0)} before it; {rates} in it.")
+    lines.append(f"The 22 warm queries: {ms(sum_ms(part['warm_before']))} ms before it, {ms(sum_ms(part['warm_during']))} ms in it.")
+    for moment, cold in part["cold"].items():
+        end = f"failed with `{' '.join(cold['error'].split())}`" if cold["error"] else "was answered"
+        lines.append(f"After {cold['seconds']:.2f} s, a cold query at its {moment} {end}.")
+    lines.append(f"All rows were in segments {part['sealed_seconds']:.0f} s after the store was back.")
+    return listed(lines)
 
 
-def phase_text(phase: Record) -> str:
-    total, rows = phase["total"], [query_row(one) for one in phase["queries"]]
-    lines = [f"Object store and proxy used {phase['store_processor_seconds']:.1f} s of processor time."]
-    if total["ratio_all_streams"] is not None:
-        lines.append(f"Sum / (2 × warm + bytes over as many streams as were open at once): {total['ratio_all_streams']:.2f}.")
-    if total["page_retries"]:
-        lines.append(f"Pages that compute asked another node for, after a failure: {total['page_retries']}.")
-    title = phase["title"][0].upper() + phase["title"][1:]
-    return f"\n## {title}\n\n{phase['what']}\n\n{table([*HEAD, *PAGE_HEAD], [*rows, total_row(total)])}\n{listed(lines)}"
+def warm_text(record: Record) -> str:
+    what = f"{record['repeats']} rounds of the 22 queries on the nodes that have loaded them: median times and mean processor seconds."
+    return f"\n## Warm\n\n{what}\n\n{cost_table(record['warm'], record['warm'])}"
+
+
+def part_text(record: Record, name: str) -> str:
+    part = record["parts"][name]
+    figures = cost_text(part, record["warm"]) if name in COSTED else join_text(part) if name == "join" else outage_text(part)
+    return f"\n## Part `{name}`\n\n{part['what']}\n\n{figures}\n{bars(part)}"
 
 
 def conditions(record: Record) -> list[str]:
     link = record["link"]
-    lines = [f"{when(record)} UTC; scale {record['scale']:g}, {record['threads']} threads; {record['version']}"]
+    lines = [f"{when(record)} UTC; scale {record['scale']:g}, {record['threads']} threads; {record['warm']['version']}"]
     lines.append(f"Machine: {machine_line(record)}; the S3 server and the proxy run on it, too")
-    rate = link["bytes_per_second"] / 1e6
-    lines.append(f"Object store: S3 server behind a proxy, which answers reads itself from copies of what was put, {link['latency_ms']:g} ms to the first byte, {rate:g} MB/s a connection")
-    lines.append(f"Warm: median of {record['repeats']} runs after a first one, before caches were emptied")
-    lines.append(f"Bound of a query: 2 × warm + MB moved / {rate:g} MB/s (one stream)")
+    distance = f"{link['latency_ms']:g} ms to the first byte, {link['bytes_per_second'] / 1e6:g} MB/s a connection"
+    lines.append(f"Object store: S3 server behind a proxy, which answers reads itself from copies of what was put, {distance}")
+    lines.append("Processor seconds: user and system time, from a query's start until the processes rest")
+    lines.append("Chain: the longest series of reads of Parquet files of which each began after the one before had ended")
     return lines
-
-
-def problems(record: Record) -> list[str]:
-    runs = [("warm", record["warm"]), *((phase["title"], phase["queries"]) for phase in record["cold"])]
-    return [f"{title}, Q{one['query']}: {one['problem']}" for title, queries in runs for one in queries if one.get("problem")]
 
 
 def report(record: Record) -> str:
     text = f"# TPC-H at scale {record['scale']:g}, caches empty\n\n{listed(conditions(record))}\n"
-    text += f"{NOT_TPC} [How to read it](README.md#caches-empty).\n\n## Bars\n\n{bars(record)}"
-    text += "".join(map(phase_text, record["cold"]))
+    text += f"{NOT_TPC}\n\n## Bars\n\n{bars(record)}{warm_text(record)}"
+    text += "".join(part_text(record, name) for name in record["parts"])
     if found := problems(record):
         text += f"\n## Problems\n\n{listed(found)}"
     return text

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """An HTTP proxy that makes the server behind it far away: each response begins later, and each connection is only so fast.
 
-usage: slow_proxy.py --port PORT --to PORT --control PORT [--copies DIR] [--latency-ms 20] [--mb-per-second 200]
+usage: python -m cold.slow_proxy --port PORT --to PORT --control PORT [--copies DIR] [--latency-ms 20] [--mb-per-second 200] [--seed 1]
 
 All on 127.0.0.1. Requests pass unchanged, so their signatures stay good; connections are kept alive. A response's first byte waits for
 the latency on top of the server's own; its body then leaves at the rate at most. Request bodies are not slowed down.
@@ -10,7 +9,7 @@ With --copies, what was put is also kept in files, and reads of a range are answ
 is on other machines; a server on this one would take its processors from the database, and be late with them all in use.
 
 GET /stats on the control port says what has passed since the last GET /reset, in JSON. Reads that name a range are noted by object, so
-that bytes which were read twice can be told.
+that bytes which were read twice can be told. GET /set?latency_ms=400&outage=hang changes the conditions that it names: see `conditions`.
 """
 
 import argparse
@@ -22,9 +21,11 @@ import pathlib
 import re
 import signal
 import urllib.parse
-from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+
+from .conditions import Conditions
+from .traffic import Span, Stats
 
 # Read and sent at once: 1.3 ms at 200 MB/s, about what a timer can resolve.
 PIECE_BYTES = 256 << 10
@@ -32,77 +33,14 @@ PIECE_BYTES = 256 << 10
 AHEAD_SECONDS_MAX = 0.0005
 # Heads are at most so long; bodies stop being read from the server when twice as much waits to be sent.
 BUFFER_BYTES = 1 << 20
+# A request that is held back looks so often whether its client still waits.
+LOOK_SECONDS = 0.05
 
 RANGE = re.compile(rb"\r\nrange: *bytes=(\d+)-(\d+)\r\n", re.IGNORECASE)
 LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)\r\n", re.IGNORECASE)
 CHUNKED = re.compile(rb"\r\ntransfer-encoding: *chunked\r\n", re.IGNORECASE)
 KEY = re.compile(rb"<Key>([^<]*)</Key>")
 CLOSE = re.compile(rb"\r\nconnection: *close\r\n", re.IGNORECASE)
-
-Span = tuple[int, int]
-
-
-def union_bytes(spans: list[Span]) -> int:
-    """Bytes that are in at least one of the spans (start, end)."""
-    total, reached = 0, 0
-    for start, end in sorted(spans):
-        total += max(0, end - max(start, reached))
-        reached = max(reached, end)
-    return total
-
-
-@dataclass
-class Stats:
-    """What has passed since the last reset."""
-
-    requests: Counter[str] = field(default_factory=Counter)
-    statuses: Counter[str] = field(default_factory=Counter)
-    # response bodies of GET, request bodies of PUT
-    get_bytes: int = 0
-    put_bytes: int = 0
-    # of each object, the ranges that were read
-    spans: dict[str, list[Span]] = field(default_factory=dict)
-    in_flight: int = 0
-    in_flight_max: int = 0
-    # seconds in which a request was in flight, and the sum of all requests' seconds
-    busy_seconds: float = 0.0
-    request_seconds: float = 0.0
-    changed_at: float = 0.0
-
-    def change(self, now: float, by: int) -> None:
-        """A request begins (1) or ends (-1)."""
-        if self.in_flight:
-            self.busy_seconds += now - self.changed_at
-            self.request_seconds += self.in_flight * (now - self.changed_at)
-        self.changed_at = now
-        self.in_flight += by
-        self.in_flight_max = max(self.in_flight_max, self.in_flight)
-
-    def read(self, path: str, start: int, count: int) -> None:
-        if count:
-            self.spans.setdefault(path, []).append((start, start + count))
-
-    def reset(self, now: float) -> None:
-        vars(self).update(vars(Stats(in_flight=self.in_flight, in_flight_max=self.in_flight, changed_at=now)))
-
-    def shown(self) -> dict[str, object]:
-        spans = self.spans.values()
-        read = sum(end - start for of in spans for start, end in of)
-        return {
-            "requests": dict(self.requests),
-            "statuses": dict(self.statuses),
-            "get_bytes": self.get_bytes,
-            "put_bytes": self.put_bytes,
-            "range_reads": sum(map(len, spans)),
-            "range_bytes": read,
-            "range_bytes_again": read - sum(map(union_bytes, spans)),
-            "range_reads_again": sum(len(of) - len(set(of)) for of in spans),
-            "objects_read": len(self.spans),
-            "in_flight": self.in_flight,
-            "in_flight_max": self.in_flight_max,
-            "in_flight_mean": self.request_seconds / self.busy_seconds if self.busy_seconds else 0.0,
-            "busy_seconds": self.busy_seconds,
-        }
 
 
 class Pace:
@@ -239,18 +177,47 @@ class Connection:
     def __init__(self, proxy: "Proxy", reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.proxy, self.reader, self.writer = proxy, reader, writer
         self.server: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        # When the last piece of the response left. The client may send its next request before this task runs again.
+        self.sent_at = 0.0
         self.writer.transport.set_write_buffer_limits(high=PIECE_BYTES)
 
     async def serve(self) -> None:
         stats, now = self.proxy.stats, asyncio.get_running_loop().time
         while head := await read_head(self.reader):
-            stats.change(now(), 1)
+            if self.proxy.conditions.outage:
+                await self.fail()
+                return
+            stats.change(began := now(), 1)
             try:
                 goes_on = await self.exchange(head)
+                if head.first_line[0] == "GET" and self.sent_at > began:
+                    stats.answered(head.first_line[1], began, self.sent_at)
             finally:
                 stats.change(now(), -1)
             if not goes_on:
                 return
+
+    def require_client(self) -> None:
+        if self.reader.at_eof() or self.writer.is_closing():
+            raise ConnectionError("the client has given up")
+
+    async def fail(self) -> None:
+        """The request reaches no server and gets no answer, even if the store comes back."""
+        while self.proxy.conditions.outage == "hang":
+            await asyncio.sleep(LOOK_SECONDS)
+            self.require_client()
+        self.writer.transport.abort()
+
+    async def wait_for_first_byte(self) -> None:
+        conditions, now = self.proxy.conditions, asyncio.get_running_loop().time
+        due = now() + conditions.latency_ms / 1e3
+        if conditions.draws_straggler():
+            self.proxy.stats.stragglers += 1
+            due += conditions.straggler_ms / 1e3
+        while (left := due - now()) > 0:
+            await asyncio.sleep(min(left, LOOK_SECONDS))
+            self.require_client()
+        self.sent_at = now()
 
     async def to_server(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """The server may have closed a connection on which nothing was asked."""
@@ -286,7 +253,7 @@ class Connection:
         if copies and response.status < 300:
             copies.follow(method, target, bytes(body))
         stats.statuses[str(response.status)] += 1
-        await asyncio.sleep(self.proxy.latency_seconds)
+        await self.wait_for_first_byte()
         self.writer.write(response.raw)
         await self.send_body(request, response, reader)
         return not (request.closes or response.closes) and (method == "HEAD" or has_end(response))
@@ -297,6 +264,7 @@ class Connection:
         try:
             async for piece in response_body(method, response, reader):
                 await pace.wait_for(len(piece))
+                self.sent_at = asyncio.get_running_loop().time()
                 self.writer.write(piece)
                 await self.writer.drain()
                 sent += len(piece)
@@ -314,7 +282,7 @@ class Connection:
             size = os.fstat(file.fileno()).st_size
             span = request.range(size)
             stats.statuses["206" if span else "416"] += 1
-            await asyncio.sleep(self.proxy.latency_seconds)
+            await self.wait_for_first_byte()
             if span is None:
                 self.writer.write(b"HTTP/1.1 416 Range Not Satisfiable\r\nContent-Length: 0\r\n\r\n")
                 return
@@ -326,6 +294,8 @@ class Connection:
                 while at < end:
                     count = min(PIECE_BYTES, end - at)
                     await pace.wait_for(count)
+                    self.require_client()
+                    self.sent_at = asyncio.get_running_loop().time()
                     await asyncio.get_running_loop().sendfile(self.writer.transport, file, at, count, fallback=False)
                     at += count
             finally:
@@ -344,8 +314,8 @@ def has_end(response: Head) -> bool:
 
 
 class Proxy:
-    def __init__(self, to_port: int, latency_seconds: float, bytes_per_second: float, copies: Copies | None = None) -> None:
-        self.copies, self.to_port, self.latency_seconds, self.bytes_per_second = copies, to_port, latency_seconds, bytes_per_second
+    def __init__(self, to_port: int, conditions: Conditions, bytes_per_second: float, copies: Copies | None = None) -> None:
+        self.copies, self.to_port, self.conditions, self.bytes_per_second = copies, to_port, conditions, bytes_per_second
         self.stats = Stats()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -358,14 +328,25 @@ class Proxy:
         finally:
             connection.close()
 
+    def obey(self, target: str) -> tuple[str, bytes]:
+        """The status and the body for a request at the control port."""
+        path, _, query = target.partition("?")
+        body = json.dumps(self.stats.shown()).encode()
+        if path == "/reset":
+            self.stats.reset(asyncio.get_running_loop().time())
+        elif path == "/set":
+            try:
+                self.conditions.change(dict(urllib.parse.parse_qsl(query, keep_blank_values=True)))
+            except ValueError as error:
+                return "400 Bad Request", str(error).encode()
+        elif path != "/stats":
+            return "404 Not Found", b""
+        return "200 OK", body
+
     async def control(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await read_head(reader)
         if head:
-            path = head.first_line[1]
-            body = json.dumps(self.stats.shown()).encode()
-            if path == "/reset":
-                self.stats.reset(asyncio.get_running_loop().time())
-            status = "200 OK" if path in ("/stats", "/reset") else "404 Not Found"
+            status, body = self.obey(head.first_line[1])
             writer.write(f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode() + body)
             with contextlib.suppress(ConnectionError):
                 await writer.drain()
@@ -379,7 +360,7 @@ class Proxy:
 
 async def run(args: argparse.Namespace) -> None:
     copies = Copies(args.copies) if args.copies else None
-    proxy = Proxy(args.to, args.latency_ms / 1e3, args.mb_per_second * 1e6, copies)
+    proxy = Proxy(args.to, Conditions(args.latency_ms, args.seed), args.mb_per_second * 1e6, copies)
     stopped = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)
@@ -393,10 +374,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--port", type=int, required=True, help="where clients come in")
     parser.add_argument("--to", type=int, required=True, help="the server's port")
-    parser.add_argument("--control", type=int, required=True, help="where /stats and /reset are")
+    parser.add_argument("--control", type=int, required=True, help="where /stats, /reset and /set are")
     parser.add_argument("--copies", type=pathlib.Path, help="a directory for what is put, from which it is read again")
     parser.add_argument("--latency-ms", type=float, default=20.0, help="before the first byte of each response")
     parser.add_argument("--mb-per-second", type=float, default=200.0, help="of each connection's response bodies, 10^6 bytes")
+    parser.add_argument("--seed", type=int, default=1, help="chooses the stragglers")
     args = parser.parse_args()
     with contextlib.suppress(asyncio.CancelledError):
         asyncio.run(run(args))

@@ -1,13 +1,16 @@
 """An S3 server that is far away."""
 
 import argparse
+import contextlib
+import json
 import pathlib
 import sys
+import urllib.parse
+from collections.abc import Iterator
 
-from harness import Process, free_ports, s3
+from harness import Process, free_ports, page, s3
 from tpch import memory
-
-PROXY = pathlib.Path(__file__).with_name("slow_proxy.py")
+from tpch.summary import Record
 
 
 class Store:
@@ -17,8 +20,26 @@ class Store:
         port = free_ports(2)
         self.server = s3.Server(folder, args.logs / "s3-behind-proxy.log")
         self.control, self.env = f"http://127.0.0.1:{port + 1}", s3.environment(f"http://127.0.0.1:{port}")
-        proxy = [sys.executable, PROXY, "--port", port, "--to", self.server.port, "--control", port + 1, "--latency-ms", args.latency_ms]
-        self.proxy = Process("proxy", args.logs / "proxy.log", [*proxy, *flags], ready_url=f"{self.control}/reset")
+        proxy = [sys.executable, "-m", "cold.slow_proxy", "--port", port, "--to", self.server.port, "--control", port + 1]
+        self.usual = {"latency_ms": args.latency_ms, "straggler_share": 0, "outage": ""}
+        command = [*proxy, "--latency-ms", args.latency_ms, *flags]
+        self.proxy = Process("proxy", args.logs / "proxy.log", command, ready_url=f"{self.control}/reset")
 
     def processor_seconds(self) -> float:
         return sum(memory.processor_seconds(process.pid) for process in (self.server, self.proxy))
+
+    def seen(self) -> Record:
+        """What has passed the proxy since the last reset."""
+        return dict(json.loads(page(f"{self.control}/stats")))
+
+    def reset(self) -> None:
+        page(f"{self.control}/reset")
+
+    @contextlib.contextmanager
+    def under(self, **conditions: object) -> Iterator[None]:
+        """Within it the store answers under other conditions, which are fields of `Conditions`."""
+        page(f"{self.control}/set?{urllib.parse.urlencode(conditions)}")
+        try:
+            yield
+        finally:
+            page(f"{self.control}/set?{urllib.parse.urlencode(self.usual)}")

@@ -1,11 +1,15 @@
+import os
+import time
 import unittest
 from typing import Any
 
 from harness import Metrics, since
 
 from . import report
-from .moved import storage_figures
-from .summary import SUMMED, bound_ms, complete
+from .join import CLIENTS, Run, compared, query_of
+from .moved import processor_seconds, storage_figures
+from .outage import slices
+from .summary import SUMMED, SUMMED_AGAIN, complete, problems
 
 BEFORE = 'quire_cache_pages_total{cache="storage",tier="remote"} 5\nquire_other 1\n# HELP x\n'
 NOW = """
@@ -25,46 +29,99 @@ class Figures(unittest.TestCase):
         self.assertEqual(now.total("absent"), 0)
 
     def test_pages_and_bytes_that_came_twice(self) -> None:
-        proxy = {"range_bytes": 1000, "range_bytes_again": 400, "range_reads": 3}
+        proxy = {"range_bytes": 1000, "range_bytes_again": 400}
         found = storage_figures(Metrics.of([BEFORE]), Metrics.of([NOW]), proxy)
         # 700 bytes of pages, and only 600 different bytes have come
-        self.assertEqual((found["bytes"], found["pages_read"], found["pages_again"], found["page_bytes_again"]), (1000, 10, 2, 100))
+        self.assertEqual((found["pages_read"], found["pages_again"], found["page_bytes_again"]), (10, 2, 100))
 
-    def test_the_bound_is_twice_warm_and_the_bytes_over_one_stream(self) -> None:
-        self.assertEqual(bound_ms(100, 20_000_000, 200e6), 300)
+    def test_the_clock_is_that_of_the_process(self) -> None:
+        before = time.process_time()
+        found = processor_seconds({"own": [os.getpid()]})["own"]
+        self.assertTrue(before <= found <= time.process_time())
+
+    def test_the_last_slice_of_an_outage_is_whole(self) -> None:
+        self.assertEqual([slices(seconds) for seconds in (5, 60, 70)], [[5], [30, 30], [10, 30, 30]])
 
 
-def record(cold: list[float | None]) -> dict[str, Any]:
-    proxy: dict[str, float] = {"range_bytes_again": 0, "in_flight_mean": 2.0, "in_flight_max": 4}
-    proxy |= {"busy_seconds": 0.05}
-    zeros = dict.fromkeys(SUMMED, 0) | {"pages_read": 7}
-    queries = [
-        {"query": n, "cold_ms": ms, "answer": "right" if ms else "failed", "proxy": proxy} | zeros | {"bytes": 20_000_000}
-        for n, ms in enumerate(cold, 1)
-    ]
+class Join(unittest.TestCase):
+    def test_no_two_clients_run_one_query_at_a_time(self) -> None:
+        for step in range(22):
+            self.assertEqual(len({query_of(client, step) for client in range(CLIENTS)}), CLIENTS)
+
+    def test_a_first_run_is_compared_with_later_ones_of_its_client(self) -> None:
+        def runs(steps: int) -> list[Run]:
+            """Client 1 is ten times as slow as client 0. The first round takes twice as long as the others, and fetches pages."""
+            found = [(client, step, 10**client * (2 if step < 22 else 1)) for step in range(steps) for client in (0, 1)]
+            return [Run(client, query_of(client, step), ms, 7.0 + step, step, 3 * (step < 22)) for client, step, ms in found]
+
+        self.assertIsNone(compared(runs(50), repeats=2))
+        found = compared(runs(66), repeats=2)
+        assert found
+        self.assertEqual({one["ms"] / one["warm_ms"] for one in found["queries"]}, {2})
+        # the two clients have met all kinds after 17 steps
+        self.assertEqual((found["first_session_seconds"], found["pages"]), (7.0, 3 * 17))
+
+
+def part(*times_ms: float | None, **figures: float) -> dict[str, Any]:
+    cost = dict.fromkeys((*SUMMED, *SUMMED_AGAIN), 0) | {"bytes": 20_000_000, "pages_read": 7} | figures
+    spent = {"processor_seconds": {"compute": 0.4, "storage": 0.2}}
+    queries = [{"query": n, "ms": ms, "answer": "right" if ms else "failed"} | cost | spent for n, ms in enumerate(times_ms, 1)]
+    return {"what": "?", "queries": queries}
+
+
+def record(parts: dict[str, Any]) -> dict[str, Any]:
     machine = {"cpu": "x", "cpus": 2, "processors": 2, "memory_bytes": 1 << 34, "system": "linux"}
-    head = {"scale": 1.0, "threads": 2, "at_unix_seconds": 0, "machine": machine, "version": "1", "repeats": 5}
-    warm = [{"query": n, "median_ms": 100.0, "answer": "right"} for n in range(1, len(cold) + 1)]
-    phase = {"title": "each", "what": "?", "store_processor_seconds": 1.0, "queries": queries}
-    return head | {"link": {"latency_ms": 20, "bytes_per_second": 200e6}, "warm": warm, "cold": [phase]}
+    head = {"scale": 1.0, "threads": 2, "at_unix_seconds": 0, "machine": machine, "repeats": 5, "failed": {}}
+    queries = [{"query": n, "ms": 100.0, "answer": "right", "processor_seconds": {"compute": 0.075, "storage": 0.025}} for n in (1, 2)]
+    link = {"latency_ms": 20, "bytes_per_second": 200e6}
+    return complete(head | {"link": link, "warm": {"version": "1", "queries": queries}, "parts": parts})
 
 
 class Report(unittest.TestCase):
-    def test_the_bar_is_of_the_sum(self) -> None:
-        result = complete(record([150, 420]))
-        self.assertEqual([one["met"] for one in result["cold"][0]["queries"]], [True, False])
-        self.assertEqual([bar["met"] for bar in result["bars"]], [True, True, True])
-        self.assertAlmostEqual(result["cold"][0]["total"]["ratio"], 570 / 600)
-        self.assertAlmostEqual(result["cold"][0]["total"]["ratio_all_streams"], 570 / 450)
-        self.assertIn("| Q2 | 100 | 420 | 300 | **missed** | 4.2 | 20.0 |", report.report(result))
+    def check(self, parts: dict[str, Any], expected: dict[str, tuple[float | None, bool]]) -> str:
+        whole = record(parts)
+        found = {bar["what"]: (bar["value"] and round(bar["value"], 2), bar["met"]) for bar in whole["bars"]}
+        self.assertEqual({what: found[what] for what in expected}, expected)
+        return report.report(whole)
 
-    def test_a_query_without_an_answer_misses_it(self) -> None:
-        result = complete(record([150, None]))
-        self.assertEqual(result["bars"][0]["met"], False)
-        self.assertIn("(failed)", report.report(result))
+    def test_the_bars_are_of_sums(self) -> None:
+        parts = {"empty": part(150, 450), "peer": part(400, 400), "stragglers": part(150, 750, stragglers=1)}
+        parts |= {"chain": part(900, 900, chain=36), "in-turn": part(150, 420)}
+        expected = {
+            "empty: MB from the store": (40, True),
+            "empty: processor time / warm": (6, True),
+            "empty: processor time / warm, aim": (6, False),
+            "peer: time of Quire / peer": (0.75, True),
+            "stragglers: time / empty": (1.5, False),
+            "chain: waits in a row": (72, False),
+            "in-turn: time / (2 × warm + bytes over one stream)": (0.95, True),
+        }
+        self.assertIn("| Sum | 600 | 0.800 | 0.400 | 6.0 | 40.0 |", self.check(parts, expected))
 
-    def test_a_run_that_has_read_nothing_shows_nothing(self) -> None:
-        nothing = record([150, 150])
-        for one in nothing["cold"][0]["queries"]:
-            one["pages_read"] = 0
-        self.assertFalse(any(bar["met"] for bar in complete(nothing)["bars"]))
+    def test_a_query_without_an_answer_misses_them(self) -> None:
+        parts = {"empty": part(150, None), "peer": part(400, 400)}
+        parts["empty"]["queries"][1]["problem"] = "lost"
+        text = self.check(parts, {"empty: MB from the store": (None, False), "peer: time of Quire / peer": (None, False)})
+        self.assertIn("(failed)", text)
+        self.assertEqual(problems(record(parts)), ["empty, Q2: lost"])
+
+    def test_a_run_that_has_read_nothing_or_met_no_straggler_shows_nothing(self) -> None:
+        self.assertFalse(any(bar["met"] for bar in record({"empty": part(150, 150, bytes=0)})["bars"]))
+        self.check({"empty": part(150, 150), "stragglers": part(150, 150)}, {"stragglers: time / empty": (None, False)})
+
+    def test_a_join_has_three_ratios(self) -> None:
+        queries = [{"query": 1, "ms": ms, "warm_ms": warm, "pages": 0} for ms, warm in ((100, 100), (110, 100), (30, 10))]
+        joined = {"what": "?", "queries": queries, "pages": 0, "first_session_seconds": 2.0}
+        expected = {"sum": (1.14, True), "median": (1.1, True), "worst": (3, False)}
+        self.check({"join": joined}, {f"join: first run / warm, {what}": value for what, value in expected.items()})
+
+    def test_the_end_of_an_outage_has_a_bar_of_its_own(self) -> None:
+        during = [{"seconds": 10, "per_second": 1200}, {"seconds": 30, "per_second": 880}]
+        found = {"what": "?", "kind": "hang", "before": {"per_second": 1000}, "during": during, "sealed_seconds": 3}
+        found |= {"warm_before": [{"ms": 100}], "warm_during": [{"ms": 105}], "cold": {"end": {"seconds": 0.1, "error": "it is\ndown"}}}
+        expected = {
+            "outage: rate of commits / before": (0.96, True),
+            "outage: rate in the last 30 s / before": (0.88, False),
+            "outage: time of warm queries / before": (1.05, True),
+        }
+        self.assertIn("failed with `it is down`", self.check({"outage": found}, expected))

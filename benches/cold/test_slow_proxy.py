@@ -6,7 +6,9 @@ import time
 import unittest
 from collections.abc import Awaitable, Callable
 
-from .slow_proxy import Copies, Proxy, Stats, read_head, union_bytes
+from .conditions import Conditions
+from .slow_proxy import Copies, Proxy, read_head
+from .traffic import Stats, chain, union_bytes
 
 LATENCY = 0.02
 # a test of 2 MB takes 50 ms
@@ -67,7 +69,7 @@ def get(path: str, span: str = "") -> str:
 def through_proxy(test: Callable[[list[Client]], Awaitable[None]], clients: int = 1, copies: Copies | None = None, rate: float = RATE) -> None:
     async def run() -> None:
         server = await asyncio.start_server(answer, "127.0.0.1", 0)
-        proxy = Proxy(server.sockets[0].getsockname()[1], LATENCY, rate, copies)
+        proxy = Proxy(server.sockets[0].getsockname()[1], Conditions(LATENCY * 1e3), rate, copies)
         door, control = await proxy.listen(0, 0)
         port = door.sockets[0].getsockname()[1]
         opened = [await asyncio.open_connection("127.0.0.1", port, limit=1 << 22) for _ in range(clients)]
@@ -170,6 +172,61 @@ class SlowProxy(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             through_proxy(test, copies=Copies(pathlib.Path(directory)))
             self.assertEqual(list(pathlib.Path(directory).iterdir()), [])
+
+    def test_the_chain_is_of_reads_of_parquet_files(self) -> None:
+        async def test(clients: list[Client]) -> None:
+            for target in ("/a.parquet", "/log", "/b.parquet"):
+                await clients[0].ask(get(target))
+            await clients[0].ask("PUT /c.parquet HTTP/1.1", b"abc")
+            self.assertEqual(clients[0].proxy.stats.shown()["chain"], 2)
+
+        through_proxy(test)
+
+    def test_a_straggler_waits_longer_and_is_no_wait_once_it_is_given_up(self) -> None:
+        async def test(clients: list[Client]) -> None:
+            proxy = clients[0].proxy
+            proxy.obey("/set?straggler_share=1&straggler_ms=100")
+            self.assertGreaterEqual((await clients[0].ask(get("/a.parquet")))[0], LATENCY + 0.1)
+            proxy.obey("/set?straggler_ms=60000")
+            clients[0].writer.write(f"{get('/a.parquet')}\r\n\r\n".encode())
+            clients[0].writer.write_eof()
+            self.assertEqual(await clients[0].reader.read(), b"")
+            self.assertEqual([proxy.stats.shown()[name] for name in ("stragglers", "chain", "in_flight")], [2, 1, 0])
+
+        through_proxy(test)
+
+    def test_an_outage_answers_nothing(self) -> None:
+        async def test(clients: list[Client]) -> None:
+            proxy, request = clients[0].proxy, f"{get('/empty')}\r\n\r\n".encode()
+            proxy.obey("/set?outage=refuse")
+            clients[0].writer.write(request)
+            self.assertEqual(await clients[0].reader.read(), b"")
+            proxy.obey("/set?outage=hang")
+            clients[1].writer.write(request)
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(clients[1].reader.read(), 5 * LATENCY)
+            proxy.obey("/set?outage=")
+            self.assertEqual(len((await clients[2].ask(get("/object")))[2]), len(BODY))
+            self.assertEqual(proxy.obey("/set?outage=other")[0], "400 Bad Request")
+
+        through_proxy(test, clients=3)
+
+    def test_the_seed_chooses_the_stragglers(self) -> None:
+        def drawn(seed: int, earlier: int = 0) -> list[int]:
+            conditions = Conditions(0, seed)
+            self.assertFalse(any(conditions.draws_straggler() for _ in range(earlier)))
+            conditions.change({"straggler_share": "0.01"})
+            return [request for request in range(20_000) if conditions.draws_straggler()]
+
+        self.assertEqual(drawn(1), drawn(1, earlier=50))
+        self.assertNotEqual(drawn(1), drawn(2))
+        self.assertAlmostEqual(len(drawn(1)), 200, delta=45)
+
+    def test_the_chain_is_the_longest_series(self) -> None:
+        self.assertEqual(chain([]), 0)
+        self.assertEqual(chain([(0, 2), (1, 3), (1.5, 4)]), 1)
+        # beside one request that lasts as long as all of them
+        self.assertEqual(chain([(5, 6), (0, 9), (1, 2), (1.5, 3.5), (3, 4)]), 3)
 
     def test_a_reset_forgets_all_but_what_is_in_flight(self) -> None:
         stats = Stats()

@@ -6,10 +6,16 @@ import sys
 from . import memory, texts
 from .compare import Row, difference, reference
 from .measure import Lane, Result, measure_query
-from .systems import Quire
+from .systems import Quire, System
 
 
-class Recording(Quire):
+class Keeping(System):
+    """A system that has the rows of its last statement."""
+
+    rows: list[Row]
+
+
+class Recording(Quire, Keeping):
     """Keeps the rows of its last statement."""
 
     def __init__(self, url: str, pids: memory.Pids, seconds_max: float) -> None:
@@ -30,7 +36,7 @@ class Again:
         self.references = {number: reference(number, scale) for number in texts.NUMBERS}
         self.seen: dict[int, list[Row]] = {}
 
-    def query(self, system: Recording, number: int, repeats: int) -> Result:
+    def query(self, system: Keeping, number: int, repeats: int) -> Result:
         """A first run, and as many that count."""
         lane = Lane("quire", system, self.texts, repeats)
         measure_query([lane], number, self.references[number])
