@@ -35,6 +35,7 @@ pub struct BackgroundStatement {
 
 impl BackgroundStatement {
     pub fn new(session: Arc<OpenSession>, events: StatementEvents, text: LoggedText, lifetime: Lifetime) -> BackgroundStatement {
+        events.show_waits_in(&session);
         BackgroundStatement { session, events: Some(events), text, began: clock::now(), lifetime, watcher: None }
     }
 

@@ -16,7 +16,7 @@ use quire_client::{Peers, is_same_secret};
 use quire_error::{SqlError, sqlstate};
 use quire_kit::task::JoinHandle;
 use quire_kit::{Shutdown, clock, threads};
-use quire_operators::phases::{self, InPhase, Phase};
+use quire_operators::phases::{self, InPhase, Phase, Phases};
 use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::replication::asks_for_replication;
 use quire_settings::settings::SharedSettings;
@@ -178,7 +178,25 @@ pub struct OpenSession {
     doing: Mutex<SessionActivity>,
     /// What the session's running statement is waiting for, if anything.
     waits_for: Mutex<Option<Wait>>,
+    io: Mutex<Option<IoWatch>>,
     progress: Mutex<Weak<Progress>>,
+}
+
+/// The sources from which an observer derives a session's waits for pages and uploads. So a statement records nothing for those waits.
+struct IoWatch {
+    phases: Phases,
+    /// Tells whether any page read of this node waits for the object store.
+    waits_for_object_store: Box<dyn Fn() -> bool + Send>,
+}
+
+impl IoWatch {
+    fn wait(&self) -> Option<Wait> {
+        match self.phases.without_progress(Phase::PageReads) {
+            Some(_) if (self.waits_for_object_store)() => Some(Wait::ObjectStoreRead),
+            Some(_) => Some(Wait::PageRead),
+            None => self.phases.without_progress(Phase::Uploads).map(|_| Wait::ObjectStoreWrite),
+        }
+    }
 }
 
 /// What a session waits for.
@@ -196,6 +214,12 @@ pub enum Wait {
     Admission,
     /// Waits until storage takes a large commit.
     StorageAdmission,
+    /// Waits for data from the node's disk or from storage.
+    PageRead,
+    /// Waits for data while the node's page reads wait for the object store.
+    ObjectStoreRead,
+    /// Waits for the upload of a segment.
+    ObjectStoreWrite,
 }
 
 impl Wait {
@@ -205,6 +229,8 @@ impl Wait {
             Wait::Admission => Some(Phase::Queue),
             Wait::AdvisoryLock | Wait::Row | Wait::Table => Some(Phase::Locks),
             Wait::Commit | Wait::StorageAdmission => Some(Phase::Commit),
+            Wait::PageRead | Wait::ObjectStoreRead => Some(Phase::PageReads),
+            Wait::ObjectStoreWrite => Some(Phase::Uploads),
             Wait::Client | Wait::Sleep => None,
         }
     }
@@ -220,6 +246,9 @@ impl Wait {
             Wait::Sleep => ("Timeout", "PgSleep"),
             Wait::Admission => ("IPC", "Admission"),
             Wait::StorageAdmission => ("IPC", "StorageAdmission"),
+            Wait::PageRead => ("IO", "DataFileRead"),
+            Wait::ObjectStoreRead => ("IO", "ObjectStoreRead"),
+            Wait::ObjectStoreWrite => ("IO", "ObjectStoreWrite"),
         }
     }
 }
@@ -325,6 +354,7 @@ impl OpenSession {
             transaction_timer: Mutex::default(),
             doing: Mutex::new(SessionActivity { since: began, ..SessionActivity::default() }),
             waits_for: Mutex::default(),
+            io: Mutex::default(),
             progress: Mutex::default(),
         }
     }
@@ -378,7 +408,21 @@ impl OpenSession {
         if self.doing.lock().state != State::Active {
             return Some(Wait::Client);
         }
-        self.cancel.commits().then_some(Wait::Commit).or(*self.waits_for.lock())
+        let recorded = self.cancel.commits().then_some(Wait::Commit).or(*self.waits_for.lock());
+        recorded.or_else(|| self.io.lock().as_ref()?.wait())
+    }
+
+    /// Sets the timers of the session's statements, from which its waits for pages and uploads are derived.
+    pub(crate) fn watch_io(&self, phases: Phases, waits_for_object_store: impl Fn() -> bool + Send + 'static) {
+        *self.io.lock() = Some(IoWatch { phases, waits_for_object_store: Box::new(waits_for_object_store) });
+    }
+
+    /// Returns for how long the session's statement has received no page, if it waits for the object store.
+    pub(crate) fn stalled_for(&self) -> Option<Duration> {
+        let io = self.io.lock();
+        let io = io.as_ref()?;
+        let waited = io.phases.without_progress(Phase::PageReads)?;
+        (io.waits_for_object_store)().then_some(waited)
     }
 
     /// Publishes the progress of the session's statement for the progress views.
@@ -542,9 +586,10 @@ impl Drop for SessionRegistration {
 mod tests {
     use std::sync::Arc;
 
+    use quire_operators::phases::{self, Phase, Phases};
     use quire_syntax::source_text::SourceText;
 
-    use super::{OpenSession, OpenSessions, State};
+    use super::{OpenSession, OpenSessions, State, Wait};
     use quire_settings::options::SessionOptions;
 
     fn session(pid: i32) -> OpenSession {
@@ -581,6 +626,25 @@ mod tests {
         assert_eq!((times(), session.doing().reads_since()), (("idle", Some(7), None), Some(6)), "with a cursor that it holds");
         session.rests(State::Idle, None);
         assert_eq!(session.doing().reads_since(), None);
+    }
+
+    #[test]
+    fn waits_for_pages_and_uploads_are_derived_from_the_phases() {
+        for (phase, is_store_slow, wait) in [
+            (Phase::PageReads, false, Some(Wait::PageRead)),
+            (Phase::PageReads, true, Some(Wait::ObjectStoreRead)),
+            (Phase::Uploads, false, Some(Wait::ObjectStoreWrite)),
+            (Phase::Planning, true, None),
+        ] {
+            let session = session(1);
+            let timers = Phases::default();
+            session.watch_io(timers.clone(), move || is_store_slow);
+            session.runs(&Arc::<str>::from("SELECT").into(), 1, false);
+            let entered = timers.within(|| phases::enter(phase));
+            assert_eq!(session.wait(), wait);
+            drop(entered);
+            assert_eq!(session.wait(), None);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use quire_kit::random;
 use quire_operators::phases::{Phase, Phases};
 
 use crate::logged_text::{LoggedText, Shown};
+use crate::open_sessions::OpenSession;
 use crate::secrets::FunctionSecrets;
 pub use crate::trace_queue::{SampleReason, TraceQueue, TracedStatement, span_count};
 pub use crate::traceparent::TraceParent;
@@ -106,6 +107,12 @@ impl StatementEvents {
         // A random start gives the statements of short connections the same chance as any.
         let left_out = random::below(reporter.sampling.one_in.max(1));
         StatementEvents { reporter, phases: Phases::default(), parent: None, left_out }
+    }
+
+    /// Makes a session show the page reads and uploads of these statements as its wait events.
+    pub fn show_waits_in(&self, session: &OpenSession) {
+        let client = self.reporter.client.clone();
+        session.watch_io(self.phases.clone(), move || client.waits_for_object_store());
     }
 
     /// Forgets what belongs to the request that has just been answered.

@@ -18,7 +18,7 @@ use quire_kit::cancel;
 
 use crate::phases;
 
-/// Makes the tasks that DataFusion's operators start inherit the cancellation of their statement.
+/// Makes the tasks that DataFusion's operators start inherit the cancellation and the phase timers of their statement.
 pub fn propagate_cancellation() {
     if set_join_set_tracer(&CancelPropagator).is_err() {
         tracing::debug!("tasks of operators are marked already, by another engine of the process");
@@ -31,7 +31,7 @@ impl JoinSetTracer for CancelPropagator {
     fn trace_future(&self, task: BoxFuture<'static, Box<dyn Any + Send>>) -> BoxFuture<'static, Box<dyn Any + Send>> {
         match cancel::current() {
             Some(cancel) => cancel.during(phases::carried(task)).boxed(),
-            None => task,
+            None => phases::carried(task).boxed(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Measures the time that a statement spends in each phase, for its log event and its trace.
+//! Measures the time that a statement spends in each phase, for its log event and its trace, and for its wait event.
 //!
 //! A connection marks the threads that work for it with its [`Phases`], and code that begins to plan or to wait calls [`enter`]. Work that
 //! moves to another task takes the mark along through [`carried`]. A statement that enters no phase reads no clock here.
@@ -29,12 +29,14 @@ pub enum Phase {
     Locks,
     /// The statement waits for data that is not in the node's memory.
     PageReads,
+    /// A segment with the statement's new rows is on its way to the object store.
+    Uploads,
     Commit,
 }
 
 impl Phase {
     /// All phases, in the order of their declaration.
-    pub const ALL: [Phase; 5] = [Phase::Queue, Phase::Planning, Phase::Locks, Phase::PageReads, Phase::Commit];
+    pub const ALL: [Phase; 6] = [Phase::Queue, Phase::Planning, Phase::Locks, Phase::PageReads, Phase::Uploads, Phase::Commit];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -42,6 +44,7 @@ impl Phase {
             Phase::Planning => "planning",
             Phase::Locks => "locks",
             Phase::PageReads => "page_reads",
+            Phase::Uploads => "uploads",
             Phase::Commit => "commit",
         }
     }
@@ -80,6 +83,8 @@ struct Timers {
     times: PhaseTimes,
     /// For each phase, the number of tasks that are in it, and since when that number is above 0.
     running: [Option<(usize, Instant)>; Phase::ALL.len()],
+    /// For each phase, when a task last left it while other tasks stayed in it.
+    last_left: [Option<Instant>; Phase::ALL.len()],
 }
 
 impl Timers {
@@ -105,6 +110,13 @@ impl Phases {
     pub fn has_entered(&self, phase: Phase) -> bool {
         let timers = self.0.timers.lock();
         timers.times.of(phase).is_some() || timers.running[phase as usize].is_some()
+    }
+
+    /// Returns for how long the statement has been in a phase without any of its tasks leaving it; `None` if no task is in the phase.
+    pub fn without_progress(&self, phase: Phase) -> Option<Duration> {
+        let timers = self.0.timers.lock();
+        let (_, since) = timers.running[phase as usize]?;
+        Some(clock::since(timers.last_left[phase as usize].map_or(since, |left| left.max(since))))
     }
 
     /// Returns the times so far, and starts from zero.
@@ -148,7 +160,10 @@ impl Drop for InPhase {
             return;
         }
         match timers.running[self.at] {
-            Some((tasks @ 2.., since)) => timers.running[self.at] = Some((tasks - 1, since)),
+            Some((tasks @ 2.., since)) => {
+                timers.running[self.at] = Some((tasks - 1, since));
+                timers.last_left[self.at] = Some(clock::now());
+            }
             _ => timers.stop(self.at),
         }
     }
@@ -221,5 +236,20 @@ mod tests {
         assert!(times.of(Phase::Locks).is_some() && times.of(Phase::Commit).is_none());
         drop(late);
         assert!(phases.take().of(Phase::Locks).is_none());
+    }
+
+    #[test]
+    fn a_task_that_leaves_a_phase_is_progress() {
+        let phases = Phases::default();
+        let [first, second] = phases.within(|| [Phase::PageReads; 2].map(enter));
+        let long = Duration::from_secs(5);
+        phases.0.timers.lock().running[Phase::PageReads as usize] = clock::now().checked_sub(long).map(|since| (2, since));
+        assert!(phases.without_progress(Phase::PageReads).is_some_and(|waited| waited >= long));
+        assert_eq!(phases.without_progress(Phase::Uploads), None);
+        let before = clock::now();
+        drop(first);
+        assert!(phases.without_progress(Phase::PageReads).is_some_and(|waited| waited <= clock::since(before)));
+        drop(second);
+        assert_eq!(phases.without_progress(Phase::PageReads), None);
     }
 }

@@ -104,9 +104,10 @@ impl Connection {
         session.cancel_handle().stops_also(cancel.clone());
         wire.encoding = session.client_encoding();
         let (inbox, is_replication) = (session.inbox(), session.is_replication());
+        let events = session.statement_events();
         let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
-            events: shared.engine.statement_events(),
+            events,
             shared,
             wire,
             session,

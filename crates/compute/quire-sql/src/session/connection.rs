@@ -13,6 +13,7 @@ use quire_error::{Notice, sqlstate};
 use quire_kit::{clock, threads};
 use quire_node::cancel::{CancelHandle, Lifetime};
 use quire_node::open_sessions::{self, OpenSession, SessionRegistration};
+use quire_node::statement_events::StatementEvents;
 use quire_node::statement_shape::{LastShapes, Shape};
 use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
@@ -175,6 +176,14 @@ impl Session {
     pub fn is_to_end(&self) -> BoxFuture<'static, SqlError> {
         let listed = self.listed.shared();
         async move { listed.is_to_end().await }.boxed()
+    }
+
+    /// Creates the state with which a connection logs and traces this session's statements, and from which the session's waits for pages
+    /// are known.
+    pub fn statement_events(&self) -> StatementEvents {
+        let events = self.statement.engine.statement_events();
+        events.show_waits_in(&self.listed);
+        events
     }
 
     /// Whether the client has asked for a replication connection.

@@ -8,6 +8,7 @@ use futures::future::try_join_all;
 use quire_client::StorageClient;
 use quire_kit::{cancel, task};
 use quire_operators::held_rows::HeldRows;
+use quire_operators::phases::{self, Phase};
 use quire_operators::waiting_rows::{UNCOUNTED_BYTES_MAX, WaitingRows, split_by_bytes};
 use quire_segment::{EncodeOptions, EncodedRun, EncodedSegment, Encoder, RUN_ROWS_MIN, sorted_concatenation};
 use quire_table::indexes::run_forms::Forms;
@@ -161,6 +162,7 @@ fn computed_runs(table: &TableDef, rows: &RecordBatch, forms: &Forms) -> Result<
 /// Puts a segment into the object store.
 pub(crate) async fn upload_encoded(segment: EncodedSegment<Vec<Bytes>>, client: &StorageClient) -> Result<SegmentMeta, SqlError> {
     let EncodedSegment { bytes, meta } = segment;
+    let _uploading = phases::enter(Phase::Uploads);
     let term = client.upload(meta.table, meta.id, bytes).await.map_err(client_error)?;
     Ok(SegmentMeta { term, ..meta })
 }

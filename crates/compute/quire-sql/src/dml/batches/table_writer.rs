@@ -13,6 +13,7 @@ use quire_error::sqlstate;
 use quire_kit::task;
 use quire_operators::errors::{datafusion_error, scan_error};
 use quire_operators::held_rows::HeldRows;
+use quire_operators::phases;
 use quire_operators::waiting_rows::{WaitingRows, WriteMemory, split_by_bytes};
 use quire_table::access::TableAccess;
 use quire_table::indexes::run_forms::Forms;
@@ -475,11 +476,12 @@ impl TableWriter {
         let (target, keys) = (self.target.clone(), self.keys.clone());
         let (sender, receiver) = oneshot::channel();
         self.encoded_keys = Some(receiver);
-        let task = task::spawn("segment write", async move {
+        let write = Box::pin(async move {
             let (segment, keys) = encode(target.table.clone(), taken, keys, target.forms.clone()).await?;
             sender.send(keys).map_err(|_| SqlError::cancelled())?;
             upload_encoded(segment, &target.client).await
         });
+        let task = task::spawn("segment write", phases::carried(write));
         self.in_flight.push_back(SegmentInFlight { task, bytes: waiting_bytes.saturating_sub(self.waiting.bytes()) });
         // The caller may process buffered input for a second without yielding, and no other worker steals the task that this worker spawned
         // last. Yielding lets both run in parallel, and loads then take three quarters of the time.
