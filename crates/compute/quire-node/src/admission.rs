@@ -3,6 +3,9 @@
 //! A query holds its slot only while it computes. One that waits for a lock, sleeps, or waits for its client to fetch rows yields the slot
 //! to the next in the queue, and later continues beside that query. So the queue never closes a cycle of waits, with locks or through a
 //! client.
+//!
+//! A query that has stalled, because the object store sends it no pages, yields its slot too. Stalled queries all resume when the store
+//! answers, so only a few of them yield, and none while memory is short.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,6 +23,11 @@ use crate::open_sessions::{OpenSession, Wait};
 const REST_MAX: Duration = Duration::from_secs(1);
 /// How long an idle large query keeps its admission slot if the next query needs its memory: a slow client gets more time to finish.
 const REST_WITH_MEMORY_MAX: Duration = Duration::from_secs(10);
+/// A large query has stalled when it waits for the object store and has received no page for this long. A cold scan of a healthy store
+/// receives pages several times as often.
+const STALL_MIN: Duration = Duration::from_millis(300);
+/// The most stalled queries that yield, for each admission slot. At most three times as many queries as there are slots resume together.
+const STALLED_PER_PLACE_MAX: usize = 2;
 /// How often queued queries check whether a running query has become idle or has begun to wait.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -57,6 +65,10 @@ impl AdmissionEntry {
             (_, Some(since)) => clock::since(since) < rest_max,
             (wait, None) => wait != Some(Wait::Client),
         }
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.session.as_ref().and_then(|session| session.stalled_for()).is_some_and(|waited| waited >= STALL_MIN)
     }
 
     fn shares_session(&self, other: &AdmissionEntry) -> bool {
@@ -150,7 +162,9 @@ impl Ticket {
         let mut queue = admission.queue.lock();
         let rest_max = if needs_all { REST_WITH_MEMORY_MAX } else { REST_MAX };
         let computing: Vec<_> = queue.running.iter().filter(|other| other.computes(rest_max)).collect();
-        let has_room = computing.len() < if needs_all { 1 } else { admission.places } && !computing.iter().any(|other| other.is_alone);
+        let stalled = || computing.iter().filter(|other| other.has_stalled()).count().min(STALLED_PER_PLACE_MAX * admission.places);
+        let has_place = if needs_all { computing.is_empty() } else { computing.len() < admission.places + stalled() };
+        let has_room = has_place && !computing.iter().any(|other| other.is_alone);
         let is_first = queue.waiting.front().is_some_and(|first| Arc::ptr_eq(first, own));
         // A query nested in an admitted query of the same session shares its slot.
         let enters = has_room && is_first || computing.iter().any(|other| other.shares_session(own));
@@ -202,8 +216,28 @@ impl Drop for RunningQuery {
 #[cfg(test)]
 mod tests {
     use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer};
+    use quire_operators::phases::{self, InPhase, Phase, Phases};
+    use quire_settings::options::SessionOptions;
 
     use super::*;
+    use crate::cancel::CancelHandle;
+
+    /// A large query that waits for pages.
+    struct ColdQuery {
+        ticket: Ticket,
+        reading: Option<InPhase>,
+    }
+
+    impl ColdQuery {
+        fn enqueue(admission: &Arc<Admission>, is_store_slow: bool) -> ColdQuery {
+            let session = OpenSession::new(&SessionOptions::default(), Arc::default(), CancelHandle::default());
+            let timers = Phases::default();
+            session.watch_io(timers.clone(), move || is_store_slow);
+            session.runs(&Arc::<str>::from("SELECT").into(), 1, false);
+            let reading = timers.within(|| phases::enter(Phase::PageReads));
+            ColdQuery { ticket: admission.enqueue(Some(Arc::new(session)), false), reading }
+        }
+    }
 
     fn queue_of(places: usize) -> Arc<Admission> {
         Arc::new(Admission::new(places, Arc::new(GreedyMemoryPool::new(1000))))
@@ -233,6 +267,41 @@ mod tests {
         assert!(admission.try_admit(None).is_some());
         let held = MemoryConsumer::new("sort").register(&admission.memory);
         held.grow(600);
+        assert!(admission.try_admit(None).is_none());
+    }
+
+    #[test]
+    fn a_stalled_query_leaves_its_place_unless_memory_is_short() {
+        let admission = queue_of(1);
+        let mut cold = ColdQuery::enqueue(&admission, true);
+        assert!(cold.ticket.enter());
+        cold.ticket.set_idle(false);
+        std::thread::sleep(STALL_MIN);
+        assert!(admission.try_admit(None).is_some());
+        assert!(!admission.enqueue(None, true).enter(), "a query that must run alone needs the memory of the stalled query");
+        let held = MemoryConsumer::new("sort").register(&admission.memory);
+        held.grow(600);
+        assert!(admission.try_admit(None).is_none());
+        drop(held);
+        drop(cold.reading.take());
+        assert!(admission.try_admit(None).is_none(), "the query has resumed");
+    }
+
+    #[test]
+    fn only_a_few_stalled_queries_leave_their_places() {
+        let admission = queue_of(1);
+        let queries = [(); 4].map(|()| ColdQuery::enqueue(&admission, true));
+        std::thread::sleep(STALL_MIN);
+        assert_eq!(queries.each_ref().map(|query| query.ticket.enter()), [true, true, true, false]);
+    }
+
+    #[test]
+    fn a_query_that_reads_pages_from_a_cache_keeps_its_place() {
+        let admission = queue_of(1);
+        let cold = ColdQuery::enqueue(&admission, false);
+        assert!(cold.ticket.enter());
+        cold.ticket.set_idle(false);
+        std::thread::sleep(STALL_MIN);
         assert!(admission.try_admit(None).is_none());
     }
 }
