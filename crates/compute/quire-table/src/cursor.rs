@@ -5,6 +5,7 @@
 //! cursor has recorded all data that the chunk lacks, which is then fetched at once.
 
 mod chunks;
+pub mod read_ahead;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -199,6 +200,7 @@ impl Cursor {
     pub fn load(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         let State { lookup: Lookup { index, reader, .. }, columns, .. } = &mut *self.0;
         async move {
+            read_ahead::beside_fetch(reader, index, columns);
             let fetched = ScanCounters::default();
             reader.fetch(index, columns, &fetched).await?;
             reader.counts.add_fetched(&fetched);

@@ -150,7 +150,7 @@ impl RowGroup<'_> {
     }
 
     /// Reads a segment's directory of strips (the separately readable pieces of its pages) through the page cache, if it has one.
-    async fn directory(self) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
+    pub(crate) async fn directory(self) -> Result<Option<(Arc<Footer>, Directory)>, ScanError> {
         let footer = self.source.footer(self.segment)?;
         let Some(read) = footer.directory(self.segment) else { return Ok(None) };
         let failed = |reason: String| decode_error(format!("directory of segment {}", self.segment.id), reason);

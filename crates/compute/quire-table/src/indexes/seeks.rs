@@ -130,7 +130,7 @@ fn has_leaves(reader: &mut RowReader, stored: &StoredRun, probe: &Probe) -> Resu
 }
 
 /// Returns the pages of an index's key columns in a sorted row group.
-fn key_pages<'a>(index: &'a Index, span: &'a Span) -> impl Iterator<Item = (PageId, SqlType)> + 'a {
+pub(crate) fn key_pages<'a>(index: &'a Index, span: &'a Span) -> impl Iterator<Item = (PageId, SqlType)> + 'a {
     let page = |column: ColumnId| PageId { segment: span.segment.id, row_group: span.row_groups.start as u32, column };
     index.parts().iter().filter_map(move |part| Some((page(part.column?), part.ty)))
 }

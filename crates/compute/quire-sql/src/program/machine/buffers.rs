@@ -54,6 +54,11 @@ impl Buffer {
         size_of::<usize>() + bytes_of(self.last())
     }
 
+    /// Returns the rows that the `Load` instruction has yet to yield.
+    pub(super) fn upcoming_rows(&self) -> impl Iterator<Item = &[RowValue]> {
+        self.selected.iter().skip(self.next).map(|position| self.rows.row(*position))
+    }
+
     fn last(&self) -> &[RowValue] {
         self.rows.row(self.rows.len() - 1)
     }

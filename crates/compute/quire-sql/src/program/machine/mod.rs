@@ -4,6 +4,7 @@ mod buffers;
 mod catalogs;
 mod locks;
 mod nearest;
+mod read_ahead;
 mod read_sets;
 mod scans;
 mod sources;
@@ -85,6 +86,8 @@ pub(super) struct Machine<'a> {
     slice_end: u64,
     may_give_up: bool,
     has_given_up: bool,
+    /// Whether a cursor has missed data, and so the other tables have been read ahead.
+    has_missed: bool,
     held_bytes: usize,
     reserved: Vec<Charge>,
     pub(super) figures: RunStatistics,
@@ -133,6 +136,7 @@ impl<'a> Machine<'a> {
             slice_end: SLICE_WORK,
             may_give_up: program.budget < u64::MAX,
             has_given_up: false,
+            has_missed: false,
             held_bytes: 0,
             reserved: vec![],
             figures: RunStatistics { counters: vec![Default::default(); program.counters], scans: vec![], searches: vec![] },

@@ -27,7 +27,9 @@ use crate::transaction::scope::Scope;
 const CANDIDATE_WORK: u64 = 2;
 
 pub(super) struct OpenScan {
-    cursor: Cursor,
+    pub(super) cursor: Cursor,
+    /// The number of the cursor's last seek whose key has been looked up ahead.
+    pub(super) seeks_ahead: u64,
     /// The recorder of the searches, if the transaction is SERIALIZABLE.
     regions: Option<Box<RegionRecorder>>,
     /// Whether the size of an index search's range has yet to be checked against the work budget of a query that runs row by row, without
@@ -48,7 +50,7 @@ impl OpenScan {
             Some(ordering) => code.positions.iter().copied().chain([ordering]).collect(),
             None => code.positions.clone(),
         };
-        OpenScan { cursor: Cursor::new(table, code.source.path.clone(), positions), regions, is_unchecked: false }
+        OpenScan { cursor: Cursor::new(table, code.source.path.clone(), positions), seeks_ahead: 0, regions, is_unchecked: false }
     }
 }
 
@@ -189,6 +191,7 @@ impl Machine<'_> {
     }
 
     pub(super) async fn load(&mut self, number: usize) -> Result<Flow> {
+        self.read_ahead(number)?;
         self.scans[number].as_mut().expect("the table is open").cursor.load().await?;
         Ok(Flow::Again)
     }
