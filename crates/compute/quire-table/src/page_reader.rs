@@ -42,6 +42,8 @@ const SEARCHES_BYTES_MAX: usize = 8 << 20;
 /// The time between two sweeps that evict cached delta rows which have moved to segments, and segments that compaction has replaced. A
 /// reader of an old snapshot has to decode that data again after each sweep.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The most delta batches that are held in their encoded form, which for single rows is many times as large as the decoded one.
+const FETCHED_BATCHES_MAX: usize = 65_536;
 
 /// A compute node's source of table data: the page cache, the storage client, and the caches of delta rows, indexes and statistics.
 /// Implements [`quire_scan::ColumnSource`].
@@ -235,7 +237,7 @@ impl PageColumns {
         rows.ok_or_else(|| ScanError::SnapshotTooOld { table: name() })
     }
 
-    /// Returns the delta rows of a table view in the table's schema. Uncached batches are read in one request.
+    /// Returns the delta rows of a table view in the table's schema. Uncached batches are read from storage.
     pub async fn delta_runs(&self, table: &Arc<TableDef>, view: &TableView, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {
         let mut found = self.delta_now(table, &view.delta)?;
         loop {
@@ -245,15 +247,17 @@ impl PageColumns {
             };
             let runs = self.deltas.of(table);
             let _reading = phases::enter(Phase::PageReads);
-            let encoded = Box::pin(self.client.deltas(table.id, &missing, lsn)).await;
-            let encoded = encoded.map_err(|error| ScanError::Delta { table: table.name.clone(), reason: error.to_string() })?;
-            let encoded: Option<Vec<Bytes>> = encoded.into_iter().collect();
-            self.keep_deltas(
-                &runs,
-                &view.delta,
-                &missing,
-                &encoded.ok_or_else(|| ScanError::SnapshotTooOld { table: table.name.clone() })?,
-            )?;
+            for missing in missing.chunks(FETCHED_BATCHES_MAX) {
+                let encoded = Box::pin(self.client.deltas(table.id, missing, lsn)).await;
+                let encoded = encoded.map_err(|error| ScanError::Delta { table: table.name.clone(), reason: error.to_string() })?;
+                let encoded: Option<Vec<Bytes>> = encoded.into_iter().collect();
+                self.keep_deltas(
+                    &runs,
+                    &view.delta,
+                    missing,
+                    &encoded.ok_or_else(|| ScanError::SnapshotTooOld { table: table.name.clone() })?,
+                )?;
+            }
             found = runs.cover(&view.delta);
         }
     }

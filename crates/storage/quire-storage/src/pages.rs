@@ -70,6 +70,10 @@ impl PageStore {
         Ok(PageStore { objects, cache: PageCache::open(cache, source).await? })
     }
 
+    pub(crate) fn objects(&self) -> &Objects {
+        &self.objects
+    }
+
     /// Returns the options of a node's page cache, which has up to `disk_bytes` in `dir`.
     pub(crate) fn cache_options(dir: Option<PathBuf>, disk_bytes: u64) -> CacheOptions {
         CacheOptions { dir, memory_bytes: MEMORY_BYTES, disk_bytes, has_scans: false, name: "storage" }

@@ -21,6 +21,7 @@ use crate::KeepOptions;
 use crate::jobs::JobError;
 use crate::jobs::workers::Workers;
 use crate::pages::PageStore;
+use crate::pressure::has_backlog;
 use crate::readers::{PUBLISHER, PUBLISHER_NAME};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -239,7 +240,10 @@ impl Publisher {
         let publishing = async {
             let mut databases = BTreeMap::new();
             loop {
-                self.run_round(&mut databases, &files).await;
+                // A round reads all delta rows of the published tables.
+                if self.objects.outage().is_none() && !has_backlog(&self.replica.view()) {
+                    self.run_round(&mut databases, &files).await;
+                }
                 clock::sleep(TICK).await;
             }
         };

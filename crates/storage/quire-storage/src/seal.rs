@@ -11,6 +11,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -134,6 +135,8 @@ pub(crate) struct Sealer {
     watch: tokio::sync::Mutex<DeltaTracker>,
     /// Limits the delta rows that concurrent seals hold in memory to those of one large seal, in KiB.
     room: tokio::sync::Semaphore,
+    /// The number of tables whose last seal had failed when the last round began.
+    failing_tables: AtomicU64,
 }
 
 /// Writes the tables' delta rows to segments as they become due, until `shutdown`. Runs on every node, acts on the leader.
@@ -162,7 +165,13 @@ impl Sealer {
             options,
             watch: tokio::sync::Mutex::default(),
             room: tokio::sync::Semaphore::new((SEAL_BYTES_MAX >> 10) as usize),
+            failing_tables: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the number of tables whose last seal has failed.
+    pub(crate) fn failing_tables(&self) -> u64 {
+        self.failing_tables.load(Ordering::Relaxed)
     }
 
     /// Writes all rows that are in the table's delta now to segments.
@@ -184,6 +193,7 @@ impl Sealer {
         let mut watch = self.watch.lock().await;
         let view = self.replica.view();
         watch.notice(view.tables.iter().map(|(id, rows)| (*id, rows.as_ref())), clock::now());
+        self.failing_tables.store(watch.tables.values().filter(|seen| seen.retry.is_some()).count() as u64, Ordering::Relaxed);
         if !self.replica.is_leader() {
             return;
         }

@@ -10,7 +10,7 @@ use quire_proto::v1;
 use quire_types::{LogTime, Lsn, NodeId, Term};
 
 use crate::client::StorageClient;
-use crate::error::{ClientError, reason};
+use crate::error::{ClientError, ending_at_outage, reason};
 use crate::group::node::Node;
 
 /// The timeout for a status request. It is short because a person is waiting.
@@ -140,11 +140,12 @@ pub struct Hold {
 impl StorageClient {
     /// Fetches the retention holds on past states of the database from the leader.
     pub async fn holds(&self) -> Result<Vec<Hold>, ClientError> {
-        let attempt = |node: Arc<Node>| async move { Ok(node.admin()?.holds(v1::HoldsRequest {}).await?.into_inner().holds) };
+        let attempt = |node: Arc<Node>| async move { ending_at_outage(node.admin()?.holds(v1::HoldsRequest {}).await) };
         let holds = self.inner.leader.call(self.inner.deadlines.snapshot, attempt).await.map_err(|failed| match failed.not_yet {
             true => ClientError::NotYet { reason: failed.reason },
             false => ClientError::Unavailable { reason: failed.reason },
-        })?;
+        })??;
+        let holds = holds.into_inner().holds;
         let hold = |hold: v1::Hold| Hold {
             kind: hold.kind,
             holder: hold.holder,

@@ -16,7 +16,7 @@ use quire_proto::v1;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
 
-use crate::error::{RetryVerdict, never_sent, reason};
+use crate::error::{RetryVerdict, is_store_down, never_sent, reason};
 use crate::group::node::Node;
 use crate::group::nodes::Nodes;
 
@@ -227,8 +227,9 @@ impl Leader {
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
             let verdict = RetryVerdict::of(&status);
-            // A rejection or "storage is full" means that the attempt had no effect.
-            failed.without_effect &= never_sent(&status) || matches!(verdict, RetryVerdict::Refused | RetryVerdict::Full);
+            // A rejection, "storage is full" or an outage of the object store means that the attempt had no effect.
+            failed.without_effect &=
+                never_sent(&status) || is_store_down(&status) || matches!(verdict, RetryVerdict::Refused | RetryVerdict::Full);
             failed.reason = reason(node.address(), &status);
             failed.kind = FailedKind::Deadline;
             tracing::debug!(node = node.address(), status = %status.code(), reason = failed.reason, "the leader was not reached");

@@ -12,6 +12,7 @@ use quire_proto::v1;
 use tonic::{Request, Response, Status};
 
 use super::propose_status;
+use super::store_outage::unless_down;
 use crate::archive::upload::ArchiveStatus;
 use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipRequest};
 use crate::raft::rejoin_guard::RejoinGate;
@@ -99,7 +100,8 @@ impl v1::admin_server::Admin for AdminService {
 
     async fn holds(&self, _: Request<v1::HoldsRequest>) -> Result<Response<v1::HoldsReply>, Status> {
         self.replica.linearize().await.map_err(propose_status)?;
-        let holds = self.holds.all().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let holds =
+            unless_down(&self.holds.objects, Box::pin(self.holds.all())).await?.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(v1::HoldsReply { holds }))
     }
 

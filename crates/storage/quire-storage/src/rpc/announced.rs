@@ -13,6 +13,8 @@ use super::jobs::VERSION;
 
 /// The silence after which a page server is no longer listed.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The silence after which a page server is no longer reported as down. A person who follows an alert still finds the server.
+const DOWN_MAX: Duration = Duration::from_secs(600);
 /// The maximum number of listed page servers; further ones are rejected. Each compute node gets the list every second.
 const SERVERS_MAX: usize = 256;
 
@@ -46,12 +48,21 @@ impl AnnouncedServers {
         self.0.lock().values().filter(|(_, heard)| clock::since(*heard) <= SILENCE_MAX).map(|(server, _)| server.clone()).collect()
     }
 
+    /// Returns the page servers that have lately fallen silent without saying that they leave.
+    pub(crate) fn down(&self) -> Vec<v1::PageServer> {
+        let is_down = |silence: Duration| silence > SILENCE_MAX && silence <= DOWN_MAX;
+        self.0.lock().values().filter(|(_, heard)| is_down(clock::since(*heard))).map(|(server, _)| server.clone()).collect()
+    }
+
     /// Lists a page server, or removes one that leaves. A server takes the place of an older one with its name or its address.
     pub(crate) fn note(&self, server: v1::PageServer, is_leaving: bool) -> Result<(), String> {
         let mut servers = self.0.lock();
-        servers.retain(|_, (_, heard)| clock::since(*heard) <= SILENCE_MAX);
+        // Servers that are down give way when the list is full.
+        let silence_max = if servers.len() < SERVERS_MAX { DOWN_MAX } else { SILENCE_MAX };
+        servers.retain(|_, (_, heard)| clock::since(*heard) <= silence_max);
         let clashes = |other: &v1::PageServer| other.name == server.name || other.address == server.address;
-        if let Some((newer, _)) = servers.values().find(|(other, _)| clashes(other) && other.started_us > server.started_us) {
+        let mut listed = servers.values().filter(|(_, heard)| clock::since(*heard) <= SILENCE_MAX);
+        if let Some((newer, _)) = listed.find(|(other, _)| clashes(other) && other.started_us > server.started_us) {
             return Err(format!("page server \"{}\" at {} has the same name or address", newer.name, newer.address));
         }
         servers.retain(|_, (other, _)| !clashes(other));

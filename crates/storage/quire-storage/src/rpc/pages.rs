@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::MESSAGE_BYTES_MAX;
 use super::scans::Scans;
+use super::store_outage::status_when_down;
 use crate::pages::{PageStore, StoreError};
 
 /// The maximum number of pages in one read request. A request for more is rejected.
@@ -40,6 +41,8 @@ const PART_BYTES_MIN: usize = 4 << 10;
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// The limit in KiB on uploads held in memory, over all callers. Further uploads wait.
 const UPLOADING_KIB_MAX: usize = 1 << 20;
+/// How long an upload waits for an object store that is known to be down. The caller gives an attempt 45 s, and must learn the reason.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The timeout between two parts of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -91,7 +94,15 @@ impl v1::pages_server::Pages for PageService {
         let log = (self.log)().filter(|(log, _)| header.log_id.is_empty() || header.log_id == *log);
         let (_, term) = log.ok_or_else(|| Status::unavailable("this node has nothing of the log yet"))?;
         let (table, segment) = (TableId(header.table), SegmentId(header.segment));
-        self.store.store(table, segment, term, bytes).await.map_err(|e| upload_status(&e))?;
+        let outage = async {
+            clock::sleep(STORE_WAIT_MAX).await;
+            status_when_down(self.store.objects()).await
+        };
+        tokio::select! {
+            biased;
+            stored = Box::pin(self.store.store(table, segment, term, bytes)) => stored.map_err(|e| upload_status(&e))?,
+            status = outage => return Err(status),
+        }
         metrics::counter!("quire_storage_upload_bytes_total").increment(header.length);
         tracing::debug!(
             rpc = "upload",

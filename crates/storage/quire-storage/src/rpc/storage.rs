@@ -17,13 +17,14 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::decisions::Decisions;
 use super::follow::{self, Feed};
 use super::locks::LockService;
+use super::store_outage::unless_down;
 use super::watched_tables::WatchedTables;
-use super::{descriptions, listen, propose_status, until_stopped};
+use super::{descriptions, listen, missed_changes, propose_status, until_stopped};
 use crate::archive::past::{HistoricalViews, TimeTravelError};
 use crate::archive::replay::RestoreTarget;
 use crate::archive::timelines::Timeline;
 use crate::environment::Safeguard;
-use crate::pressure::{self, PressureOptions};
+use crate::pressure::{Pressure, PressureOptions};
 use crate::replica::{AppliedEntry, ProposeError, Replica, ViewUpdate};
 use crate::retired::RetiredSegments;
 use crate::rpc::parts;
@@ -55,6 +56,7 @@ pub(crate) struct StorageService {
     decisions: Arc<Decisions>,
     guards: Guards,
     locks: LockService,
+    pressure: Arc<Pressure>,
     watched: Arc<WatchedTables>,
     commit_metrics: CommitMetrics,
     /// The shutdown signal, which ends the streaming calls.
@@ -83,7 +85,17 @@ pub(crate) struct Guards {
 impl StorageService {
     pub(crate) fn new(replica: Arc<Replica>, guards: Guards, locks: LockService, stopping: Shutdown) -> StorageService {
         let decisions = Decisions::new(replica.clone(), guards.objects.clone(), guards.uploads.clone());
-        StorageService { replica, decisions, guards, locks, watched: Arc::default(), commit_metrics: CommitMetrics::new(), stopping }
+        let pressure = Arc::new(Pressure::new(guards.pressure.clone()));
+        StorageService {
+            replica,
+            decisions,
+            guards,
+            locks,
+            pressure,
+            watched: Arc::default(),
+            commit_metrics: CommitMetrics::new(),
+            stopping,
+        }
     }
 
     /// Waits until this node has applied the LSN.
@@ -110,7 +122,7 @@ impl StorageService {
             Some(operations) => self.locks.operate(operations, is_alone).await?,
             None => None,
         };
-        let since = self.replica.published().since(&request.log_id, Lsn(request.known_lsn), request.names_only);
+        let since = missed_changes::since(&self.replica, &request.log_id, Lsn(request.known_lsn), request.names_only).await;
         let since = since.ok_or_else(|| Status::unavailable("the log is being set up"))?;
         connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn, interest.clone()));
         self.locks.make_way(request.caller).await;
@@ -182,7 +194,7 @@ impl StorageService {
         };
         let found = match target {
             RestoreTarget::Lsn(lsn) if request.known_lsns.contains(&lsn.0) => self.guards.past.check(target).map(|()| (lsn, None)),
-            _ => self.guards.past.at(target).await.map(|point| (point.view.lsn, Some(point))),
+            _ => unless_down(&self.guards.objects, Box::pin(self.guards.past.at(target))).await?.map(|point| (point.view.lsn, Some(point))),
         };
         let (lsn, point) = match found {
             Ok(found) => found,
@@ -280,9 +292,10 @@ impl StorageService {
     /// Computes each commit's back-pressure delay. `waited` has the positions of commits that were already delayed.
     fn delays(&self, commits: &[Commit], waited: &[u32]) -> Vec<Duration> {
         let view = self.replica.view();
+        let is_store_down = self.guards.objects.outage().is_some();
         let delay = |(place, commit): (usize, &Commit)| match waited.contains(&(place as u32)) {
             true => Duration::ZERO,
-            false => pressure::delay(&view, commit, &self.guards.pressure),
+            false => self.pressure.delay(&view, commit, is_store_down),
         };
         let delays: Vec<Duration> = commits.iter().enumerate().map(delay).collect();
         for delay in delays.iter().filter(|delay| !delay.is_zero()) {
