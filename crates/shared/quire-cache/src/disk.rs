@@ -1,7 +1,8 @@
-//! The disk tier: encoded pages in foyer's block engine.
+//! The disk tier: encoded pages in foyer's block engine. A segment that this node has stored is there whole, in slices of one size.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use foyer::{
     BlockEngineConfig, Code, Compression, DeviceBuilder, Error, FsDeviceBuilder, HybridCache, HybridCacheBuilder, HybridCachePolicy,
-    PsyncIoEngineConfig, RecoverMode,
+    HybridCacheProperties, Location, PsyncIoEngineConfig, RecoverMode,
 };
+use futures::future::try_join_all;
 use parking_lot::Mutex;
 use quire_kit::{clock, task};
-use quire_types::PageId;
+use quire_types::{ColumnId, PageId, PageRead, SegmentId};
+use tokio::sync::Semaphore;
 
 /// The codec byte of a disk cache entry that holds a page as stored in its segment: a Parquet column chunk.
 const CODEC_PARQUET: u8 = 0;
@@ -40,6 +43,19 @@ const FRONT_BYTES: usize = 4 << 20;
 /// would cost about as much CPU as their reads.
 const SMALL_BYTES_MAX: usize = 32 << 10;
 const SMALL_DELAY: Duration = Duration::from_millis(50);
+
+/// The row group in the key of a slice of a whole segment, which no other part of a segment has. The column is the slice's number.
+const SLICE: u32 = u32::MAX - 3;
+/// The size of a slice of a whole segment, about that of a page of numbers.
+const SLICE_BYTES: usize = 256 << 10;
+/// The bytes of a segment that are queued for writing at a time, since the queue drops what exceeds it.
+const SLICES_AT_ONCE_BYTES: usize = WRITE_QUEUE_BYTES_MIN / 4;
+/// The limit on the segments that wait in memory to be written, in MiB. Further segments are not cached.
+const WAITING_SEGMENTS_MIB_MAX: usize = 512;
+
+/// The disk cache has an entry, but cannot read it. Holds the reason.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Damaged(pub(crate) String);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct DiskKey(PageId);
@@ -111,12 +127,23 @@ fn remove_others(dir: &Path, blocks: usize, block_bytes: u64) -> std::io::Result
     Ok(())
 }
 
+/// Returns the numbers of the slices of a whole segment that have a page's bytes.
+fn slices_of(read: &PageRead) -> Range<u64> {
+    read.offset / SLICE_BYTES as u64..read.offset.saturating_add(read.length.into()).div_ceil(SLICE_BYTES as u64)
+}
+
+fn slice(segment: SegmentId, number: u64) -> PageId {
+    PageId { segment, row_group: SLICE, column: ColumnId(u32::try_from(number).unwrap_or(u32::MAX)) }
+}
+
 /// Encoded pages on disk.
 pub(crate) struct DiskTier {
     cache: HybridCache<DiskKey, DiskPage>,
     /// The small pages waiting to be written. The lock also serializes inserts: foyer numbers and queues an entry in two steps, and on
     /// reopening a block drops everything after an out-of-order entry.
     waiting: Mutex<HashMap<PageId, Bytes>>,
+    /// The room for segments that wait to be written, in MiB.
+    waiting_segments: Arc<Semaphore>,
     /// The lock file that reserves the cache directory for this process.
     _lock: std::fs::File,
 }
@@ -155,21 +182,73 @@ impl DiskTier {
             .build()
             .await
             .map_err(|e| failed(&e))?;
-        Ok(DiskTier { cache, waiting: Mutex::default(), _lock: lock })
+        Ok(DiskTier { cache, waiting: Mutex::default(), waiting_segments: Arc::new(Semaphore::new(WAITING_SEGMENTS_MIB_MAX)), _lock: lock })
     }
 
-    /// Reads a page's unverified bytes from the disk cache. A read error counts as a miss.
-    pub(crate) async fn get(&self, page: PageId) -> Option<Bytes> {
+    /// Reads a page's unverified bytes from the disk cache.
+    pub(crate) async fn get(&self, page: PageId) -> Result<Option<Bytes>, Damaged> {
         if let Some(bytes) = self.waiting.lock().get(&page) {
-            return Some(bytes.clone());
+            return Ok(Some(bytes.clone()));
+        }
+        let is_written = self.cache.storage().may_contains(&DiskKey(page));
+        if !is_written && !self.cache.memory().contains(&DiskKey(page)) {
+            return Ok(None);
         }
         match self.cache.get(&DiskKey(page)).await {
-            Ok(entry) => entry.map(|e| e.value().0.clone()),
-            Err(error) => {
-                tracing::warn!(%page, %error, "cannot read a cached page, reading the next tier");
-                None
-            }
+            Ok(Some(entry)) => Ok(Some(entry.value().0.clone())),
+            // foyer drops an entry that fails its own checks, and reports a miss.
+            Ok(None) if is_written => Err(Damaged("its entry cannot be read".into())),
+            Ok(None) => Ok(None),
+            Err(error) => Err(Damaged(error.to_string())),
         }
+    }
+
+    /// Cuts a page's unverified bytes out of its segment, if the disk cache has these slices of the segment.
+    pub(crate) async fn get_within_segment(&self, read: &PageRead) -> Result<Option<Bytes>, Damaged> {
+        if !self.has_within_segment(read) {
+            return Ok(None);
+        }
+        let slices = try_join_all(slices_of(read).map(|number| self.get(slice(read.page.segment, number)))).await?;
+        let mut page = Vec::with_capacity(read.length as usize);
+        let mut skipped = read.offset as usize % SLICE_BYTES;
+        for slice in slices {
+            let Some(slice) = slice else { return Ok(None) };
+            let rest = slice.get(std::mem::take(&mut skipped)..).unwrap_or_default();
+            page.extend_from_slice(&rest[..rest.len().min(read.length as usize - page.len())]);
+        }
+        Ok(Some(page.into()))
+    }
+
+    pub(crate) fn has_within_segment(&self, read: &PageRead) -> bool {
+        read.length > 0 && slices_of(read).all(|number| self.cache.contains(&DiskKey(slice(read.page.segment, number))))
+    }
+
+    /// Writes a whole segment in the background, unless too many others wait.
+    pub(crate) fn put_segment(self: &Arc<Self>, segment: SegmentId, bytes: Bytes) {
+        let mib = bytes.len().div_ceil(1 << 20).min(WAITING_SEGMENTS_MIB_MAX) as u32;
+        let Ok(room) = self.waiting_segments.clone().try_acquire_many_owned(mib) else {
+            return tracing::debug!(%segment, "the cache's disk is behind, and does not get a new segment");
+        };
+        let tier = self.clone();
+        task::spawn("cache a segment", async move {
+            let _room = room;
+            for (number, part) in bytes.chunks(SLICE_BYTES).enumerate() {
+                tier.put_slice(slice(segment, number as u64), bytes.slice_ref(part));
+                if ((number + 1) * SLICE_BYTES).is_multiple_of(SLICES_AT_ONCE_BYTES) {
+                    tier.cache.storage().wait().await;
+                }
+            }
+        });
+    }
+
+    /// Writes a slice past the memory in front of the disk, where the slice would keep its whole segment alive.
+    fn put_slice(&self, slice: PageId, bytes: Bytes) {
+        let _in_order = self.waiting.lock();
+        self.cache.insert_with_properties(
+            DiskKey(slice),
+            DiskPage(bytes),
+            HybridCacheProperties::default().with_location(Location::OnDisk),
+        );
     }
 
     /// Whether the disk cache has the page. The answer may be slightly stale.
@@ -207,6 +286,7 @@ impl DiskTier {
     }
 
     pub(crate) async fn close(&self) {
+        let _all_written = self.waiting_segments.acquire_many(WAITING_SEGMENTS_MIB_MAX as u32).await;
         self.write_waiting();
         if let Err(error) = self.cache.close().await {
             tracing::warn!(%error, "cannot close the page cache cleanly; pages will be fetched again");

@@ -19,30 +19,26 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         Flights { under_way: Arc::default() }
     }
 
-    /// Joins the work in flight for this page, or starts it. Returns `None` if the work panicked. The work runs in its own task, and
-    /// finishes even if callers stop waiting.
-    pub(crate) async fn join<F>(&self, page: PageId, work: impl FnOnce() -> F) -> Option<T>
+    pub(crate) fn has(&self, page: &PageId) -> bool {
+        self.under_way.lock().contains_key(page)
+    }
+
+    /// Joins the work in flight for this page, or starts it at once. The result is `None` if the work panicked. The work runs in its own
+    /// task, and finishes even if callers stop waiting.
+    pub(crate) fn join<F>(&self, page: PageId, work: impl FnOnce() -> F) -> Shared<BoxFuture<'static, Option<T>>>
     where
         F: Future<Output = T> + Send + 'static,
     {
-        let flight = {
-            let mut under_way = self.under_way.lock();
-            match under_way.get(&page) {
-                Some(flight) => flight.clone(),
-                None => {
-                    let landed = FlightGuard { page, under_way: self.under_way.clone() };
-                    let work = work();
-                    let task = task::spawn("page", async move {
-                        let _landed = landed;
-                        work.await
-                    });
-                    let flight = async move { task.await.ok() }.boxed().shared();
-                    under_way.insert(page, flight.clone());
-                    flight
-                }
-            }
+        let start = || {
+            let landed = FlightGuard { page, under_way: self.under_way.clone() };
+            let work = work();
+            let task = task::spawn("page", async move {
+                let _landed = landed;
+                work.await
+            });
+            async move { task.await.ok() }.boxed().shared()
         };
-        flight.await
+        self.under_way.lock().entry(page).or_insert_with(start).clone()
     }
 }
 

@@ -19,7 +19,7 @@ mod packed_form;
 mod packed_tier;
 mod page_cache;
 pub use memory_cache::MemoryCache;
-pub use page_cache::{CacheError, CacheOptions, CacheStats, PageCache, Tier};
+pub use page_cache::{CacheError, CacheOptions, CacheStats, Decode, Fetching, Loading, PageCache, Tier};
 
 #[cfg(test)]
 mod tests;

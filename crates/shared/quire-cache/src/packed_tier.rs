@@ -65,6 +65,10 @@ impl PackedTier {
         self.pages.lock().contains_key(page)
     }
 
+    pub(crate) fn pages(&self) -> Vec<PageId> {
+        self.pages.lock().keys().copied().collect()
+    }
+
     /// Asks the kernel to read a page in the background. Returns whether the tier has the page.
     pub(crate) fn read_ahead(&self, page: &PageId) -> bool {
         let Some(place) = self.pages.lock().get(page).cloned() else { return false };

@@ -1,5 +1,7 @@
 //! The page cache: looks a page up in memory, then on disk, then asks its source.
 
+mod loading;
+
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::path::PathBuf;
@@ -15,7 +17,7 @@ use metrics::Counter;
 use parking_lot::Mutex;
 use quire_kit::{clock, task};
 use quire_segment::{KeyFilter, KeyHash};
-use quire_types::{PageError, PageId, PageRead, PageSource, ScanExtent, SegmentId, page_checksum};
+use quire_types::{PageError, PageId, PageRead, PageSource, ScanExtent, SegmentId};
 use tokio::sync::Semaphore;
 
 use crate::admission::{Admission, Room};
@@ -24,10 +26,7 @@ use crate::filters::{FilterSlot, Filters};
 use crate::flight::Flights;
 use crate::packed_tier::PackedTier;
 
-/// The encoded size above which a page is decoded off the runtime's threads: about 100 µs of work.
-const INLINE_DECODE_BYTES: usize = 64 << 10;
-/// The size up to which a page is decoded in a separate queue, so that key lookups do not wait behind the large pages of scans.
-const SMALL_DECODE_BYTES: usize = 256 << 10;
+pub use loading::{Fetching, Loading};
 
 /// Bloom filters may take the memory tier's capacity divided by this number.
 const MEMORY_PER_FILTERS: usize = 3;
@@ -37,7 +36,7 @@ const DISK_PER_PACKED: u64 = 3;
 /// The pages that pass the memory tier by take its capacity divided by this number, within bounds, and so does the disk's write queue.
 const MEMORY_PER_BUFFER: usize = 16;
 const PASSING_BYTES_MIN: usize = 8 << 20;
-const PASSING_BYTES_MAX: usize = 64 << 20;
+const PASSING_BYTES_MAX: usize = 256 << 20;
 /// The most shards of the memory tier. It has one for each processor, because a resize starts a thread for each.
 const SHARDS_MAX: usize = 16;
 
@@ -131,7 +130,8 @@ impl Hasher for PageHasher {
     }
 }
 
-type Decode = Box<dyn FnOnce(Bytes) -> Result<ArrayRef, String> + Send>;
+/// Decodes a page from its encoded bytes.
+pub type Decode = Box<dyn FnOnce(Bytes) -> Result<ArrayRef, String> + Send>;
 
 /// A page cache, in memory and on disk, in front of a page source. Cheap to clone.
 ///
@@ -145,6 +145,8 @@ struct Inner {
     name: &'static str,
     memory: Cache<PageId, ArrayRef, PageHashes>,
     memory_bytes_max: u64,
+    /// The capacity on disk, of both tiers.
+    disk_bytes: u64,
     /// The latest decoded pages that the memory tier did not admit. A scan finds its prefetched pages here.
     passing: Cache<PageId, ArrayRef, PageHashes>,
     admission: Mutex<Admission>,
@@ -224,6 +226,7 @@ impl PageCache {
             name: options.name,
             memory,
             memory_bytes_max: options.memory_bytes,
+            disk_bytes: dir.map_or(0, |_| options.disk_bytes),
             passing,
             admission: Mutex::default(),
             packed: dir.filter(|_| options.has_scans).map(|dir| PackedTier::new(dir.clone(), packed_bytes)),
@@ -324,9 +327,9 @@ impl PageCache {
 
     /// The decoded page, if it is in memory. Takes under a microsecond and never waits.
     pub fn decoded_if_resident(&self, page: &PageId) -> Option<ArrayRef> {
-        let entry = self.inner.memory.get(page).or_else(|| self.inner.passing.get(page))?;
+        let array = self.inner.resident(page)?;
         self.inner.hit(Tier::Memory, 0);
-        Some(entry.value().clone())
+        Some(array)
     }
 
     /// Whether the page is in memory. The check does not count as use of the page.
@@ -343,6 +346,24 @@ impl PageCache {
     /// Whether [`PageCache::scanned`] finds the page without its source, as far as [`PageCache::has`] can tell.
     pub fn has_for_scans(&self, page: &PageId) -> bool {
         self.has(page) || self.inner.passing.contains(page) || self.inner.packed.as_ref().is_some_and(|packed| packed.has(page))
+    }
+
+    /// Lists the pages that are decoded in memory, and then the others of the packed tier.
+    pub fn hot_pages(&self) -> Vec<PageId> {
+        let mut pages: Vec<PageId> = self.inner.inserted.lock().values().flatten().copied().collect();
+        pages.retain(|page| self.is_resident(page));
+        pages.extend(self.inner.packed.iter().flat_map(PackedTier::pages).filter(|page| !self.is_resident(page)));
+        pages
+    }
+
+    /// Whether the cache is large enough to serve a scan the next time.
+    pub fn can_keep(&self, scan_bytes: u64) -> bool {
+        scan_bytes <= self.inner.memory_bytes_max.saturating_add(self.inner.disk_bytes)
+    }
+
+    /// Returns the size of the prefetched pages that are sure to stay in memory until their scans read them.
+    pub fn prefetch_bytes_max(&self) -> usize {
+        self.inner.passing.capacity() / 4 * 3
     }
 
     /// Caches in memory a computed page that is in no segment.
@@ -388,7 +409,7 @@ impl PageCache {
         if let Some(array) = self.decoded_if_resident(&read.page) {
             return Ok((array, Tier::Memory));
         }
-        self.load(read, None, Box::new(decode)).await
+        self.load(read, None, None, Box::new(decode)).await
     }
 
     /// Returns a decoded page like [`PageCache::decoded`] for a scan, whose size decides whether the page stays in memory. The call may
@@ -402,7 +423,7 @@ impl PageCache {
         }
         match self.packed(read.page, scan) {
             Some(array) => Ok((array, Tier::Disk)),
-            None => self.load(read, Some(scan), Box::new(decode)).await,
+            None => self.load(read, None, Some(scan), Box::new(decode)).await,
         }
     }
 
@@ -422,53 +443,6 @@ impl PageCache {
             self.keep(page, array.clone());
         }
         Some(array)
-    }
-
-    /// Caches a page that was decoded for a scan. The packed tier gets the page unless a small scan has found free memory.
-    fn keep_scanned(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) {
-        let is_admitted = self.inner.admits(page, array, scan);
-        let room = self.inner.room();
-        if let Some(packed) = self.inner.packed.as_ref().filter(|_| !room.counts_as_small(scan) || !room.is_free_for(weight(array))) {
-            packed.put(page, array);
-        }
-        if is_admitted {
-            self.keep(page, array.clone());
-        } else {
-            self.inner.passing.insert(page, array.clone());
-        }
-    }
-
-    /// Fetches, decodes and caches a page that is not in memory, or waits for the caller that already does.
-    fn load(&self, read: PageRead, scan: Option<ScanExtent>, decode: Decode) -> BoxFuture<'_, Result<(ArrayRef, Tier), CacheError>> {
-        let cache = self.clone();
-        let work = move || async move {
-            if let Some(entry) = cache.inner.memory.get(&read.page).or_else(|| cache.inner.passing.get(&read.page)) {
-                return Ok((entry.value().clone(), Tier::Memory));
-            }
-            let (bytes, tier) = cache.encoded(read).await?;
-            let keeper = cache.clone();
-            let decode_and_keep = move |bytes| {
-                decode(bytes).inspect(|array| match scan {
-                    Some(scan) => keeper.keep_scanned(read.page, array, scan),
-                    None => keeper.keep(read.page, array.clone()),
-                })
-            };
-            Ok((cache.inner.decode(bytes, Box::new(decode_and_keep)).await?, tier))
-        };
-        Box::pin(async move {
-            let flight = self.inner.decoding.join(read.page, work).await;
-            flight.unwrap_or_else(|| Err(CacheError::Decode(format!("decoding page {} failed", read.page))))
-        })
-    }
-
-    /// Returns a page's encoded bytes from disk or the source. Used by storage nodes, which do not decode.
-    pub fn encoded(&self, read: PageRead) -> BoxFuture<'_, Result<(Bytes, Tier), PageError>> {
-        Box::pin(async move {
-            let cache = self.clone();
-            let flight = self.inner.fetching.join(read.page, || async move { cache.inner.fetch(read).await }).await;
-            let gone = || PageError::Unavailable { page: read.page, reason: "the read was abandoned".into() };
-            flight.unwrap_or_else(|| Err(gone()))
-        })
     }
 
     /// Returns the cache's hit and miss counters.
@@ -516,6 +490,11 @@ impl PageCache {
 }
 
 impl Inner {
+    #[inline]
+    fn resident(&self, page: &PageId) -> Option<ArrayRef> {
+        self.memory.get(page).or_else(|| self.passing.get(page)).map(|entry| entry.value().clone())
+    }
+
     fn room(&self) -> Room {
         Room { capacity: self.capacity.lock().pages, used: self.memory.usage() }
     }
@@ -540,44 +519,6 @@ impl Inner {
     fn count_corrupt(&self) {
         self.counters.corrupt.fetch_add(1, Ordering::Relaxed);
         metrics::counter!("quire_cache_corrupt_pages_total", "cache" => self.name).increment(1);
-    }
-
-    async fn decode(&self, bytes: Bytes, decode: Decode) -> Result<ArrayRef, CacheError> {
-        if bytes.len() <= INLINE_DECODE_BYTES {
-            return decode(bytes).map_err(CacheError::Decode);
-        }
-        let decoders = if bytes.len() <= SMALL_DECODE_BYTES { &self.small_decoders } else { &self.decoders };
-        let _turn = decoders.acquire().await.map_err(|e| CacheError::Decode(e.to_string()))?;
-        task::blocking(move || decode(bytes)).await.map_err(CacheError::Decode)
-    }
-
-    async fn fetch(&self, read: PageRead) -> Result<(Bytes, Tier), PageError> {
-        if let Some(disk) = &self.disk
-            && let Some(bytes) = disk.get(read.page).await
-        {
-            if bytes.len() == read.length as usize && page_checksum(&bytes) == read.checksum {
-                self.hit(Tier::Disk, 0);
-                return Ok((bytes, Tier::Disk));
-            }
-            tracing::warn!(page = %read.page, cache = self.name, "page checksum mismatch, reading the next tier");
-            self.count_corrupt();
-            disk.remove(read.page);
-        }
-        let start = clock::now();
-        let bytes = self.source.page(read).await?;
-        self.took(clock::since(start));
-        self.hit(Tier::Remote, bytes.len() as u64);
-        if let Some(disk) = &self.disk {
-            disk.put(read.page, bytes.clone());
-        }
-        Ok((bytes, Tier::Remote))
-    }
-
-    fn took(&self, elapsed: Duration) {
-        let took = elapsed.as_micros() as u64;
-        let mean = self.remote_micros.load(Ordering::Relaxed);
-        // Two concurrent updates may count as one.
-        self.remote_micros.store(if mean == 0 { took } else { (7 * mean + took) / 8 }, Ordering::Relaxed);
     }
 
     fn hit(&self, tier: Tier, bytes: u64) {

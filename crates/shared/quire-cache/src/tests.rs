@@ -162,6 +162,33 @@ async fn disk_pages_are_found_again_and_bad_ones_are_read_again() {
     for n in 0..20 {
         assert_eq!(cache.encoded(read(n)).await.unwrap(), (bytes(n), Tier::Remote), "page {n}");
     }
+    assert_eq!(cache.stats().corrupt, 20, "damage is counted although foyer finds it first");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_part_of_a_kept_segment_is_found_on_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = Arc::new(Source::default());
+    let cache = open(Some(dir.path()), 1 << 10, &source).await;
+    let segment: Bytes = (0..10_000_000u32).map(|at| (at % 251) as u8).collect();
+    cache.keep_segment(SegmentId(9), segment.clone());
+    cache.close().await;
+    drop(cache);
+
+    let cache = open(Some(dir.path()), 1 << 10, &source).await;
+    let ranges = [4..10, 262_140..262_150, 100..1_000_000, 262_144..524_288, 9_999_000..10_000_000];
+    let part = |(number, range): (u32, &std::ops::Range<usize>)| PageRead {
+        offset: range.start as u64,
+        length: range.len() as u32,
+        checksum: page_checksum(&segment[range.clone()]),
+        ..read(number)
+    };
+    let reads: Vec<PageRead> = (0..).zip(&ranges).map(part).collect();
+    for (fetching, range) in cache.encoded_together(&reads).into_iter().zip(ranges) {
+        assert_eq!(fetching.await.unwrap(), (segment.slice(range), Tier::Disk));
+    }
+    assert!(!cache.has_on_disk(&PageRead { offset: 20_000_000, ..read(7) }));
+    assert_eq!(source.0.load(Ordering::Relaxed), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -252,6 +279,6 @@ async fn a_small_page_is_found_and_removed_before_it_is_written() {
     disk.put(page(2), "removed".into());
     disk.remove(page(2));
     assert!(disk.has(page(1)));
-    assert_eq!((disk.get(page(1)).await, disk.get(page(2)).await), (Some("kept".into()), None));
+    assert_eq!((disk.get(page(1)).await, disk.get(page(2)).await), (Ok(Some("kept".into())), Ok(None)));
     disk.close().await;
 }

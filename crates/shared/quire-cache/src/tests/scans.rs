@@ -92,3 +92,17 @@ async fn a_packed_tier_that_cannot_write_has_no_pages() {
     tier.put(read(1).page, &numbers(bytes(1)));
     assert!(tier.get(&read(1).page).unwrap().is_none());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_that_finds_free_memory_is_written_to_disk_only_after_an_eviction() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = open(dir.path()).await;
+    let on_disk = || (0..10).filter(|number| cache.has_on_disk(&read(*number))).count();
+    scan(&cache, 1, 0..10).await;
+    assert_eq!([on_disk(), cache.hot_pages().len()], [0, 10]);
+    cache.resize_memory(0);
+    assert_eq!(cache.hot_pages(), []);
+    cache.resize_memory(10 << 20);
+    scan(&cache, 2, 0..10).await;
+    assert_eq!(on_disk(), 10);
+}
