@@ -20,9 +20,9 @@ use crate::compact::coding::Coding;
 use crate::compact::key;
 use crate::compact::merge::{Merge, MergeError};
 use crate::compact::runs::NewRuns;
-use crate::pages::PageStore;
+use crate::pages::{PageStore, StoreError};
 use crate::picks::PickError;
-use crate::put::{self, PutError};
+use crate::put;
 
 pub(crate) mod budget;
 pub(crate) mod workers;
@@ -82,7 +82,7 @@ pub(crate) enum JobError {
     #[error(transparent)]
     Iceberg(#[from] IcebergError),
     #[error(transparent)]
-    Put(#[from] PutError),
+    Put(#[from] StoreError),
     /// A page server has reported a failure, or has not answered.
     #[error("page server {server}: {reason}")]
     Remote { server: String, reason: String },
@@ -125,14 +125,14 @@ impl Executor {
         {
             drop(objects);
             let copy = Box::pin(with_codes(coding, term, &room)).await?;
-            return Ok(Stored { outputs: put::all(&self.objects, vec![copy], "compact").await?, dropped: RowSet::default() });
+            return Ok(Stored { outputs: put::all(&self.pages, vec![copy], "compact").await?, dropped: RowSet::default() });
         }
         let merge = holding(&room, move || Merge::plan(def, objects, &deleted, (new.as_ref(), is_recluster))).await?;
         let mut outputs = vec![];
         for output in 0..merge.outputs() {
             let (merge, id) = (merge.clone(), SegmentId(random::u64()));
             let encoded = holding(&room, move || merge.encode(output, id, term)).await?;
-            outputs.extend(put::all(&self.objects, vec![encoded], "compact").await?);
+            outputs.extend(put::all(&self.pages, vec![encoded], "compact").await?);
         }
         Ok(Stored { outputs, dropped: merge.dropped.clone() })
     }

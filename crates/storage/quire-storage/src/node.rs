@@ -194,7 +194,7 @@ impl StorageNode {
         let tables = TablesService::new(replica.clone(), objects.clone(), publisher.publications.clone());
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), workers, uploads.clone(), options.compact.tick));
         let changes = MembershipChanger::new(replica.clone(), connector.clone());
-        let sealer = Arc::new(Sealer::new(replica.clone(), objects.clone(), options.seal.clone()));
+        let sealer = Arc::new(Sealer::new(replica.clone(), pages.clone(), options.seal.clone()));
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(page_service.into_server())
             .add_service(

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, random, task};
-use quire_objects::Objects;
 use quire_types::{DeltaMeta, LogEntry, Outcome, ROW_GROUP_ROWS, RowId, RowSet, SEGMENT_ROWS, Seal, TableDef, TableId, TableView, Term};
 
-use crate::put::{self, PutError};
+use crate::pages::{PageStore, StoreError};
+use crate::put;
 use crate::replica::{ProposeError, Replica};
 use crate::store::StoreFailure;
 
@@ -107,7 +107,7 @@ pub(crate) enum SealError {
     Encode { table: TableId, reason: String },
     /// Uploading a segment failed.
     #[error(transparent)]
-    Put(#[from] PutError),
+    Put(#[from] StoreError),
     /// The log rejected the entry, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] ProposeError),
@@ -128,7 +128,7 @@ pub(crate) struct SealCounts {
 /// Writes the tables' recently committed rows (their deltas) to segments while this node leads.
 pub(crate) struct Sealer {
     replica: Arc<Replica>,
-    objects: Objects,
+    pages: Arc<PageStore>,
     options: SealOptions,
     /// The per-table ages and failures that decide when delta rows are written to segments. Its lock also allows only one round of such
     /// writes at a time.
@@ -158,10 +158,10 @@ pub(crate) async fn run_sealer(sealer: Arc<Sealer>, shutdown: Shutdown) {
 
 impl Sealer {
     /// Creates the background writer of delta rows to segments, which is idle until [`run_sealer`] drives it.
-    pub(crate) fn new(replica: Arc<Replica>, objects: Objects, options: SealOptions) -> Sealer {
+    pub(crate) fn new(replica: Arc<Replica>, pages: Arc<PageStore>, options: SealOptions) -> Sealer {
         Sealer {
             replica,
-            objects,
+            pages,
             options,
             watch: tokio::sync::Mutex::default(),
             room: tokio::sync::Semaphore::new((SEAL_BYTES_MAX >> 10) as usize),
@@ -197,7 +197,7 @@ impl Sealer {
         if !self.replica.is_leader() {
             return;
         }
-        if self.objects.outage().is_some() {
+        if self.pages.objects().outage().is_some() {
             watch.end_backoffs();
             return;
         }
@@ -244,7 +244,7 @@ impl Sealer {
         let (first, end) = (oldest.first, RowId(newest.first.0 + newest.rows));
         let rows::SealOutput { segments, dropped } = self.encode(&def, chosen, rows.deleted.clone(), term).await?;
         let sealed = SealCounts { rows: segments.iter().map(|(meta, _)| meta.rows).sum(), segments: segments.len() as u64 };
-        let metas = put::all(&self.objects, segments, "seal").await?;
+        let metas = put::all(&self.pages, segments, "seal").await?;
         let left_out = dropped.len();
         let seal = Seal { table, version: def.version, first, end, segments: metas.clone(), dropped };
         let outcome = self.replica.propose(LogEntry::Seal(seal)).await?;
@@ -268,11 +268,11 @@ impl Sealer {
                 Ok(sealed)
             }
             Outcome::Stale => {
-                put::remove(&self.objects, &metas).await;
+                put::remove(self.pages.objects(), &metas).await;
                 Err(SealError::Gone(table))
             }
             other => {
-                put::remove(&self.objects, &metas).await;
+                put::remove(self.pages.objects(), &metas).await;
                 Err(SealError::Refused(format!("{other:?}")))
             }
         }

@@ -1,7 +1,7 @@
 //! Batches the page reads for one storage node into few requests.
 //!
-//! Callers queue single pages. Up to [`WORKERS_MAX`] workers each take the queued reads and send one request. While all workers are busy
-//! the queue grows and the next request is larger, so load creates batches and an idle queue adds no delay.
+//! Callers queue pages, and one task at a time takes the queued reads and sends them as a request. Reads that are queued together, or
+//! while that task starts, share the request. An idle queue adds no delay.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use crate::group::node::Node;
 
 /// The most pages in one request that the page service accepts.
 const READS_MAX: usize = 4096;
-/// The most page requests in flight to one node. A response ends with its slowest page, which may come from the object store, and a scan's
-/// next reads should not wait for that.
-const WORKERS_MAX: usize = 16;
+/// The most page requests in flight to one node. A response ends with its slowest page, which may come from the object store, and a scan
+/// sends a request for each row group by which it moves on.
+const WORKERS_MAX: usize = 128;
 /// The size of the parts in which pages are transferred. gRPC allocates each message on both sides: the allocator reuses blocks of this
 /// size, while a whole page needs new memory from the kernel.
 const PART_BYTES_MAX: u32 = 64 << 10;
@@ -40,6 +40,19 @@ pub(crate) enum Miss {
     Missing,
     /// A possibly transient failure, with its reason.
     Failed(String),
+    /// The object store has failed this read, with this error.
+    StoreFailed(String),
+    /// The node finds that the object store is down, for this reason.
+    StoreDown(String),
+}
+
+/// A page read that has been queued. Dropping it cancels the read.
+pub(crate) struct Queued(oneshot::Receiver<Result<Bytes, Miss>>);
+
+impl Queued {
+    pub(crate) async fn answer(self) -> Result<Bytes, Miss> {
+        self.0.await.unwrap_or_else(|_| Err(Miss::Failed("the page request was abandoned".to_string())))
+    }
 }
 
 /// The queue of page reads for one storage node.
@@ -53,6 +66,10 @@ pub(crate) struct PageQueue {
 struct State {
     waiting: VecDeque<QueuedPage>,
     workers: usize,
+    /// Whether a worker has been started that has not yet taken reads.
+    is_gathering: bool,
+    /// The number of requests for which the node has last said that it waits for the object store.
+    store_waits: usize,
     down_until: Option<Instant>,
 }
 
@@ -74,18 +91,35 @@ impl PageQueue {
         self.state.lock().down_until.is_some_and(|until| clock::now() < until)
     }
 
+    /// Whether the node says that a page read waits for the object store.
+    pub(crate) fn waits_for_store(&self) -> bool {
+        self.state.lock().store_waits > 0
+    }
+
     /// Queues a page read and waits for its bytes. Dropping the future cancels the read.
     pub(crate) async fn fetch(self: &Arc<Self>, read: PageRead, patience: Duration) -> Result<Bytes, Miss> {
+        let queued = self.push(read, patience);
+        self.send();
+        queued.answer().await
+    }
+
+    /// Queues a page read, which [`PageQueue::send`] must follow.
+    pub(crate) fn push(&self, read: PageRead, patience: Duration) -> Queued {
         let (answer, receiver) = oneshot::channel();
-        {
-            let mut state = self.state.lock();
-            state.waiting.push_back(QueuedPage { read, patience, answer });
-            if state.workers < WORKERS_MAX {
-                state.workers += 1;
-                quire_kit::threads::serve("pages", work(Worker { queue: self.clone(), counted: true }));
-            }
+        self.state.lock().waiting.push_back(QueuedPage { read, patience: patience + read.extra_time(), answer });
+        Queued(receiver)
+    }
+
+    /// Starts a worker for the queued reads, unless one is about to take them or all are busy.
+    pub(crate) fn send(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if state.waiting.is_empty() || state.is_gathering || state.workers == WORKERS_MAX {
+            return;
         }
-        receiver.await.unwrap_or_else(|_| Err(Miss::Failed("the page request was abandoned".to_string())))
+        state.workers += 1;
+        state.is_gathering = true;
+        drop(state);
+        quire_kit::threads::serve("pages", work(Worker { queue: self.clone(), is_gathering: true, waits_for_store: false }));
     }
 
     /// Removes the page reads for the next request from the queue.
@@ -122,53 +156,64 @@ impl PageQueue {
     }
 }
 
-/// A guard of a task that sends page requests to a storage node, which decrements the count of such tasks however the task ends.
+/// The state of a task that sends one page request, which leaves the queue's counts however the task ends.
 struct Worker {
     queue: Arc<PageQueue>,
-    counted: bool,
+    is_gathering: bool,
+    waits_for_store: bool,
+}
+
+impl Worker {
+    fn take(&mut self) -> Vec<QueuedPage> {
+        let mut state = self.queue.state.lock();
+        self.is_gathering = false;
+        state.is_gathering = false;
+        PageQueue::take(&mut state)
+    }
+
+    fn set_waits_for_store(&mut self, waits: bool) {
+        if std::mem::replace(&mut self.waits_for_store, waits) != waits {
+            let mut state = self.queue.state.lock();
+            state.store_waits = if waits { state.store_waits + 1 } else { state.store_waits - 1 };
+        }
+    }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        if self.counted {
-            self.queue.state.lock().workers -= 1;
-        }
+        self.set_waits_for_store(false);
+        let mut state = self.queue.state.lock();
+        state.workers -= 1;
+        state.is_gathering &= !self.is_gathering;
     }
 }
 
 async fn work(mut worker: Worker) {
+    // callers that are about to ask get the chance to be in the same request
+    tokio::task::yield_now().await;
+    let batch = worker.take();
     let queue = worker.queue.clone();
-    loop {
-        // callers that are about to ask get the chance to be in the same request
-        tokio::task::yield_now().await;
-        let batch = {
-            let mut state = queue.state.lock();
-            let batch = PageQueue::take(&mut state);
-            if batch.is_empty() {
-                // under the same lock as the check, so that no page is put in unseen
-                state.workers -= 1;
-                worker.counted = false;
-                return;
-            }
-            batch
-        };
-        if let Err(status) = Box::pin(ask(&queue.node, batch)).await {
-            queue.fail(&status);
-        }
+    queue.send();
+    if !batch.is_empty()
+        && let Err(status) = Box::pin(ask(&mut worker, batch)).await
+    {
+        queue.fail(&status);
     }
+    drop(worker);
+    queue.send();
 }
 
 /// Requests the pages of `batch` and delivers each as it arrives. On failure, the remaining callers get the error.
-async fn ask(node: &Node, batch: Vec<QueuedPage>) -> Result<(), Status> {
+async fn ask(worker: &mut Worker, batch: Vec<QueuedPage>) -> Result<(), Status> {
     let patience = batch.iter().map(|w| w.patience).max().unwrap_or_default();
     let reads = batch.iter().map(|w| v1::PageRead::from(&w.read)).collect();
-    let request = v1::ReadPagesRequest { reads, part_bytes_max: PART_BYTES_MAX };
+    let request = v1::ReadPagesRequest { reads, part_bytes_max: PART_BYTES_MAX, accepts_waits: true };
     metrics::counter!("quire_client_page_requests_total").increment(1);
     metrics::counter!("quire_client_pages_total").increment(batch.len() as u64);
     let mut open: Vec<Option<PageInFlight>> = batch.into_iter().map(|wanted| Some(PageInFlight { wanted, bytes: Vec::new() })).collect();
-    let result = receive(node, request, patience, &mut open).await;
+    let result = receive(worker, request, patience, &mut open).await;
     if let Err(status) = &result {
-        let reason = reason(node.address(), status);
+        let reason = reason(worker.queue.node.address(), status);
         for open in open.into_iter().flatten() {
             let _gone = open.wanted.answer.send(Err(Miss::Failed(reason.clone())));
         }
@@ -182,7 +227,14 @@ struct PageInFlight {
     bytes: Vec<u8>,
 }
 
-async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration, open: &mut [Option<PageInFlight>]) -> Result<(), Status> {
+async fn receive(
+    worker: &mut Worker,
+    request: v1::ReadPagesRequest,
+    patience: Duration,
+    open: &mut [Option<PageInFlight>],
+) -> Result<(), Status> {
+    let node = &worker.queue.node.clone();
+    let is_abandoned = |open: &[Option<PageInFlight>]| open.iter().flatten().all(|open| open.wanted.answer.is_closed());
     let late = |_| Status::deadline_exceeded("no page in time");
     let mut client = node.pages()?;
     let mut replies = clock::timeout(patience, client.read_pages(request)).await.map_err(late)??.into_inner();
@@ -191,12 +243,19 @@ async fn receive(node: &Node, request: v1::ReadPagesRequest, patience: Duration,
         let Some(reply) = clock::timeout(patience, replies.message()).await.map_err(late)?? else {
             return Err(Status::data_loss(format!("the answer ended with {left} pages missing")));
         };
+        worker.set_waits_for_store(matches!(reply.result, Some(v1::read_pages_reply::Result::WaitsForStore(_))));
+        if worker.waits_for_store {
+            if is_abandoned(open) {
+                return Ok(());
+            }
+            continue;
+        }
         let Some(slot) = open.get_mut(reply.index as usize) else { return Err(Status::data_loss(NOT_ASKED_FOR)) };
         let Some(page) = slot.as_mut() else { return Err(Status::data_loss(NOT_ASKED_FOR)) };
         let Some(answer) = page.take(node, reply.result) else { continue };
         let Some(PageInFlight { wanted, .. }) = slot.take() else { continue };
         left -= 1;
-        if wanted.answer.send(answer).is_err() && open.iter().flatten().all(|open| open.wanted.answer.is_closed()) {
+        if wanted.answer.send(answer).is_err() && is_abandoned(open) {
             return Ok(()); // nobody waits any more: dropping the stream tells the node
         }
     }
@@ -214,8 +273,10 @@ impl PageInFlight {
                 Kind::Corrupt => Miss::Corrupt,
                 Kind::Missing => Miss::Missing,
                 Kind::Unavailable => Miss::Failed(format!("{}: {}", node.address(), failure.message)),
+                Kind::StoreFailed => Miss::StoreFailed(failure.message),
+                Kind::StoreDown => Miss::StoreDown(failure.message),
             })),
-            None => Some(Err(Miss::Failed(format!("{}: an answer without a page", node.address())))),
+            Some(Reply::WaitsForStore(_)) | None => Some(Err(Miss::Failed(format!("{}: an answer without a page", node.address())))),
         }
     }
 

@@ -109,15 +109,3 @@ async fn a_missing_or_cut_object_is_said() {
         }
     }
 }
-
-#[test]
-fn pieces_are_bounded_and_ordered() {
-    let wanted = |offset, length| {
-        let page = PageId { segment: SegmentId(1), row_group: 0, column: ColumnId(0) };
-        let read = PageRead { page, table: TableId(1), term: Term(1), offset, length, checksum: 0 };
-        PendingRead { read, answer: oneshot::channel().0 }
-    };
-    let cut = pieces(vec![wanted(9 << 20, 3 << 20), wanted(0, 2 << 20), wanted(2 << 20, 1 << 20), wanted(3 << 20, 5 << 20)]);
-    let offsets: Vec<Vec<u64>> = cut.iter().map(|p| p.iter().map(|w| w.read.offset >> 20).collect()).collect();
-    assert_eq!(offsets, [vec![0, 2], vec![3], vec![9]]);
-}

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use quire_cache::Tier;
 use quire_kit::clock;
-use quire_objects::ObjectError;
+use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::{PageError, PageRead, READ_BYTES_MAX, SegmentId, TableId, Term, UPLOAD_BYTES_MAX, page_checksum};
 use tokio::sync::{Semaphore, mpsc};
@@ -26,13 +27,13 @@ const READS_MAX: usize = 4096;
 const PAGE_BYTES_LIMIT: usize = 2 * UPLOAD_BYTES_MAX as usize;
 /// The maximum page size for a caller that does not accept parts, since the page must fit in one message.
 const WHOLE_PAGE_BYTES_LIMIT: usize = MESSAGE_BYTES_MAX - (1 << 10);
-/// The number of one request's pages that are read concurrently.
-const READS_AT_ONCE: usize = 64;
 /// The limit in KiB on page bytes that are read but not yet sent, over all requests: sixteen full requests.
 const READING_KIB_MAX: usize = 16 * (READ_BYTES_MAX >> 10);
-/// The most that one page counts against the limit on buffered page bytes. A page above the whole limit would wait forever, and other pages
-/// must be read beside it.
-const READING_PAGE_BYTES_MAX: u64 = (READING_KIB_MAX as u64) << 9;
+/// The most that one request counts against the limit on buffered page bytes. A page above the whole limit would wait forever, and other
+/// pages must be read beside it.
+const READING_REQUEST_BYTES_MAX: u64 = (READING_KIB_MAX as u64) << 9;
+/// The silence after which a caller is told that its pages wait for the object store, and told again.
+const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(100);
 /// The number of page replies buffered for a connection.
 const REPLIES_WAITING_MAX: usize = 4;
 /// The minimum size of the parts into which a page is split when it is sent, even if the caller requests smaller ones.
@@ -121,7 +122,10 @@ impl v1::pages_server::Pages for PageService {
         let part_bytes = if request.part_bytes_max == 0 { usize::MAX } else { (request.part_bytes_max as usize).max(PART_BYTES_MIN) };
         let reads = checked(request.reads, part_bytes)?;
         let (replies, receiver) = mpsc::channel(REPLIES_WAITING_MAX);
-        quire_kit::task::spawn("read pages", send_pages(self.clone(), reads, part_bytes, replies));
+        quire_kit::task::spawn(
+            "read pages",
+            send_pages(self.clone(), reads, Replies { sender: replies, part_bytes, accepts_waits: request.accepts_waits }),
+        );
         Ok(Response::new(ReceiverStream::new(receiver).boxed()))
     }
 
@@ -151,29 +155,53 @@ fn checked(reads: Vec<v1::PageRead>, part_bytes: usize) -> Result<Vec<PageRead>,
     Ok(reads)
 }
 
-/// Reads pages concurrently and sends each as soon as it is available.
-async fn send_pages(
-    service: PageService,
-    reads: Vec<PageRead>,
+/// Where and how a request's pages are sent.
+struct Replies {
+    sender: mpsc::Sender<Result<v1::ReadPagesReply, Status>>,
     part_bytes: usize,
-    replies: mpsc::Sender<Result<v1::ReadPagesReply, Status>>,
-) {
+    accepts_waits: bool,
+}
+
+impl Replies {
+    /// Sends a reply. Returns `false` if the caller is gone, or as good as.
+    async fn send(&self, reply: v1::ReadPagesReply) -> bool {
+        matches!(clock::timeout(SEND_TIMEOUT, self.sender.send(Ok(reply))).await, Ok(Ok(())))
+    }
+
+    /// Waits for `work`, and tells the caller meanwhile if the wait is for the object store. Returns `None` if the caller is gone.
+    async fn wait<T>(&self, is_for_store: bool, work: impl Future<Output = T>) -> Option<T> {
+        if !is_for_store || !self.accepts_waits {
+            return Some(work.await);
+        }
+        let mut work = std::pin::pin!(work);
+        loop {
+            if let Ok(done) = clock::timeout(WAIT_NOTICE_AFTER, &mut work).await {
+                return Some(done);
+            }
+            let notice = v1::ReadPagesReply { result: Some(v1::read_pages_reply::Result::WaitsForStore(true)), ..Default::default() };
+            if !self.send(notice).await {
+                return None;
+            }
+        }
+    }
+}
+
+/// Reads pages concurrently and sends each as soon as it is available.
+async fn send_pages(service: PageService, reads: Vec<PageRead>, replies: Replies) {
     let start = clock::now();
     let count = reads.len();
     let (mut bytes, mut from_objects, mut failed) = (0, 0, 0);
-    let read = |(index, read): (usize, PageRead)| {
-        let service = &service;
-        async move {
-            let room = acquire(&service.reading, u64::from(read.length).min(READING_PAGE_BYTES_MAX)).await;
-            let result = match &room {
-                Ok(_) => service.store.read(read).await,
-                Err(status) => Err(PageError::Unavailable { page: read.page, reason: status.message().to_string() }),
-            };
-            (index, result, room)
-        }
-    };
-    let mut pages = std::pin::pin!(futures::stream::iter(reads.into_iter().enumerate()).map(read).buffer_unordered(READS_AT_ONCE));
-    'pages: while let Some((index, result, _room)) = pages.next().await {
+    let are_uncached: Vec<bool> = reads.iter().map(|read| !service.store.has_cached(read)).collect();
+    let mut uncached = are_uncached.iter().filter(|is_uncached| **is_uncached).count();
+    let wanted = reads.iter().map(|read| u64::from(read.length)).sum::<u64>().min(READING_REQUEST_BYTES_MAX);
+    // The replies end early without room, and the caller asks another node.
+    let Some(Ok(mut room)) = replies.wait(uncached > 0, acquire(&service.reading, wanted)).await else { return };
+    let mut pages = FuturesUnordered::new();
+    for (index, page) in service.store.read_together(&reads).into_iter().enumerate() {
+        pages.push(async move { (index, page.await) });
+    }
+    'pages: while let Some(Some((index, result))) = replies.wait(uncached > 0, pages.next()).await {
+        uncached -= usize::from(are_uncached[index]);
         match &result {
             Ok((page, tier)) => {
                 bytes += page.len() as u64;
@@ -181,11 +209,12 @@ async fn send_pages(
             }
             Err(_) => failed += 1,
         }
-        for reply in in_replies(index, result, part_bytes) {
-            if !matches!(clock::timeout(SEND_TIMEOUT, replies.send(Ok(reply))).await, Ok(Ok(()))) {
-                break 'pages; // the caller is gone, or as good as
+        for reply in in_replies(index, result, replies.part_bytes, service.store.objects()) {
+            if !replies.send(reply).await {
+                break 'pages;
             }
         }
+        drop(room.split(reads[index].length as usize >> 10));
     }
     metrics::counter!("quire_storage_pages_total").increment(count as u64);
     metrics::counter!("quire_storage_page_bytes_total").increment(bytes);
@@ -202,7 +231,7 @@ async fn send_pages(
 }
 
 /// Splits a page into replies of at most `part_bytes`, or builds one error reply.
-fn in_replies(index: usize, result: Result<(Bytes, Tier), PageError>, part_bytes: usize) -> Vec<v1::ReadPagesReply> {
+fn in_replies(index: usize, result: Result<(Bytes, Tier), PageError>, part_bytes: usize, objects: &Objects) -> Vec<v1::ReadPagesReply> {
     use v1::page_failure::Kind;
     use v1::read_pages_reply::Result as Reply;
     let reply = |result: Reply, tier: v1::Tier| v1::ReadPagesReply { index: index as u32, result: Some(result), tier: tier as i32 };
@@ -220,8 +249,14 @@ fn in_replies(index: usize, result: Result<(Bytes, Tier), PageError>, part_bytes
                 PageError::Corrupt { .. } => Kind::Corrupt,
                 PageError::Missing { .. } => Kind::Missing,
                 PageError::Unavailable { .. } => Kind::Unavailable,
+                PageError::StoreDown { .. } if objects.outage().is_some() => Kind::StoreDown,
+                PageError::StoreDown { .. } => Kind::StoreFailed,
             };
-            let failure = v1::PageFailure { kind: kind as i32, message: error.to_string() };
+            let message = match error {
+                PageError::StoreDown { reason, .. } => reason,
+                other => other.to_string(),
+            };
+            let failure = v1::PageFailure { kind: kind as i32, message };
             vec![reply(Reply::Failure(failure), v1::Tier::Unspecified)]
         }
     }

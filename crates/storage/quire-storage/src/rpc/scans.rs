@@ -107,7 +107,10 @@ impl Scans {
         if filter.is_warm_up() {
             return pages((0..reads.len()).collect()).await.map(|_| without_rows(Outcome::TooMany));
         }
-        let tested: HashMap<usize, Bytes> = pages(filter.selection.columns()).await?.into_iter().collect();
+        // Pages that must come from the object store are read together, or the scan would wait for the store twice.
+        let is_cached = |at: &usize| store.objects().is_local() || store.has_cached(&reads[*at]);
+        let first = if filter.selection.columns().iter().all(is_cached) { filter.selection.columns() } else { (0..reads.len()).collect() };
+        let tested: HashMap<usize, Bytes> = pages(first).await?.into_iter().collect();
         let others = (0..reads.len()).filter(|at| !tested.contains_key(at)).collect();
         let (filtered, positions, mut all) = self
             .compute(move || {

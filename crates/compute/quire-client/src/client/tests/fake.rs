@@ -435,7 +435,7 @@ impl v1::pages_server::Pages for Service {
         if self.0.faulty(Fault::NeverAnswerPages) {
             futures::future::pending::<()>().await;
         }
-        let v1::ReadPagesRequest { reads, part_bytes_max } = request.into_inner();
+        let v1::ReadPagesRequest { reads, part_bytes_max, .. } = request.into_inner();
         let length: usize = reads.iter().map(|r| r.length as usize).sum();
         assert!(reads.len() <= 4096 && length <= 16 << 20, "{} pages, {length} bytes", reads.len());
         let inner = self.0.clone();

@@ -51,7 +51,7 @@ fn read(segment: u64, content: &[u8], range: std::ops::Range<usize>) -> v1::Page
 }
 
 async fn get(client: &mut PagesClient<Channel>, reads: Vec<v1::PageRead>) -> Result<Vec<v1::ReadPagesReply>, Status> {
-    let mut stream = client.read_pages(v1::ReadPagesRequest { reads, part_bytes_max: 0 }).await?.into_inner();
+    let mut stream = client.read_pages(v1::ReadPagesRequest { reads, part_bytes_max: 0, accepts_waits: false }).await?.into_inner();
     let mut replies = Vec::new();
     while let Some(reply) = stream.message().await? {
         replies.push(reply);
@@ -71,7 +71,7 @@ async fn pages_come_in_parts_for_those_who_take_them() {
     put(&mut client, 1, &content).await.unwrap();
     let reads = vec![read(1, &content, 0..10_000), read(1, &content, 10_000..10_000), read(1, &content, 20_000..28_192)];
     for (asked, part_bytes) in [(1, 4096), (8192, 8192), (8193, 8193), (0, 100_000)] {
-        let request = v1::ReadPagesRequest { reads: reads.clone(), part_bytes_max: asked };
+        let request = v1::ReadPagesRequest { reads: reads.clone(), part_bytes_max: asked, accepts_waits: false };
         let mut replies = client.read_pages(request).await.unwrap().into_inner();
         let mut pages = vec![(Vec::new(), 0usize); 3];
         while let Some(reply) = replies.message().await.unwrap() {
@@ -120,6 +120,7 @@ async fn one_bad_page_does_not_spoil_the_others() {
         .map(|reply| match reply.result.unwrap() {
             v1::read_pages_reply::Result::Data(_) => None,
             v1::read_pages_reply::Result::Failure(failure) => Some(failure.kind()),
+            v1::read_pages_reply::Result::WaitsForStore(_) => panic!("the caller has not asked to be told of waits"),
         })
         .collect();
     assert_eq!(kinds, [None, Some(Kind::Corrupt), Some(Kind::Missing)]);
