@@ -14,7 +14,7 @@ from tpch.texts import validation_text
 
 from .team import DISTRIBUTED, FALLBACKS, Team, moved_bytes, said
 
-# With pushdown, the second scan of a page is the one that caches it.
+# The second run of a query may still read pages that the first one has skipped.
 WARM_UPS_MIN = 2
 
 

@@ -19,6 +19,8 @@ from .team import SCAN_BYTES, moved_bytes, team
 MEMORY_QUERIES = (1, 6)
 # Of the pages that they read: four caches have room to spare, and two are too small.
 CACHE_SHARE = 0.4
+# Storage filters only scans that a compute node cannot keep.
+FORGETFUL = ("--cache-memory", "1MiB")
 
 # Pages that were asked for ahead may arrive after the answer, and count too.
 SETTLE_SECONDS = 0.2
@@ -152,7 +154,7 @@ def cold(args: argparse.Namespace, storage: Cluster, name: str, query: str | int
 
 
 def on_new_node(args: argparse.Namespace, storage: Cluster, mode: str, sql: str) -> tuple[Moved, list[Row]]:
-    with team(args, storage, f"cold-{mode}", 1) as new:
+    with team(args, storage, f"cold-{mode}", 1, flags=FORGETFUL) as new:
         new.choose("off", mode)
         before = new.metrics()
         ms, rows = new.run(sql)

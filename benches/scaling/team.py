@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import psycopg
-from harness import PATIENCE_SECONDS, QUIET, Cluster, Compute, Metrics, page, since, start_together, wait_until
+from harness import COLD, PATIENCE_SECONDS, QUIET, Cluster, Compute, Metrics, page, since, start_together, wait_until
 from tpch.compare import Row, canonical
 from tpch.memory import processor_seconds
 
@@ -32,7 +32,7 @@ def said(error: psycopg.Error) -> str:
 
 def member(storage: Cluster, group: str, name: str, *flags: object) -> Compute:
     node = Compute(storage.quire, storage.storage_addresses, storage.logs / f"{name}.log", "--group", group, "--node-name", name, *flags)
-    node.env |= QUIET
+    node.env |= QUIET | COLD
     node.stop_signal = signal.SIGINT
     return node
 

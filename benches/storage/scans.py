@@ -15,6 +15,8 @@ from .nodes import Storage, seconds_of, sent_bytes, voters
 
 SERVERS = (1, 4)
 SPEED_UP_MIN = 2.5
+# Storage filters only scans that a compute node cannot keep.
+FORGETFUL = ("--cache-memory", "1MiB")
 ROWS = 16 * events.SEGMENT_ROWS
 
 
@@ -29,7 +31,7 @@ class Scan:
 
 
 def first_scan(args: argparse.Namespace, storage: Storage, servers: int) -> Scan:
-    with storage.page_servers(servers, args.server_share), storage.computing("scan") as compute:
+    with storage.page_servers(servers, args.server_share), storage.computing("scan", flags=FORGETFUL) as compute:
         everyone = [*storage.storage, *storage.servers, *compute.nodes]
         before = storage.storage_metrics()
         with storage.limited(storage.storage, args.voter_share):

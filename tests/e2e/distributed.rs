@@ -406,8 +406,29 @@ async fn a_task_waits_longer_than_ten_minutes_for_the_call_for_its_rows() -> Res
     cluster.kill9_all()
 }
 
+/// Runs a query twice on a new node with so much memory for pages, and no disk. Returns the answer and the bytes that each run has moved.
+async fn two_runs(cluster: &mut Cluster, cache_memory: &str, query: &str) -> Result<(Vec<String>, [u64; 2])> {
+    restart_with_cache(cluster, cache_memory).await?;
+    let client = cluster.connect(1).await?;
+    let mut answers = vec![];
+    let mut totals = [0; 2];
+    for total in &mut totals {
+        answers.push(lines(&client, query).await?);
+        *total = metric(cluster, 1, "quire_client_page_bytes_total").await? + metric(cluster, 1, "quire_client_scan_bytes_total").await?;
+    }
+    ensure!(answers[0] == answers[1], "{query}: {answers:?}");
+    Ok((answers.swap_remove(0), [totals[0], totals[1] - totals[0]]))
+}
+
+async fn restart_with_cache(cluster: &mut Cluster, cache_memory: &str) -> Result<()> {
+    cluster.compute(1).stop().await?;
+    cluster.compute(1).set_flag("--cache-memory", cache_memory)?;
+    cluster.compute(1).set_flag("--cache-disk", "0")?;
+    cluster.compute(1).restart().await
+}
+
 #[tokio::test]
-async fn storage_filters_pages_the_first_time_and_sends_them_the_second() -> Result<()> {
+async fn storage_filters_only_scans_that_the_caches_cannot_keep() -> Result<()> {
     let mut cluster = named(2).start().await?;
     let table = "CREATE TABLE t (id int PRIMARY KEY, k int, note text);
         INSERT INTO t SELECT i, (i::bigint * 7919 % 100003)::int, md5(i::text) FROM generate_series(1, 200000) i";
@@ -419,18 +440,11 @@ async fn storage_filters_pages_the_first_time_and_sends_them_the_second() -> Res
         // Storage cannot test this one, and is told which rows are left.
         "SELECT * FROM t WHERE k % 50000 = 77 ORDER BY id",
     ] {
-        cluster.compute(1).stop().await?;
-        std::fs::remove_dir_all(cluster.cache_dir(1))?;
-        cluster.compute(1).restart().await?;
-        let (client, mut runs) = (cluster.connect(1).await?, vec![]);
-        for _ in 0..3 {
-            let rows = lines(&client, query).await?;
-            let pages = metric(&mut cluster, 1, "quire_client_page_bytes_total").await?;
-            runs.push((rows, pages + metric(&mut cluster, 1, "quire_client_scan_bytes_total").await?));
-        }
-        let [(filtered, first), (whole, second), (cached, third)] = &runs[..] else { unreachable!("there are three runs") };
-        ensure!(!filtered.is_empty() && filtered == whole && whole == cached, "{query}: {runs:?}");
-        ensure!(first * 4 < *second && third == second, "{query}: {first}, {second} and {third} bytes have moved");
+        let (rows, [first, second]) = two_runs(&mut cluster, "256MiB", query).await?;
+        ensure!(!rows.is_empty() && first > 0 && second == 0, "{query}: {first} and {second} bytes have moved into a large cache");
+        let (filtered, moved) = two_runs(&mut cluster, "4MiB", query).await?;
+        ensure!(filtered == rows, "{query}: {filtered:?} are not {rows:?}");
+        ensure!(moved.iter().all(|bytes| bytes * 4 < first), "{query}: {moved:?} bytes have moved, and the pages have {first}");
     }
     cluster.stop().await
 }
@@ -442,6 +456,7 @@ async fn slow_storage_loads_pages_before_it_is_asked_for_their_rows() -> Result<
         INSERT INTO t SELECT i, md5(i::text), md5((-i)::text) FROM generate_series(1, 200000) i";
     cluster.connect(0).await?.batch_execute(table).await?;
     cluster.sealed().await?;
+    restart_with_cache(&mut cluster, "4MiB").await?;
     let client = cluster.connect(1).await?;
     client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT sum(k % 7) FROM t").await?;
     // The node learns from these pages that storage is slow.

@@ -8,6 +8,7 @@ from .packages import Shelf, conda_postgres, debian_version, postgres_15, postgr
 from .processes import CACHE, HOST, Process, certificate, folder, free_ports, in_thread, output, running, tool
 from .relay import Relay
 from .servers import (
+    COLD,
     QUIET,
     STORAGE_NODES,
     Cluster,

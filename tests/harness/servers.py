@@ -18,6 +18,8 @@ from .sql import psql
 STORAGE_NODES = (1, 2, 3)
 # The default filter of a node's log, without a line for each statement.
 QUIET = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "info,quire::statement=off,openraft=error,foyer=error")}
+# A compute node that does not load the pages of its group when it starts.
+COLD = {"QUIRE_WARM_UP_TIME": "0s"}
 
 
 class Node(Process):
@@ -171,9 +173,10 @@ class Cluster(Service, Served):
             shutil.rmtree(directory, ignore_errors=True)
 
     def replace_compute(self) -> None:
-        """Restarts the first compute node without its cache."""
+        """Restarts the first compute node without its cache, and without a warm-up that would fill it again."""
         self.compute.stop()
         shutil.rmtree(self.cache_dir(0))
+        self.compute.env |= COLD
         self.compute.start()
 
     def storage_metrics(self) -> Metrics:

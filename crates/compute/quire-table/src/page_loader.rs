@@ -6,13 +6,12 @@ use arrow::array::{Array, AsArray};
 use arrow::datatypes::UInt8Type;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use quire_cache::CacheError;
 use quire_kit::threads::{self, WorkerTask};
 use quire_scan::ScanError;
 use quire_segment::{Footer, Leaf, RunId, SegmentError};
 use quire_types::{ColumnId, PageId, PageRead, ROW_ID_COLUMN, SegmentMeta, SqlType, TableDef};
 
-use crate::page_reader::{PageColumns, decode_error};
+use crate::page_reader::{PageColumns, cache_error, decode_error};
 use crate::row_fetch::cached_block;
 
 /// The most pages that are loaded at a time: 6,400 a second from a store that answers in 20 ms.
@@ -227,12 +226,5 @@ impl PageLoader {
         };
         let capacity = cache.capacity_bytes();
         used + self.running_bytes + added_bytes <= capacity - capacity / MEMORY_PER_SLACK
-    }
-}
-
-fn cache_error(page: PageId, error: CacheError) -> ScanError {
-    match error {
-        CacheError::Page(error) => ScanError::Page(error),
-        other => decode_error(format!("page {page}"), other),
     }
 }

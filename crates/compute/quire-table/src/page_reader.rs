@@ -1,6 +1,7 @@
 //! Decoded columns and delta rows for the scan: the page cache in front of the storage client.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -62,8 +63,8 @@ pub struct PageColumns {
     pub(crate) single_values: SingleValues,
     /// The results of the latest searches that storage has made in indexes.
     pub(crate) searches: MemoryCache<SearchKey, Found>,
-    /// The pages from which storage has been asked for filtered rows.
-    pub(crate) filtered: Mutex<HashSet<PageId>>,
+    /// The decoded size of the pages that scans have prefetched and not yet read.
+    pub(crate) prefetched_bytes: Arc<AtomicUsize>,
     pub runs: RunForms,
     /// The cache of compiled unique keys with expressions or predicates.
     pub forms: KeyForms,
@@ -90,7 +91,7 @@ impl PageColumns {
             accesses: TableAccessCache::default(),
             single_values: SingleValues::default(),
             searches: MemoryCache::new(SEARCHES_BYTES_MAX, Found::bytes),
-            filtered: Mutex::default(),
+            prefetched_bytes: Arc::default(),
             runs: RunForms::default(),
             forms: KeyForms::default(),
             statistics: ManifestStatistics::default(),
@@ -195,9 +196,7 @@ impl PageColumns {
         ty: SqlType,
     ) -> Result<Option<(ArrayRef, Tier, u64)>, ScanError> {
         let Some(read) = segment.page_read(row_group, column) else { return Ok(None) };
-        let footer = self.footer(segment)?;
-        let meta = segment.clone();
-        let decode = move |bytes| decode_packed(&footer, &meta, row_group, column, ty, bytes).map_err(|e| e.to_string());
+        let decode = self.decoder(segment, row_group, column, ty)?;
         let page = match scan.filter(|_| !self.cache.is_resident(&read.page)) {
             Some(scan) => {
                 let _reading = phases::enter(Phase::PageReads);
@@ -208,10 +207,22 @@ impl PageColumns {
         let page = match page {
             Ok(page) => page,
             Err(CacheError::Page(error @ PageError::Missing { .. })) => return Err(self.missing(segment, error).await),
-            Err(CacheError::Page(error)) => return Err(ScanError::Page(error)),
-            Err(other) => return Err(decode_error(format!("page {}", read.page), other)),
+            Err(error) => return Err(cache_error(read.page, error)),
         };
         Ok(Some(moved(page, read)))
+    }
+
+    /// Returns a function that decodes a page to its packed form.
+    pub(crate) fn decoder(
+        &self,
+        segment: &Arc<SegmentMeta>,
+        row_group: usize,
+        column: ColumnId,
+        ty: SqlType,
+    ) -> Result<impl FnOnce(Bytes) -> Result<ArrayRef, String> + Send + use<>, ScanError> {
+        let footer = self.footer(segment)?;
+        let segment = segment.clone();
+        Ok(move |bytes| decode_packed(&footer, &segment, row_group, column, ty, bytes).map_err(|e| e.to_string()))
     }
 
     /// Chooses the error for a missing segment: it is lost if a new snapshot still names it, and otherwise the reader's snapshot is too
@@ -322,6 +333,13 @@ pub(crate) fn moved((array, tier): (ArrayRef, quire_cache::Tier), read: PageRead
         quire_cache::Tier::Memory => (array, Tier::Memory, 0),
         quire_cache::Tier::Disk => (array, Tier::Disk, u64::from(read.length)),
         quire_cache::Tier::Remote => (array, Tier::Remote, u64::from(read.length)),
+    }
+}
+
+pub(crate) fn cache_error(page: PageId, error: CacheError) -> ScanError {
+    match error {
+        CacheError::Page(error) => ScanError::Page(error),
+        other => decode_error(format!("page {page}"), other),
     }
 }
 

@@ -9,20 +9,22 @@ use arrow::datatypes::Schema;
 use async_trait::async_trait;
 use datafusion::common::DataFusionError;
 use datafusion::physical_expr::PhysicalExpr;
+use quire_cache::{Decode, Loading};
 use quire_client::ScanReply;
 use quire_functions::functions::{MemberOfDocument, member_of_document, part_of_document, path_by_members};
-use quire_scan::{ColumnSource, FilterResponse, IndexSearch, PageUse, ScanCounters, ScanError, SeekTarget, TakenMember, Tier};
+use quire_scan::{
+    ColumnSource, FilterResponse, IndexSearch, PendingColumn, PrefetchWindow, ScanCounters, ScanError, SeekTarget, TakenMember, Tier,
+    WantedPage,
+};
 use quire_segment::Member;
-use quire_types::{ColumnDef, ColumnId, PageId, ROW_ID_COLUMN, RowFilter, ScanExtent, SegmentMeta, SqlType, TableDef};
+use quire_types::{ColumnDef, ColumnId, PageId, PageRead, ROW_ID_COLUMN, RowFilter, ScanExtent, SegmentMeta, SqlType, TableDef};
 
 use crate::indexes::scan_lookup::{self, external};
-use crate::page_reader::{PageColumns, decode_error, missing};
+use crate::page_reader::{PageColumns, cache_error, decode_error, missing, moved};
 
 /// The page latency from which scans prefetch speculatively. A page takes 1 or 2 ms from a storage node's cache, and 10 to 50 from an
 /// object store.
 const FAR: Duration = Duration::from_millis(5);
-/// The most pages that are remembered as filtered by storage, about 12 MB. Beyond that the set is cleared.
-const FILTERED_PAGES_MAX: usize = 500_000;
 
 impl PageColumns {
     async fn column_for(
@@ -70,6 +72,30 @@ impl ColumnSource for PageColumns {
         self.column_for(Some(scan), segment, row_group, column).await
     }
 
+    fn prefetch<'a>(&'a self, pages: &'a [WantedPage], scan: ScanExtent) -> Result<Vec<PendingColumn<'a>>, ScanError> {
+        let mut reads = vec![];
+        let mut decoded: Vec<(PageRead, Decode)> = vec![];
+        for WantedPage { segment, row_group, column } in pages {
+            let lacks = || decode_error(format!("segment {}", segment.id), format!("it has no column {}", column.name));
+            let read = segment.page_read(*row_group, column.id).ok_or_else(lacks)?;
+            reads.push(read);
+            decoded.push((read, Box::new(self.decoder(segment, *row_group, column.id, column.ty)?)));
+        }
+        let pending = |(loading, read): (Loading, PageRead)| -> PendingColumn<'a> {
+            Box::pin(async move { loading.await.map(|page| moved(page, read)).map_err(|error| cache_error(read.page, error)) })
+        };
+        Ok(self.cache().prefetch(decoded, scan).into_iter().zip(reads).map(pending).collect())
+    }
+
+    fn prefetch_window(&self) -> PrefetchWindow {
+        let cache = self.cache();
+        PrefetchWindow {
+            latency: cache.remote_latency(),
+            memory_bytes: cache.prefetch_bytes_max(),
+            used_bytes: self.prefetched_bytes.clone(),
+        }
+    }
+
     async fn scanned_row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, scan: ScanExtent) -> Result<ArrayRef, ScanError> {
         self.row_ids_for(Some(scan), segment, row_group).await
     }
@@ -78,22 +104,15 @@ impl ColumnSource for PageColumns {
         self.cache().read_ahead(&page)
     }
 
-    fn page_use(&self, page: PageId) -> PageUse {
-        match () {
-            () if self.cache().has_for_scans(&page) => PageUse::Cached,
-            () if self.filtered.lock().contains(&page) => PageUse::Filtered,
-            () => PageUse::New,
-        }
+    fn is_cached(&self, page: PageId) -> bool {
+        self.cache().has_for_scans(&page)
+    }
+
+    fn can_keep(&self, scan_bytes: u64) -> bool {
+        self.cache().can_keep(scan_bytes)
     }
 
     async fn filtered(&self, segment: &SegmentMeta, filter: &RowFilter) -> FilterResponse {
-        {
-            let mut asked = self.filtered.lock();
-            if asked.len() >= FILTERED_PAGES_MAX {
-                asked.clear();
-            }
-            asked.extend(filter.columns.iter().map(|&(column, _)| PageId { segment: filter.segment, row_group: filter.row_group, column }));
-        }
         let (positions, rows, moved_bytes) = match self.client.scan(segment, filter).await {
             ScanReply::Found { positions, rows, moved_bytes } => (positions, rows, moved_bytes),
             ScanReply::TooMany => return FilterResponse::TooMany,

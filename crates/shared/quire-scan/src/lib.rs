@@ -13,7 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod source;
-pub use source::{ColumnSource, FilterResponse, IndexSearch, PageUse, RowFinder, ScanError, TakenMember, Tier};
+pub use source::{ColumnSource, FilterResponse, IndexSearch, PendingColumn, RowFinder, ScanError, TakenMember, Tier, WantedPage};
 
 mod memory_rows;
 pub use memory_rows::{MemoryRows, OwnBatches};
@@ -58,4 +58,4 @@ mod like;
 mod equal_texts;
 
 mod scan;
-pub use scan::{FirstRows, Output, Scan, undeleted_rows};
+pub use scan::{FirstRows, Output, PrefetchWindow, Scan, undeleted_rows};

@@ -32,6 +32,7 @@ mod by_index;
 mod documents;
 mod extent;
 mod first_rows;
+mod lead;
 mod member_bounds;
 mod output;
 mod prefetch;
@@ -43,6 +44,7 @@ mod unordered_rows;
 use documents::ByParts;
 use extent::Extent;
 pub use first_rows::FirstRows;
+pub use lead::PrefetchWindow;
 use member_bounds::MemberBounds;
 pub use output::Output;
 use output::PendingRows;
@@ -418,7 +420,9 @@ struct Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.scan.readers.fetch_sub(1, Ordering::Relaxed);
+        if self.scan.readers.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.scan.ahead.release();
+        }
     }
 }
 

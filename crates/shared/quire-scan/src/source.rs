@@ -9,11 +9,12 @@ use arrow::error::ArrowError;
 use async_trait::async_trait;
 use datafusion_common::DataFusionError;
 use datafusion_physical_expr::PhysicalExpr;
+use futures::future::BoxFuture;
 use quire_segment::Member;
 use quire_types::json::OperatorCoverage;
 use quire_types::{ColumnDef, ColumnId, PageError, PageId, RowFilter, ScanExtent, SegmentMeta, TableDef};
 
-use crate::{ScanCounters, SeekTarget};
+use crate::{PrefetchWindow, ScanCounters, SeekTarget};
 
 /// The cache tier in which a column's page was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,16 +27,15 @@ pub enum Tier {
     Remote,
 }
 
-/// How a compute node has used a page so far, which decides between letting storage filter its rows and reading the page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PageUse {
-    /// The node has not read any of the page.
-    New,
-    /// A storage node has filtered the page and sent only some of its rows.
-    Filtered,
-    /// The page is in one of the node's caches.
-    Cached,
+/// A row group's column that a scan will read.
+pub struct WantedPage {
+    pub segment: Arc<SegmentMeta>,
+    pub row_group: usize,
+    pub column: ColumnDef,
 }
+
+/// A column that is being read, with its cache tier and the bytes transferred.
+pub type PendingColumn<'a> = BoxFuture<'a, Result<(ArrayRef, Tier, u64), ScanError>>;
 
 /// Storage's answer to a [`RowFilter`].
 pub enum FilterResponse {
@@ -170,6 +170,16 @@ pub trait ColumnSource: Send + Sync + 'static {
         self.column(segment, row_group, column).await
     }
 
+    /// Reads columns like [`ColumnSource::scanned_column`], with as few requests as possible. Their segments must have them.
+    fn prefetch<'a>(&'a self, pages: &'a [WantedPage], scan: ScanExtent) -> Result<Vec<PendingColumn<'a>>, ScanError> {
+        Ok(pages.iter().map(|page| self.scanned_column(&page.segment, page.row_group, &page.column, scan)).collect())
+    }
+
+    /// Returns how far scans may prefetch at present.
+    fn prefetch_window(&self) -> PrefetchWindow {
+        PrefetchWindow::default()
+    }
+
     /// Reads row ids like [`ColumnSource::row_ids`] for a scan.
     async fn scanned_row_ids(&self, segment: &Arc<SegmentMeta>, row_group: usize, _scan: ScanExtent) -> Result<ArrayRef, ScanError> {
         self.row_ids(segment, row_group).await
@@ -180,9 +190,14 @@ pub trait ColumnSource: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether this node has cached a page, received some of its rows, or never used it.
-    fn page_use(&self, _page: PageId) -> PageUse {
-        PageUse::Cached
+    /// Whether a page is in one of this node's caches.
+    fn is_cached(&self, _page: PageId) -> bool {
+        true
+    }
+
+    /// Whether this node's caches are large enough to serve a scan of so many decoded bytes the next time.
+    fn can_keep(&self, _scan_bytes: u64) -> bool {
+        true
     }
 
     /// Asks storage to filter a row group and send the matching rows.
@@ -190,7 +205,7 @@ pub trait ColumnSource: Send + Sync + 'static {
         FilterResponse::Declined
     }
 
-    /// Sends storage a request for which [`RowFilter::is_warm_up`] holds. That is no use of the pages for [`ColumnSource::page_use`].
+    /// Sends storage a request for which [`RowFilter::is_warm_up`] holds.
     async fn warm_up(&self, _segment: &SegmentMeta, _filter: &RowFilter) {}
 
     /// Reads the row ids of a row group that stores them in the hidden column, as Int64.

@@ -1,28 +1,29 @@
 //! Prefetching: a scan requests pages before it reads them, which hides storage's latency.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use quire_types::{ColumnDef, Datum, PageId, ROW_GROUP_ROWS};
 
 use super::Scan;
+use super::extent::decoded_bytes;
+use super::lead::Lead;
 use crate::morsel::Morsel;
 use crate::seek::Seek;
 use crate::spec::is_dynamic;
-use crate::{ScanError, Tier};
+use crate::{ScanError, Tier, WantedPage};
 
-/// The number of row groups prefetched ahead of the current one. Two partitions times eight columns times four row groups of 0.3 MB is 20
-/// MB in flight: the bandwidth-delay product of a 10 Gbit/s link at 16 ms.
+/// The number of row groups that are prefetched ahead of the current one, however near their pages are and however little memory is left.
 const PREFETCH_ROW_GROUPS: usize = 4;
-/// The number of row groups prefetched once pages come from storage, which may wait for an object store: 20 ms for a request, against 2 ms
-/// of work for a row group. More are prefetched if pages are small, since they cost little to request and as long to wait for.
-/// `PREFETCH_FAR_BYTES` is what two processors decode, at 300 MB/s, in the 25 ms that a page takes to arrive.
-const PREFETCH_FAR_ROW_GROUPS: usize = 16;
-const PREFETCH_FAR_BYTES: usize = 8 << 20;
-/// The largest factor by which small pages extend the prefetch distance. A page that arrives long before it is read may be evicted by then.
-const PREFETCH_SMALL_TIMES: usize = 4;
-/// The most bytes prefetched before any rows are requested. A runtime filter that arrives later may make them needless.
-const BEGIN_BYTES: usize = 1 << 20;
+/// The most row groups that are prefetched once pages come from storage. The [`Lead`] usually ends sooner.
+const PREFETCH_FAR_ROW_GROUPS: usize = 256;
+/// The most row groups that storage is asked to filter ahead, since it declines requests beyond a number.
+const PUSHED_ROW_GROUPS: usize = 16;
+/// Before its runtime filters have arrived, a scan takes its lead divided by this number, because they may make the pages needless.
+const LEAD_PER_GUESS: usize = 4;
 /// The fraction of row groups that must have rows passing the filter before a scan also prefetches the columns that the filter does not
 /// read.
 const PREFETCH_PAYLOAD_ABOVE: f64 = 0.5;
@@ -39,20 +40,43 @@ const SPREAD_ABOVE: f64 = 0.5;
 pub(super) struct PrefetchProgress {
     /// Whether the first pages have been requested.
     begun: AtomicBool,
-    /// One past the index of the last morsel that was started. It is 0 before the first, while prefetching must not go beyond the initial
-    /// pages.
-    reached: AtomicUsize,
+    is_reading: AtomicBool,
+    requested: Mutex<Requested>,
+}
+
+#[derive(Default)]
+struct Requested {
     /// The index of the morsel up to which predicate columns have been requested. `payload` is the same for the other columns.
-    filters: AtomicUsize,
-    payload: AtomicUsize,
-    /// The bytes of pages that were requested and have not arrived.
-    in_flight: AtomicUsize,
+    filters: usize,
+    payload: usize,
+    lead: Lead,
+}
+
+/// How far one round of prefetching goes.
+#[derive(Clone, Copy)]
+struct Reach {
+    /// The number by which the scan's lead is divided; `None` if pages are near, and need no lead.
+    lead_divisor: Option<usize>,
+    /// The largest page of a column that no predicate reads.
+    payload_page_bytes: u32,
+}
+
+/// The pages that one round of prefetching has chosen, each with the number under which its column is counted.
+#[derive(Default)]
+struct Round {
+    pages: Vec<WantedPage>,
+    counted_as: Vec<usize>,
 }
 
 impl PrefetchProgress {
     /// Whether the scan has begun to read rows, which it does once its runtime filters have arrived.
     pub(super) fn is_reading(&self) -> bool {
-        self.reached.load(Ordering::Relaxed) > 0
+        self.is_reading.load(Ordering::Relaxed)
+    }
+
+    /// Leaves the scan's share of the node's window to other scans.
+    pub(super) fn release(&self) {
+        self.requested.lock().lead.release_before(usize::MAX);
     }
 }
 
@@ -67,47 +91,22 @@ impl Scan {
         if is_far && self.will_read_all() {
             return self.look_ahead(0);
         }
-        let (row_groups, bytes, small) = match is_far {
-            true => (PREFETCH_FAR_ROW_GROUPS, PREFETCH_FAR_BYTES, SMALL_FAR_PAGE_BYTES),
-            false => (PREFETCH_ROW_GROUPS, BEGIN_BYTES, SMALL_PAGE_BYTES),
-        };
-        let ahead = self.morsels_of(row_groups);
-        if self.filter_columns.is_empty() {
-            return self.advance(&self.ahead.payload, 0, ahead, bytes, &self.payload_columns);
-        }
-        self.advance(&self.ahead.filters, 0, ahead, bytes, &self.filter_columns)?;
-        for morsel in self.morsels.iter().take(ahead) {
-            if self.ahead.in_flight.load(Ordering::Relaxed) >= PREFETCH_FAR_BYTES {
-                break;
-            }
-            self.request(morsel, &self.payload_columns, small)?;
-        }
-        Ok(())
+        let small = if is_far { SMALL_FAR_PAGE_BYTES } else { SMALL_PAGE_BYTES };
+        let payload_page_bytes = if self.filter_columns.is_empty() { u32::MAX } else { small };
+        self.advance(0, Reach { lead_divisor: is_far.then_some(LEAD_PER_GUESS), payload_page_bytes })
     }
 
     /// Prefetches the pages of morsel `at`, which is being read, and of the next morsels.
     pub(super) fn look_ahead(self: &Arc<Self>, at: usize) -> Result<(), ScanError> {
-        self.ahead.reached.fetch_max(at + 1, Ordering::Relaxed);
+        self.ahead.is_reading.store(true, Ordering::Relaxed);
         let is_far = self.is_far(at);
-        let (row_groups, bytes) = if is_far { (PREFETCH_FAR_ROW_GROUPS, PREFETCH_FAR_BYTES) } else { (PREFETCH_ROW_GROUPS, 0) };
-        let ahead = self.morsels_of(row_groups);
-        // If pages are local, the current morsel's are read as soon as they would be requested.
-        let from = if is_far { at } else { at + 1 };
-        self.advance(&self.ahead.filters, from, ahead, bytes, &self.filter_columns)?;
         let (read, survived) = (self.read_row_groups.load(Ordering::Relaxed), self.survived_row_groups.load(Ordering::Relaxed));
         let is_wanted = if read > 0 { survived as f64 >= read as f64 * PREFETCH_PAYLOAD_ABOVE } else { is_far && self.will_want_most()? };
-        if is_wanted || self.filter_columns.is_empty() {
-            self.advance(&self.ahead.payload, from, ahead, bytes, &self.payload_columns)?;
-        }
-        Ok(())
-    }
-
-    /// Continues prefetching after a page has arrived and made room for more.
-    fn go_on(self: &Arc<Self>) -> Result<(), ScanError> {
-        match self.ahead.reached.load(Ordering::Relaxed).checked_sub(1) {
-            Some(at) => self.look_ahead(at),
-            None => Ok(()),
-        }
+        let payload_page_bytes = if is_wanted || self.filter_columns.is_empty() { u32::MAX } else { 0 };
+        // A scan with a limit and predicates may end with any row group.
+        let divisor = if self.spec.limit.is_some() || self.spec.first.is_some() { usize::MAX } else { 1 };
+        // If pages are local, the current morsel's are read as soon as they would be requested.
+        self.advance(if is_far { at } else { at + 1 }, Reach { lead_divisor: is_far.then_some(divisor), payload_page_bytes })
     }
 
     /// Converts a number of row groups to a number of morsels. In an ordered scan, most row groups are two or more morsels.
@@ -164,55 +163,88 @@ impl Scan {
         widths >= (highest - lowest) * f64::from(row_groups) * SPREAD_ABOVE
     }
 
-    /// Prefetches `columns` for the next morsels (a scan's units of work, such as row groups) starting at `from`, and for about `ahead`
-    /// morsels while fewer than `bytes` are in flight. `done` tracks how far they have been requested.
-    fn advance(self: &Arc<Self>, done: &AtomicUsize, from: usize, ahead: usize, bytes: usize, columns: &[usize]) -> Result<(), ScanError> {
-        loop {
-            let last = done.load(Ordering::Relaxed);
-            let next = last.max(from);
-            let in_flight = self.ahead.in_flight.load(Ordering::Relaxed);
-            let is_next = next < from + ahead.min(self.morsels_of(PREFETCH_ROW_GROUPS));
-            let reach = if in_flight > 0 { PREFETCH_SMALL_TIMES * ahead } else { ahead };
-            let is_near = (is_next || in_flight < bytes && next < from + reach) && next < from.saturating_add(self.enough());
-            let Some(morsel) = self.morsels.get(next).filter(|_| is_near) else { return Ok(()) };
-            if done.compare_exchange(last, next + 1, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-                self.request(morsel, columns, u32::MAX)?;
+    /// Prefetches for the next morsels (a scan's units of work, such as row groups), starting at `from`.
+    fn advance(self: &Arc<Self>, from: usize, reach: Reach) -> Result<(), ScanError> {
+        let mut requested = self.ahead.requested.lock();
+        requested.lead.release_before(from);
+        let row_groups = match reach.lead_divisor {
+            None => PREFETCH_ROW_GROUPS,
+            Some(_) => {
+                requested.lead.follow(self.source.prefetch_window());
+                if self.may_push() { PUSHED_ROW_GROUPS } else { PREFETCH_FAR_ROW_GROUPS }
+            }
+        };
+        let has_all_payload = reach.payload_page_bytes == u32::MAX;
+        let first = from.max(if has_all_payload { requested.payload } else { requested.filters });
+        let end = self.morsels.len().min(from + self.morsels_of(row_groups).min(self.enough()));
+        let mut round = Round::default();
+        for next in first..end {
+            let is_next = next < from + self.morsels_of(PREFETCH_ROW_GROUPS);
+            if !is_next && !reach.lead_divisor.is_some_and(|divisor| requested.lead.has_room(divisor)) {
+                break;
+            }
+            let morsel = &self.morsels[next];
+            let mut missing = vec![];
+            if next >= requested.filters {
+                missing = self.choose_pages(morsel, &self.filter_columns, u32::MAX)?;
+                requested.filters = next + 1;
+            }
+            if reach.payload_page_bytes > 0 && next >= requested.payload {
+                missing.extend(self.choose_pages(morsel, &self.payload_columns, reach.payload_page_bytes)?);
+            }
+            if has_all_payload {
+                requested.payload = next + 1;
+            }
+            for (index, page) in missing {
+                let stored = page.segment.page_read(page.row_group, page.column.id).map_or(0, |read| read.length as usize);
+                let decoded = decoded_bytes(&page.segment, page.row_group, page.column.id) as usize;
+                if requested.lead.add(next, page.column.id, stored, decoded) {
+                    round.pages.push(page);
+                    round.counted_as.push(index);
+                }
             }
         }
+        drop(requested);
+        self.request(round);
+        Ok(())
     }
 
-    /// Prefetches a morsel's uncached pages of at most `bytes_max` bytes, or pushes its filter down to storage.
-    fn request(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
-        let Morsel::RowGroup { segment, row_group, .. } = morsel else { return Ok(()) };
+    /// Chooses a morsel's pages of at most `bytes_max` bytes that are to be prefetched, or pushes its filter down to storage.
+    fn choose_pages(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<Vec<(usize, WantedPage)>, ScanError> {
+        let Morsel::RowGroup { segment, row_group, .. } = morsel else { return Ok(vec![]) };
         let is_absent = |index: &usize| self.source.resident(segment, *row_group, self.column(*index)).is_none();
         if self.pushed.is_none() || !columns.iter().any(is_absent) {
-            return self.request_pages(morsel, columns, bytes_max);
+            return self.missing_pages(morsel, columns, bytes_max);
         }
         if self.is_pruned(segment, *row_group)? || self.expects_few_rows(segment, *row_group)? || self.is_pushed(morsel) {
-            return Ok(());
+            return Ok(vec![]);
         }
         let late = self.late_columns(segment, *row_group);
         if bytes_max == u32::MAX && columns.iter().any(|index| late.contains(index)) {
             self.warm_up(morsel, &late);
         }
-        self.request_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
+        self.missing_pages(morsel, &columns.iter().copied().filter(|index| !late.contains(index)).collect::<Vec<_>>(), bytes_max)
     }
 
     /// Prefetches the pages of a row group that the storage node declined to filter.
     pub(super) fn prefetch_instead(self: &Arc<Self>, morsel: &Morsel) {
-        if let Err(error) = self.request_pages(morsel, &[self.filter_columns.as_slice(), &self.payload_columns].concat(), u32::MAX) {
-            tracing::debug!(%error, "prefetch failed");
+        match self.missing_pages(morsel, &[self.filter_columns.as_slice(), &self.payload_columns].concat(), u32::MAX) {
+            Ok(missing) => {
+                let (counted_as, pages) = missing.into_iter().unzip();
+                self.request(Round { pages, counted_as });
+            }
+            Err(error) => tracing::debug!(%error, "prefetch failed"),
         }
     }
 
-    fn request_pages(self: &Arc<Self>, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<(), ScanError> {
-        let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(()) };
+    /// Returns the pages of at most `bytes_max` bytes that a morsel needs and that must be decoded, each with the number under which its
+    /// column is counted.
+    fn missing_pages(&self, morsel: &Morsel, columns: &[usize], bytes_max: u32) -> Result<Vec<(usize, WantedPage)>, ScanError> {
+        let Morsel::RowGroup { segment, row_group, part, .. } = morsel else { return Ok(vec![]) };
         if !part.is_first() {
-            return Ok(());
+            return Ok(vec![]);
         }
-        let bytes_of = |column: &ColumnDef| segment.page_read(*row_group, column.id).map_or(0, |read| read.length);
         let is_resident = |column: &ColumnDef| self.source.resident(segment, *row_group, column).is_some();
-        // Each column comes with the number under which its pages are counted.
         let mut missing: Vec<(usize, ColumnDef)> = vec![];
         for &index in columns.iter().filter(|index| !is_resident(self.column(**index))) {
             match self.members_instead(segment, *row_group, index) {
@@ -220,58 +252,45 @@ impl Scan {
                 None => missing.push((index, self.column(index).clone())),
             }
         }
-        missing.retain(|(_, column)| bytes_of(column) <= bytes_max);
+        missing.retain(|(_, column)| segment.page_read(*row_group, column.id).is_some_and(|read| read.length <= bytes_max));
         // Pruning is checked last, because usually no page is missing.
-        if missing.is_empty() || self.is_pruned(segment, *row_group)? {
-            return Ok(());
+        if missing.is_empty() || self.is_pruned(segment, *row_group)? || self.expects_few_rows(segment, *row_group)? {
+            return Ok(vec![]);
         }
-        if self.expects_few_rows(segment, *row_group)? {
-            return Ok(());
+        missing
+            .retain(|(_, column)| !self.source.read_ahead(PageId { segment: segment.id, row_group: *row_group as u32, column: column.id }));
+        let wanted = |(index, column)| (index, WantedPage { segment: segment.clone(), row_group: *row_group, column });
+        Ok(missing.into_iter().map(wanted).collect())
+    }
+
+    /// Requests a round's pages together, and counts them as they arrive. The reads that follow find the pages in memory, or meet the same
+    /// errors and report them.
+    fn request(self: &Arc<Self>, round: Round) {
+        if round.pages.is_empty() {
+            return;
         }
-        for (index, column) in missing {
-            if self.source.read_ahead(PageId { segment: segment.id, row_group: *row_group as u32, column: column.id }) {
-                continue;
+        let scan = self.clone();
+        quire_kit::task::spawn("prefetch", async move {
+            if scan.is_over() {
+                return;
             }
-            let under_way = InFlightBytes::new(self.clone(), bytes_of(&column) as usize);
-            let (segment, row_group) = (segment.clone(), *row_group);
-            quire_kit::task::spawn("prefetch", async move {
-                let scan = &under_way.scan;
-                if scan.is_over() {
-                    return;
+            let pending = match scan.source.prefetch(&round.pages, scan.extent()) {
+                Ok(pending) => pending,
+                Err(error) => return tracing::debug!(%error, "prefetch failed"),
+            };
+            let mut arrivals = FuturesUnordered::new();
+            for (at, column) in pending.into_iter().enumerate() {
+                arrivals.push(async move { (at, column.await) });
+            }
+            while let Some((at, column)) = arrivals.next().await {
+                let place = (round.pages[at].segment.id, round.pages[at].row_group, round.counted_as[at]);
+                match column {
+                    Ok((_, Tier::Memory, _)) => {}
+                    Ok((page, tier, bytes)) => scan.count(place, tier, bytes, &page),
+                    Err(error) => tracing::debug!(%error, "prefetch failed"),
                 }
-                // The read that follows finds the page in memory, or meets the same error and reports it.
-                match scan.page(&segment, row_group, &column).await {
-                    Ok((_, Tier::Memory, _)) => return,
-                    Ok((page, tier, bytes)) => scan.count((segment.id, row_group, index), tier, bytes, &page),
-                    Err(error) => return tracing::debug!(%error, "prefetch failed"),
-                }
-                let scan = scan.clone();
-                drop(under_way);
-                if let Err(error) = scan.go_on() {
-                    tracing::debug!(%error, "prefetch failed");
-                }
-            });
-        }
-        Ok(())
-    }
-}
-
-/// A guard that counts a prefetched page's bytes as in flight until it is dropped.
-struct InFlightBytes {
-    scan: Arc<Scan>,
-    bytes: usize,
-}
-
-impl InFlightBytes {
-    fn new(scan: Arc<Scan>, bytes: usize) -> InFlightBytes {
-        scan.ahead.in_flight.fetch_add(bytes, Ordering::Relaxed);
-        InFlightBytes { scan, bytes }
-    }
-}
-
-impl Drop for InFlightBytes {
-    fn drop(&mut self) {
-        self.scan.ahead.in_flight.fetch_sub(self.bytes, Ordering::Relaxed);
+            }
+        });
     }
 }
 

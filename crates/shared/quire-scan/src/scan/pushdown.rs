@@ -1,7 +1,7 @@
-//! Pushdown: for pages that are in no cache of this node, storage sends only the rows that the scan needs.
+//! Pushdown: for a scan that is too large for this node's caches, storage sends only the rows that the scan needs.
 //!
 //! Storage either evaluates the conditions that it supports, or is given the positions of the rows that passed here. The scan evaluates all
-//! predicates itself in any case. A page that is needed a second time is read whole, so that the caches fill.
+//! predicates itself in any case. A smaller scan reads whole pages, so that its next run finds them.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,7 +21,7 @@ use super::{Reader, Scan};
 use crate::conditions::condition_of;
 use crate::mask::Survivors;
 use crate::morsel::{Morsel, may_have_deletes};
-use crate::{FilterResponse, PageUse, Pushdown, ScanCounters, ScanError, ScanSpec};
+use crate::{FilterResponse, Pushdown, ScanCounters, ScanError, ScanSpec};
 
 /// Storage filters a row group for a scan only while at most one in this many rows matches. A row that is sent by itself takes several
 /// times the bytes that it has in a page.
@@ -44,8 +44,8 @@ pub(super) struct PushdownState {
     /// The storage node's pending reply for each row group for which filter pushdown has been decided. `None` if its pages are read
     /// instead, or once the reply is taken.
     answers: Mutex<HashMap<(SegmentId, usize), Option<Answer>>>,
-    /// For each row group, the columns to fetch only for surviving rows. They are decided once, so that this scan's own request does not
-    /// count as a second use of their pages.
+    /// For each row group, the columns to fetch only for surviving rows. They are decided once, so that prefetching and reading
+    /// agree on them.
     late: Mutex<HashMap<(SegmentId, usize), Vec<usize>>>,
 }
 
@@ -86,10 +86,14 @@ impl Scan {
             return stored.collect();
         }
         let page = |index: &usize| PageId { segment: segment.id, row_group: row_group as u32, column: self.column(*index).id };
-        let absent: Vec<usize> = stored.filter(|index| self.source.page_use(page(index)) != PageUse::Cached).collect();
+        let absent: Vec<usize> = stored.filter(|index| !self.source.is_cached(page(index))).collect();
         let bytes: u64 = absent.iter().filter_map(read).map(|read| u64::from(read.length)).sum();
-        let are_new = absent.iter().all(|index| self.source.page_use(page(index)) == PageUse::New);
-        if are_new && bytes >= PAGE_BYTES_MIN { absent } else { vec![] }
+        if bytes >= PAGE_BYTES_MIN && !self.source.can_keep(self.whole_bytes()) { absent } else { vec![] }
+    }
+
+    /// Whether storage may be asked to filter the scan's row groups.
+    pub(super) fn may_push(&self) -> bool {
+        self.pushing().is_some() && (self.spec.pushdown == Pushdown::Always || !self.source.can_keep(self.whole_bytes()))
     }
 
     /// Returns the non-predicate columns whose pages should not be prefetched, because only their few surviving rows will be requested.

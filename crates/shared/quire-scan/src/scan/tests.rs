@@ -417,6 +417,10 @@ impl ColumnSource for Elsewhere {
         self.far
     }
 
+    fn prefetch_window(&self) -> crate::PrefetchWindow {
+        crate::PrefetchWindow { latency: std::time::Duration::from_secs(1), ..Default::default() }
+    }
+
     async fn column(&self, _: &Arc<SegmentMeta>, row_group: usize, column: &ColumnDef) -> Result<(ArrayRef, Tier, u64), ScanError> {
         self.asked.lock().insert((row_group, column.id.0));
         std::future::pending().await
