@@ -1,13 +1,15 @@
-"""The part `peer`. It is DataFusion, because no package of DuckDB's makers has that engine's extension for S3."""
+"""The part `peer`: DuckDB reads Parquet files from the same store."""
 
 import contextlib
+import pathlib
 import shutil
+import sysconfig
 
 import harness
 from tpch import schema, texts
 from tpch.again import Keeping
 from tpch.compare import Row
-from tpch.engines import DataFusion, Settings
+from tpch.engines import DuckDb, Settings
 from tpch.summary import Record
 from tpch.systems import Library
 
@@ -18,24 +20,24 @@ from .stage import GREETING, Stage
 BUCKET = "quire"
 
 
-class FarDataFusion(DataFusion):
+class FarDuckDb(DuckDb):
     def attach(self, env: dict[str, str]) -> None:
-        """Declares the tables with their columns, as a catalog would, so that no file of the store is read before a query."""
-        from datafusion.object_store import AmazonS3
-
-        keys = {"access_key_id": env["AWS_ACCESS_KEY_ID"], "secret_access_key": env["AWS_SECRET_ACCESS_KEY"]}
-        store = AmazonS3(BUCKET, region=env["AWS_REGION"], endpoint=env["AWS_ENDPOINT"], allow_http=True, **keys)
-        self.context.register_object_store("s3://", store)
+        """Makes a view of each file. DuckDB reads the footers for that and keeps them, as Quire's manifests have the footers of segments."""
+        [extension] = pathlib.Path(sysconfig.get_path("purelib"), "duckdb_extension_httpfs").rglob("*.duckdb_extension")
+        self.connection.execute(f"""
+            SET autoinstall_known_extensions = false; LOAD '{extension}';
+            CREATE SECRET (TYPE s3, KEY_ID '{env["AWS_ACCESS_KEY_ID"]}', SECRET '{env["AWS_SECRET_ACCESS_KEY"]}', REGION '{env["AWS_REGION"]}',
+                URL_STYLE 'path', ENDPOINT '{env["AWS_ENDPOINT"].removeprefix("http://")}', USE_SSL false)
+        """).fetchall()
         for table in schema.TABLES:
-            columns = self.module.SessionContext().read_parquet(str(self.settings.parquet(table))).schema()
-            self.context.register_parquet(table, f"s3://{BUCKET}/peer/{table}.parquet", schema=columns)
+            self.connection.execute(f"CREATE VIEW {table} AS FROM 's3://{BUCKET}/peer/{table}.parquet'").fetchall()
 
 
 class Peer(Library, Keeping):
     """A new process, which has connected to the store as Quire's nodes have. It keeps the rows of its last statement."""
 
     def __init__(self, stage: Stage) -> None:
-        super().__init__(settings(stage, "datafusion"), stage.args.timeout, FarDataFusion)
+        super().__init__(settings(stage, "duckdb"), stage.args.timeout, FarDuckDb)
         self.ask("attach", stage.store.env)
         self.run(GREETING)
 
@@ -64,12 +66,12 @@ def upload(stage: Stage) -> None:
     signed = ["--aws-sigv4", f"aws:amz:{env['AWS_REGION']}:s3", "--user", f"{env['AWS_ACCESS_KEY_ID']}:{env['AWS_SECRET_ACCESS_KEY']}"]
     headers = ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--expect100-timeout", "0.01"]
     for table in schema.TABLES:
-        file, url = settings(stage, "datafusion").parquet(table), f"{env['AWS_ENDPOINT']}/{BUCKET}/peer/{table}.parquet"
+        file, url = settings(stage, "duckdb").parquet(table), f"{env['AWS_ENDPOINT']}/{BUCKET}/peer/{table}.parquet"
         harness.output("curl", "--silent", "--show-error", "--fail", "--noproxy", "*", *signed, *headers, "--upload-file", file, url)
 
 
 def peer(stage: Stage) -> Record:
-    """DataFusion reads Parquet files of the same rows from the same store, in a new process for each query. Quire's nodes are stopped."""
+    """DuckDB reads Parquet files of the same rows from the same store, in a new process for each query. Quire's nodes are stopped."""
     stage.cluster.stop()
     write_files(stage)
     upload(stage)
