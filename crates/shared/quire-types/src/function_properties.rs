@@ -111,6 +111,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("pg_terminate_backend", &[Varies, SignalsBackend, BlocksThread]),
     ("pg_export_snapshot", &[ExportsSnapshot]),
     ("quire_txn_status", &[BlocksThread]),
+    ("pg_prewarm", &[Varies, BlocksThread]),
     ("quire_catalog_xmin quire_try_cast", &[AsksServer]),
     // Advisory locks
     ("pg_advisory_lock pg_advisory_lock_shared pg_advisory_xact_lock pg_advisory_xact_lock_shared \

@@ -154,7 +154,16 @@ fn node(peer: &Peer, mut row: Row, shows_address: bool) -> Row {
         ("node_group", ScalarValue::Utf8(Some(peer.group.clone()).filter(|group| !group.is_empty()))),
         ("address", ScalarValue::Utf8(shows_address.then(|| peer.address.clone()))),
         ("version", text(&peer.version)),
-        ("state", text(if peer.is_draining { "draining" } else { "ready" })),
+        (
+            "state",
+            text(if peer.is_draining {
+                "draining"
+            } else if peer.is_warming {
+                "warming"
+            } else {
+                "ready"
+            }),
+        ),
         ("started", moment(Some(peer.started_us))),
         ("processors", int(peer.processors)),
     ]));
