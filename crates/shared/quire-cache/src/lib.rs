@@ -8,6 +8,7 @@
 
 mod admission;
 mod disk;
+mod disk_entry;
 
 mod filters;
 pub use filters::FilterSlot;
@@ -20,6 +21,8 @@ mod packed_tier;
 mod page_cache;
 pub use memory_cache::MemoryCache;
 pub use page_cache::{CacheError, CacheOptions, CacheStats, Decode, Fetching, Loading, PageCache, Tier};
+
+mod write_queue;
 
 #[cfg(test)]
 mod tests;

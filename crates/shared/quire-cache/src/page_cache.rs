@@ -155,7 +155,7 @@ struct Inner {
     capacity: Mutex<Capacity>,
     /// The ids of the pages that were put into the memory tier, which cannot list them itself; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
-    disk: Option<Arc<DiskTier>>,
+    disk: Option<DiskTier>,
     source: Arc<dyn PageSource>,
     decoding: Flights<Result<(ArrayRef, Tier), CacheError>>,
     /// Limits concurrent page decodes to the number of processors. A decoder's scratch memory is several times the page's size, and fresh
@@ -202,7 +202,7 @@ impl PageCache {
         let disk = match dir {
             Some(dir) => {
                 let opened = DiskTier::open(dir, options.disk_bytes - packed_bytes, queue_bytes, options.name).await;
-                Some(Arc::new(opened.map_err(CacheError::Open)?))
+                Some(opened.map_err(CacheError::Open)?)
             }
             None => None,
         };

@@ -197,7 +197,7 @@ async fn pages_that_came_at_the_same_moment_are_all_found_again() {
     const PAGES: u32 = 8000;
     let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
     let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap());
+    let disk = DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap();
     // Large pages are written at once, and small ones later.
     let bytes = |n: u32| Bytes::from(vec![7; if n.is_multiple_of(17) { 40_000 } else { 4 }]);
     let start = std::sync::Barrier::new(THREADS as usize);
@@ -274,7 +274,7 @@ async fn a_cache_of_another_size_leaves_no_files_and_no_errors() {
 async fn a_small_page_is_found_and_removed_before_it_is_written() {
     let page = |row_group| PageId { segment: SegmentId(9), row_group, column: ColumnId(1) };
     let dir = tempfile::tempdir().unwrap();
-    let disk = Arc::new(DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap());
+    let disk = DiskTier::open(dir.path(), 256 << 20, 256 << 20, "test").await.unwrap();
     disk.put(page(1), "kept".into());
     disk.put(page(2), "removed".into());
     disk.remove(page(2));

@@ -15,10 +15,13 @@ use crate::disk::Damaged;
 
 /// The encoded size above which a page is decoded off the runtime's threads: about 100 µs of work.
 const INLINE_DECODE_BYTES: usize = 64 << 10;
-/// The same for the pages of scans, whose threads may compute. Waking another thread would take about as long as decoding a page of numbers.
+/// The encoded size above which a scan's page is decoded on another thread. A scan's threads may compute, and waking another one would take
+/// about as long as decoding a page of numbers.
 const INLINE_SCAN_DECODE_BYTES: usize = 512 << 10;
 /// The size up to which a page is decoded in a separate queue, so that key lookups do not wait behind the large pages of scans.
 const SMALL_DECODE_BYTES: usize = 256 << 10;
+/// The size up to which a scan's pages are always written to disk. That costs a few milliseconds, and spares a restarted node a wait.
+const ALWAYS_WRITTEN_BYTES_MAX: u64 = 4 << 20;
 
 /// A page that is being read and decoded, with the tier that had it. The work goes on if this future is dropped.
 pub type Loading = BoxFuture<'static, Result<(ArrayRef, Tier), CacheError>>;
@@ -85,7 +88,7 @@ impl PageCache {
                         false
                     }
                 };
-                if !stays {
+                if !stays || scan.is_some_and(|scan| scan.bytes <= ALWAYS_WRITTEN_BYTES_MAX) {
                     keeper.inner.write(read.page, &bytes, tier);
                 }
                 Ok(array)

@@ -18,7 +18,11 @@ fn numbers(bytes: Bytes) -> ArrayRef {
 
 /// Opens a cache whose memory holds about 100 pages.
 async fn open(dir: &Path) -> PageCache {
-    let options = CacheOptions { dir: Some(dir.into()), memory_bytes: 10 << 20, disk_bytes: 256 << 20, has_scans: true, name: "test" };
+    open_with_memory(dir, 10 << 20).await
+}
+
+async fn open_with_memory(dir: &Path, memory_bytes: u64) -> PageCache {
+    let options = CacheOptions { dir: Some(dir.into()), memory_bytes, disk_bytes: 256 << 20, has_scans: true, name: "test" };
     PageCache::open(options, Arc::new(super::Source::default())).await.unwrap()
 }
 
@@ -94,15 +98,16 @@ async fn a_packed_tier_that_cannot_write_has_no_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_that_finds_free_memory_is_written_to_disk_only_after_an_eviction() {
+async fn a_long_scans_page_that_finds_free_memory_is_written_to_disk_only_after_an_eviction() {
     let dir = tempfile::tempdir().unwrap();
-    let cache = open(dir.path()).await;
-    let on_disk = || (0..10).filter(|number| cache.has_on_disk(&read(*number))).count();
-    scan(&cache, 1, 0..10).await;
-    assert_eq!([on_disk(), cache.hot_pages().len()], [0, 10]);
+    let cache = open_with_memory(dir.path(), 100 << 20).await;
+    let on_disk = |pages: Range<u32>| pages.filter(|number| cache.has_on_disk(&read(*number))).count();
+    scan(&cache, 1, 0..50).await;
+    scan(&cache, 2, 50..60).await;
+    assert_eq!([on_disk(0..50), on_disk(50..60), cache.hot_pages().len()], [0, 10, 60]);
     cache.resize_memory(0);
     assert_eq!(cache.hot_pages(), []);
-    cache.resize_memory(10 << 20);
-    scan(&cache, 2, 0..10).await;
-    assert_eq!(on_disk(), 10);
+    cache.resize_memory(100 << 20);
+    scan(&cache, 3, 0..50).await;
+    assert_eq!(on_disk(0..50), 50);
 }
