@@ -22,9 +22,9 @@ use crate::s3_delete::S3Delete;
 use crate::stragglers::Stragglers;
 use crate::timeouts::{BytesReceived, ConnectionKind, Failure, POOLED_REQUEST_TIMEOUT, first_answer, first_answer_to_put};
 
-/// The largest gap between two ranges that are read in one request. Requests run side by side, so one more costs no wait, but only processor
-/// time. A wider gap would often be a whole page of small numbers.
-pub(crate) const GAP_BYTES_MAX: u64 = 32 << 10;
+/// The largest gap between two ranges that are read in one request. Requests run side by side, so one more costs no wait, but more processor
+/// time than these bytes. A wider gap would often be a whole page of dates or keys.
+pub(crate) const GAP_BYTES_MAX: u64 = 120 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a request is retried after its first failure. Callers have their own retries and deadlines.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -32,7 +32,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The HTTP/2 receive window of a stream, large enough that the round trip does not limit throughput: 16 MiB covers 10 Gbit/s at 13 ms.
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
-/// The largest HTTP/2 frame. A frame is one system call for the sender, and fits one part of a page.
+/// The largest HTTP/2 frame. A frame is one system call for the sender.
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 
 /// A gRPC channel to one storage node, which connects on first use and reconnects after a failure.

@@ -23,9 +23,9 @@ const READS_MAX: usize = 4096;
 /// The most page requests in flight to one node. A response ends with its slowest page, which may come from the object store, and a scan
 /// sends a request for each row group by which it moves on.
 const WORKERS_MAX: usize = 128;
-/// The size of the parts in which pages are transferred. gRPC allocates each message on both sides: the allocator reuses blocks of this
-/// size, while a whole page needs new memory from the kernel.
-const PART_BYTES_MAX: u32 = 64 << 10;
+/// The size of the parts in which pages are transferred. A page of numbers is one part, and is decoded from the buffer in which it arrives.
+/// Larger pages are divided, so that a small page does not wait long behind one of them.
+const PART_BYTES_MAX: u32 = 512 << 10;
 /// How long a storage node is tried last for page reads after a failed request.
 const DOWN: Duration = Duration::from_secs(1);
 

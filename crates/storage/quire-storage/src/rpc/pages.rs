@@ -1,5 +1,7 @@
 //! The page service: request limits, back-pressure and error mapping.
 
+mod framing;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use super::MESSAGE_BYTES_MAX;
 use super::scans::Scans;
 use super::store_outage::status_when_down;
 use crate::pages::{PageStore, StoreError};
+use framing::FramedServer;
 
 /// The maximum number of pages in one read request. A request for more is rejected.
 const READS_MAX: usize = 4096;
@@ -71,8 +74,8 @@ impl PageService {
         }
     }
 
-    pub(crate) fn into_server(self) -> v1::pages_server::PagesServer<PageService> {
-        v1::pages_server::PagesServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+    pub(crate) fn into_server(self) -> FramedServer {
+        FramedServer::new(self)
     }
 }
 

@@ -20,9 +20,8 @@ async fn serve() -> (tempfile::TempDir, PagesClient<Channel>) {
     let service = PageService::new(Arc::new(store), Arc::new(|| Some(("log".into(), Term(7)))), scans);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let server = tonic::transport::Server::builder()
-        .add_service(v1::pages_server::PagesServer::new(service))
-        .serve_with_incoming(TcpListenerStream::new(listener));
+    let server =
+        tonic::transport::Server::builder().add_service(service.into_server()).serve_with_incoming(TcpListenerStream::new(listener));
     quire_kit::task::spawn("server", server);
     (dir, PagesClient::connect(format!("http://{address}")).await.unwrap())
 }
