@@ -67,6 +67,8 @@ impl Process {
         // Tests count the pages that a restarted node reads. A released version would warn of the variable.
         if self.program.is_none() {
             command.env("QUIRE_WARM_UP_TIME", "0s");
+            // Released page servers lack the flag that other nodes get for this.
+            command.env("QUIRE_TOUCH_MEMORY", "0");
         }
         // A plan that DataFusion would have to coerce is an error.
         command.env("QUIRE_CHECK_PLANS", "1");

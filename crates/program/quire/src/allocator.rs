@@ -139,7 +139,8 @@ fn resident_bytes() -> io::Result<u64> {
 }
 
 /// The size of the blocks in which memory is touched at startup. Once a block is freed, the allocator serves any request from its parts.
-const BLOCK_BYTES: usize = 4 << 20;
+/// With the allocator's header a block takes 2 MiB, so blocks fill its chunks of 32 MiB and leave no untouched gaps.
+const BLOCK_BYTES: usize = (2 << 20) - (64 << 10);
 
 /// Touches this much memory in a background thread, so that the first queries cause no page faults. The returned signal is triggered when
 /// the thread is done.

@@ -147,7 +147,7 @@ pub(crate) struct Storage {
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     pub(crate) cache_disk: ByteSize,
     /// Memory allocated at start
-    #[arg(long, env = "QUIRE_TOUCH_MEMORY", value_name = "SIZE", default_value = "64MiB", value_parser = touched)]
+    #[arg(long, env = "QUIRE_TOUCH_MEMORY", value_name = "SIZE", default_value = "128MiB", value_parser = touched)]
     pub(crate) touch_memory: ByteSize,
     #[command(flatten)]
     pub(crate) seal: Seal,
@@ -636,7 +636,7 @@ fn host_and_port(text: &str) -> Result<String, String> {
     short_text(text)
 }
 
-fn touched(text: &str) -> Result<ByteSize, String> {
+pub(crate) fn touched(text: &str) -> Result<ByteSize, String> {
     match text.parse() {
         Ok(size) if size <= ByteSize::gib(4) => Ok(size),
         Ok(_) => Err("at most 4GiB".into()),

@@ -9,7 +9,7 @@ use clap::Args;
 use quire_kit::{Shutdown, telemetry};
 use quire_storage::{PageServer, PageServerOptions};
 
-use crate::cli::{NodeFiles, short_text};
+use crate::cli::{NodeFiles, short_text, touched};
 use crate::{allocator, certs, http, life};
 
 #[derive(Debug, Args)]
@@ -43,6 +43,9 @@ pub(crate) struct Pages {
     /// Page cache on this node's disk
     #[arg(long, env = "QUIRE_CACHE_DISK", value_name = "SIZE", default_value = "20GiB")]
     cache_disk: ByteSize,
+    /// Memory allocated at start
+    #[arg(long, env = "QUIRE_TOUCH_MEMORY", value_name = "SIZE", default_value = "128MiB", value_parser = touched)]
+    touch_memory: ByteSize,
     /// Memory for merges, indexes and Iceberg's conversions together
     #[arg(long, env = "QUIRE_JOB_MEMORY", value_name = "SIZE", default_value = "2GiB")]
     job_memory: ByteSize,
@@ -54,7 +57,8 @@ pub(crate) struct Pages {
 /// Runs `quire pages` until SIGINT or SIGTERM.
 pub(crate) fn run(args: Pages) -> anyhow::Result<ExitCode> {
     telemetry::init_logging();
-    allocator::start_purging(args.job_memory);
+    allocator::start_purging(args.job_memory.max(args.touch_memory));
+    allocator::touch(args.touch_memory);
     life::runtime("pages")?.block_on(serve(args))
 }
 
