@@ -190,8 +190,7 @@ fn ruin(directory: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn flipped_bits_in_the_disk_cache_of_compute_change_no_answer() -> Result<()> {
-    // Pages that find free memory are not written to disk.
-    let mut cluster = Cluster::builder().compute_nodes(1).compute_flag("--cache-memory", "64KiB").allow_log(WARN).start().await?;
+    let mut cluster = Cluster::builder().compute_nodes(1).allow_log(WARN).start().await?;
     let client = cluster.connect(0).await?;
     fill(&client, "cached").await?;
     whole(&client, "cached").await?;

@@ -77,8 +77,7 @@ async fn a_page_server_serves_what_it_has_stored_also_after_a_restart() -> Resul
     let sum = |table| format!("SELECT sum(n + length(note)) FROM {table}");
     let mut s3 = S3::start().await?;
     let link = s3.link()?;
-    // The compute node's cache holds neither table.
-    let cluster = small_cluster(&s3).page_servers(1).compute_flag("--cache-memory", "1MiB").compute_flag("--cache-disk", "0");
+    let cluster = small_cluster(&s3).page_servers(1).compute_flag("--cache-disk", "0");
     let mut cluster = cluster.start().await?;
     let client = cluster.connect(0).await?;
     until_lines(&client, LISTED, &["pages-1"]).await?;
@@ -95,6 +94,12 @@ async fn a_page_server_serves_what_it_has_stored_also_after_a_restart() -> Resul
     cluster.page_server(0).stop().await?;
     until_lines(&client, LISTED, &[]).await?;
     cluster.page_server(0).restart().await?;
+    until_lines(&client, LISTED, &["pages-1"]).await?;
+    // The compute node would still have the pages that it has prefetched.
+    drop(client);
+    cluster.compute(0).stop().await?;
+    cluster.compute(0).restart().await?;
+    let client = cluster.connect(0).await?;
     until_lines(&client, LISTED, &["pages-1"]).await?;
     ensure!(lines(&client, &sum("fresh")).await? == SUM);
     ensure!(metric(&cluster.page_server(0).metrics().await?, "quire_storage_pages_total", &[]) > 0);
