@@ -84,6 +84,38 @@ async fn a_node_that_joins_has_its_groups_pages_before_it_gets_a_session() -> Re
 }
 
 #[tokio::test]
+async fn a_node_that_joins_plans_its_groups_queries_and_runs_none() -> Result<()> {
+    let below = |limit: u32| format!("SELECT count(*) FROM t WHERE b < {limit}");
+    let mut cluster = warming(2).start().await?;
+    cluster.compute(1).stop().await?;
+    let first = cluster.connect(0).await?;
+    first.batch_execute(LOAD).await?;
+    first.batch_execute("CREATE TABLE runs (n int); CREATE ROLE guest LOGIN; GRANT SELECT ON t TO guest").await?;
+    first.batch_execute("SET timezone = 'Asia/Tokyo'").await?;
+    let guest = connect_with(&cluster.addresses()[0], "user=guest").await?;
+    for limit in [400, 500] {
+        scan(&first).await?;
+        first.batch_execute(&below(limit)).await?;
+        first.batch_execute("INSERT INTO runs VALUES (1); SELECT sum(a - b) FROM t").await?;
+        guest.batch_execute("SELECT max(a * 2.0) FROM t").await?;
+    }
+    first.batch_execute("REVOKE SELECT ON t FROM guest").await?;
+    ensure!(metric(cluster.compute(0), "quire_sql_plans_kept_total").await? == 4);
+
+    let logged = cluster.compute(1).log()?.len();
+    cluster.compute(1).start()?;
+    cluster.compute(1).logs_after(logged, ENDED).await?;
+    ensure!(metric(cluster.compute(1), "quire_sql_plans_kept_total").await? == 3, "the guest's query must not be planned");
+    let second = cluster.connect(1).await?;
+    second.batch_execute("SET timezone = 'Asia/Tokyo'").await?;
+    scan(&second).await?;
+    ensure!(lines(&second, &below(450)).await? == ["135000"]);
+    ensure!(metric(cluster.compute(1), "quire_sql_plans_reused_total").await? == 2);
+    ensure!(lines(&second, "SELECT count(*) FROM runs").await? == ["2"]);
+    cluster.stop().await
+}
+
+#[tokio::test]
 async fn a_group_that_wakes_loads_the_pages_of_its_last_node() -> Result<()> {
     let mut cluster = warming(1).start().await?;
     cluster.compute(0).logs_after(0, ENDED).await?;

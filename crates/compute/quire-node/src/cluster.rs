@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::freshness::Freshness;
 use crate::open_sessions::{OpenSession, OpenSessions};
+use crate::planned_queries::PlannedText;
 use crate::profiles::Profile;
 use crate::statement_totals::Total;
 
@@ -41,6 +42,8 @@ pub enum ClusterRequest {
     TerminateUsers(String),
     /// Asks whether a transaction whose client knows its id is open on the node.
     HasTransaction(TxnId),
+    /// Lists the queries for which the node has lately cached plans.
+    PlannedQueries,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -52,6 +55,7 @@ pub struct ClusterReply {
     pub freshness: Vec<Freshness>,
     pub users: BTreeSet<i32>,
     pub has_transaction: bool,
+    pub planned_queries: Vec<PlannedText>,
 }
 
 /// A snapshot of a session's activity. Times are microseconds since 1970.
@@ -150,6 +154,7 @@ impl OpenSessions {
                 self.all().iter().filter(|session| session.database == *database).for_each(|session| session.end());
             }
             ClusterRequest::HasTransaction(id) => answer.has_transaction = self.shown_transactions.lock().contains(id),
+            ClusterRequest::PlannedQueries => answer.planned_queries = self.planned_queries.all(),
         }
         answer
     }

@@ -15,6 +15,7 @@ pub mod logged_text;
 pub mod notifications;
 pub mod open_sessions;
 pub mod outcomes;
+pub mod planned_queries;
 pub mod profiles;
 pub mod progress;
 mod secrets;

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 
 use crate::cancel::{CancelHandle, unknown_outcome};
 use crate::freshness::Freshness;
+use crate::planned_queries::PlannedQueries;
 use crate::profiles::Profiles;
 use crate::progress::Progress;
 use crate::statement_events::Reporter;
@@ -50,6 +51,7 @@ pub struct OpenSessions {
     /// The statistics of the statements of all sessions, including those that have ended.
     pub statements: StatementTotals,
     pub profiles: Profiles,
+    pub planned_queries: PlannedQueries,
     /// The materialized views that this node keeps fresh, by their oids.
     pub freshness: Mutex<BTreeMap<u32, Freshness>>,
     /// The open transactions whose clients know their ids.
@@ -110,6 +112,7 @@ impl OpenSessions {
             relayed,
             statements,
             profiles,
+            planned_queries: PlannedQueries::default(),
             freshness,
             shown_transactions,
             counters,
@@ -168,7 +171,7 @@ pub struct OpenSession {
     secret: Vec<u8>,
     /// The reason, other than a transaction, why the session cannot move to another node.
     pin: Mutex<Option<&'static str>>,
-    settings: SharedSettings,
+    pub(crate) settings: SharedSettings,
     cancel: CancelHandle,
     is_to_end: Shutdown,
     /// The error with which the session ends, unless an administrator has ended it.
@@ -272,6 +275,7 @@ pub struct SessionActivity {
     /// When the session entered its current state, in microseconds since 1970.
     pub since: i64,
     text: SourceText,
+    is_text_cut: bool,
     pub statement_began: Option<i64>,
     /// When the current transaction began; `None` outside of transactions.
     pub transaction_began: Option<i64>,
@@ -312,6 +316,11 @@ impl SessionActivity {
     /// Returns the text of the session's last statement, truncated as it is shown.
     pub fn text(&self) -> &str {
         beginning(&self.text)
+    }
+
+    /// Returns the text of the session's last statement, unless it was too long to keep.
+    pub(crate) fn whole_text(&self) -> Option<&str> {
+        (!self.is_text_cut).then_some(&*self.text)
     }
 }
 
@@ -363,15 +372,21 @@ impl OpenSession {
     pub fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
         // A statement that was cancelled may not have noticed yet, on its thread.
         *self.waits_for.lock() = None;
-        let text = match text.len() {
-            ..=KEPT_BYTES_MAX => text.clone(),
-            _ => SourceText::from(Arc::<str>::from(beginning(text))),
-        };
+        let is_text_cut = text.len() > KEPT_BYTES_MAX;
+        let text = if is_text_cut { SourceText::from(Arc::<str>::from(beginning(text))) } else { text.clone() };
         let mut doing = self.doing.lock();
         let transaction_began = doing.transaction_began.filter(|_| is_in_block).or(Some(now));
         let (cursors_since, as_of) = (doing.cursors_since, doing.as_of);
-        *doing =
-            SessionActivity { state: State::Active, since: now, text, statement_began: Some(now), transaction_began, cursors_since, as_of };
+        *doing = SessionActivity {
+            state: State::Active,
+            since: now,
+            text,
+            is_text_cut,
+            statement_began: Some(now),
+            transaction_began,
+            cursors_since,
+            as_of,
+        };
     }
 
     /// Records that the session reads the database as of `lsn`, until its transaction and cursors end.

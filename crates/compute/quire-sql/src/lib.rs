@@ -33,6 +33,7 @@ pub use background::jobs::supervisor::{JobWatch, run_jobs};
 pub use background::replication::commands::{ReplicationResponse, replicate};
 pub use background::replication::sender::Sender;
 pub use background::startup::start_engine;
+pub use background::warm_start::{keep_warm, leave_hot_pages};
 pub use base::password;
 pub use base::result::{CHANGED_RESULT, CopyOut, OutputColumn, Rows, ValueResult};
 pub use base::row_printer::RowPrinter;

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_client::{Peers, View};
 use quire_kit::clock;
@@ -33,12 +34,13 @@ struct HotSegment {
     pages: Vec<PageId>,
 }
 
-/// Loads the hot pages of this node's group into free memory, for at most `time_max`. Then tells the other nodes that this node is warm,
-/// whatever the outcome.
-pub async fn warm_up(source: Arc<PageColumns>, peers: Arc<Peers>, time_max: Duration, is_busy: IsBusy) {
+/// Loads the hot pages of this node's group into free memory, and then awaits `planning`, for at most `time_max` in all. Then tells the
+/// other nodes that this node is warm, whatever the outcome.
+pub async fn warm_up(source: Arc<PageColumns>, peers: Arc<Peers>, time_max: Duration, is_busy: IsBusy, planning: BoxFuture<'_, ()>) {
     let began = clock::now();
     let mut loader = PageLoader::new(source.clone(), Room::Free, is_busy);
-    let outcome = match clock::timeout(time_max, load_hot_pages(&source, &peers, &mut loader).boxed()).await {
+    let work = load_hot_pages(&source, &peers, &mut loader).then(|loaded| planning.map(|()| loaded));
+    let outcome = match clock::timeout(time_max, work.boxed()).await {
         Ok(Ok(true)) => "complete".to_string(),
         Ok(Ok(false)) => "the page cache is full".to_string(),
         Ok(Err(error)) => error.to_string(),

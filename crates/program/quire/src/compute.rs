@@ -177,12 +177,12 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
                 () = steps.abandon.triggered() => {}
             }
         };
-        let warming = OptionFuture::from(warm_up_time.map(|time_max| reporting.keep_warm(time_max)));
+        let warming = OptionFuture::from(warm_up_time.map(|time_max| quire_sql::keep_warm(&reporting, time_max)));
         tokio::select! {
             () = serving => {}
             _ = futures::future::join3(reporting.keep_reporting(), warming, stopping) => {}
         }
-        let listing = OptionFuture::from(warm_up_time.is_some().then(|| reporting.leave_hot_pages()));
+        let listing = OptionFuture::from(warm_up_time.is_some().then(|| quire_sql::leave_hot_pages(&reporting)));
         futures::future::join(reporting.leave(), listing).await;
     });
     Ok(ComputeNode { engine, console, stop, serving_task, exporter })

@@ -1,5 +1,5 @@
 //! What a compute node runs beside the SQL statements of its clients: scheduled jobs, refreshes of materialized views, builds of index
-//! runs, and the streams of replication connections. This work uses sessions, and no session uses it.
+//! runs, the warm-up, and the streams of replication connections. This work uses sessions, and no session uses it.
 
 pub(crate) mod jobs;
 mod refreshing;
@@ -7,3 +7,4 @@ pub(crate) mod replication;
 mod run_builder;
 mod sessions;
 pub(crate) mod startup;
+pub(crate) mod warm_start;

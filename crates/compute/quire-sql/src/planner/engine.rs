@@ -2,7 +2,6 @@
 
 mod lifecycle;
 pub(crate) mod peers;
-mod warm_start;
 
 use std::sync::Arc;
 

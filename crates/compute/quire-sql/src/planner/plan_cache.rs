@@ -343,6 +343,7 @@ impl PlanCache {
         if may_keep() {
             self.entries.insert(key, Entry::Cached(kept));
             metrics::counter!("quire_sql_plans_kept_total").increment(1);
+            cell.own_session().inspect(|session| cell.open_sessions().planned_queries.note(session, is_open));
         }
         Ok((physical, optimized))
     }
@@ -355,6 +356,20 @@ impl StatementContext {
         let settings = self.applied.clone().filter(|settings| settings.keeps_plans);
         let (plans, context, cell) = (self.engine.plans.clone(), self.context.clone(), self.cell.clone());
         query::spawn_planning(async move { Box::pin(plans.planned(settings, &context, &cell, statement)).await }).await
+    }
+
+    /// Caches a plan for a query that has not arrived yet, if the query can be cached.
+    pub(crate) async fn plan_ahead(&mut self, statement: tree::Query, is_generic: bool) -> Result<(), SqlError> {
+        let Some((settings, bytes)) = self.applied.clone().zip(cacheable_bytes(&statement)) else { return Ok(()) };
+        let plans = self.engine.plans.clone();
+        let asked = plans.key(statement.clone(), bytes, &settings.planning, Lowering::new(&self.context.state_ref().read(), &self.cell));
+        // A known shape gets a generic plan if it arrives with unknown literals, and otherwise a plan for these literals.
+        for key in std::iter::once(asked.shape_key).chain((!is_generic).then_some(asked.own_key)) {
+            if !plans.entries.contains(&key) {
+                plans.entries.insert(key, Entry::Seen);
+            }
+        }
+        self.planned(statement).await.map(drop)
     }
 }
 
