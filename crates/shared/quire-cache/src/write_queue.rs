@@ -16,7 +16,7 @@ use quire_types::PageId;
 use crate::disk_entry::{DiskKey, DiskPage};
 
 /// The bytes after which a batch ends. foyer writes its index once for each batch.
-const BATCH_BYTES: usize = 2 << 20;
+const BATCH_BYTES: usize = 512 << 10;
 /// The size with which a page counts at least, since foyer aligns each page to it.
 const COUNTED_BYTES_MIN: usize = 4 << 10;
 /// The size up to which a page is written only after a delay. The lookup that read the page has ended by then; the write would cost about
