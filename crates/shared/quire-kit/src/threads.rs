@@ -79,7 +79,7 @@ where
         Some(threads) => threads.working.spawn(future),
         None => tokio::spawn(future),
     };
-    WorkerTask { task, cancel }
+    WorkerTask { task, cancel, is_lost: false }
 }
 
 /// The handle of a task on the worker threads. Dropping the handle cancels the task.
@@ -87,18 +87,26 @@ where
 pub struct WorkerTask<T> {
     task: JoinHandle<T>,
     cancel: Cancel,
+    /// Whether the runtime has dropped the task. Its handle must not be polled again then.
+    is_lost: bool,
 }
 
 impl<T> Future for WorkerTask<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        if self.is_lost {
+            return Poll::Pending;
+        }
         match ready!(Pin::new(&mut self.task).poll(context)) {
             Ok(value) => Poll::Ready(value),
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => resume_unwind(panic),
                 // The runtime is shutting down, and the caller ends with it.
-                Err(_) => Poll::Pending,
+                Err(_) => {
+                    self.is_lost = true;
+                    Poll::Pending
+                }
             },
         }
     }
