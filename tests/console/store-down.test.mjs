@@ -28,7 +28,7 @@ function live() {
 }
 
 function banner() {
-  return page.getByRole('alert').filter({ hasText: 'The object store is unavailable' })
+  return page.getByRole('alert').filter({ hasText: 'The object store is unavailable to storage' })
 }
 
 describe('the console while the object store is down', () => {

@@ -9,7 +9,7 @@ const ROWS: u64 = 150_000;
 const WANTED: [u64; 9] = [0, 1023, 1024, 8191, 8192, 77_777, 131_071, 131_072, ROWS - 1];
 
 /// Starts a cluster with the test's tables. `by_text` is loaded out of key order, and `sealed` goes through the log, so that its segment
-/// has a column of row ids. The keys of `sparse` are far apart, so that their pages are too large to be read whole.
+/// has a column of row ids.
 async fn loaded() -> Result<Cluster> {
     // Seals by age would make small segments on a busy machine, and lookups read more bytes of those.
     let builder = Cluster::builder().storage_flag("--seal-age", "1h").storage_flag("--seal-rows", &ROWS.to_string());
@@ -21,14 +21,12 @@ async fn loaded() -> Result<Cluster> {
             "CREATE TABLE by_number (id bigint PRIMARY KEY, code text UNIQUE, tags text[], kind int);
              CREATE TABLE by_text (code text PRIMARY KEY, id int);
              CREATE TABLE by_both (tenant int, id bigint, code text, PRIMARY KEY (tenant, id));
-             CREATE TABLE sparse (id bigint PRIMARY KEY, number int);
              CREATE TABLE sealed (id bigint PRIMARY KEY, code text UNIQUE)",
         )
         .await?;
     for insert in [
         format!("INSERT INTO by_number SELECT i, md5(i::text), ARRAY[md5(i::text), NULL], i % 3 {series}"),
         format!("INSERT INTO by_text SELECT md5(i::text), i {series}"),
-        format!("INSERT INTO sparse SELECT i::bigint * (1 << 24) + i::bigint * i * 7919 % 8388593, i {series}"),
         format!("INSERT INTO by_both SELECT i % 2, i, md5(i::text) {series}"),
     ] {
         client.batch_execute(&insert).await?;
@@ -59,7 +57,6 @@ async fn rows_are_found(cluster: &Cluster) -> Result<()> {
             (format!("SELECT id FROM by_text WHERE code = '{code}x'"), vec![]),
             (format!("SELECT code FROM by_both WHERE tenant = {} AND id = {i}", i % 2), vec![code.clone()]),
             (format!("SELECT code FROM by_both WHERE tenant = {} AND id = {i}", 1 - i % 2), vec![]),
-            (format!("SELECT number FROM sparse WHERE id = {}", (i << 24) + i * i * 7919 % 8_388_593), vec![i.to_string()]),
             (format!("SELECT code FROM sealed WHERE id = {i}"), vec![code.clone()]),
             (format!("SELECT id FROM by_number WHERE code = '{code}'"), vec![i.to_string()]),
             (format!("SELECT id + 1 FROM sealed WHERE code IN (md5('{i}'), 'none') LIMIT 21"), vec![(i + 1).to_string()]),
@@ -76,6 +73,8 @@ async fn rows_are_found(cluster: &Cluster) -> Result<()> {
 #[tokio::test]
 async fn rows_are_found_in_strips_and_changed() -> Result<()> {
     let mut cluster = loaded().await?;
+    // Pages of dense keys are small, so lookups read them whole unless their column would crowd the cache.
+    cluster.compute(0).set_flag("--cache-memory", "2MiB")?;
     forget(&mut cluster, true).await?;
     rows_are_found(&cluster).await?;
     ensure!(program::metric(&cluster.compute(0).metrics().await?, "quire_sql_strips_total", &[]) > 0, "no strip was read");
