@@ -36,19 +36,52 @@ pub(crate) fn unpack(bytes: &[u8], width: usize, out: &mut [u32]) {
     by_width!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32);
 }
 
-/// With a constant width, each value is one load, one shift and one mask.
 #[inline(never)]
 fn unpack_width<const WIDTH: usize>(bytes: &[u8], out: &mut [u32]) {
     for (group, values) in bytes.as_chunks::<WIDTH>().0.iter().zip(out.as_chunks_mut::<GROUP>().0) {
-        let value = |at: usize| {
-            // The eight bytes never reach past the group.
-            let start = (at * WIDTH / 8).min(WIDTH.saturating_sub(8));
-            let mut word = [0; 8];
-            word[..WIDTH.min(8)].copy_from_slice(&group[start..start + WIDTH.min(8)]);
-            ((u64::from_le_bytes(word) >> (at * WIDTH - 8 * start)) & ((1 << WIDTH) - 1)) as u32
-        };
+        let value = |at: usize| value_in_group(group, at);
         *values = [value(0), value(1), value(2), value(3), value(4), value(5), value(6), value(7)];
     }
+}
+
+/// Fills `out`, which has whole groups, with the `entries` that packed codes number. Returns `None` if a code has no entry.
+pub(crate) fn look_up<T: Copy>(bytes: &[u8], width: usize, entries: &[T], out: &mut [T]) -> Option<()> {
+    macro_rules! by_width {
+        ($($width:literal)*) => {
+            match width {
+                $($width => return look_up_width::<T, $width>(bytes, entries, out),)*
+                // Wider codes are rare: only the Parquet library writes dictionaries of that size.
+                _ => {}
+            }
+        };
+    }
+    by_width!(1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16);
+    for (at, value) in out.iter_mut().enumerate() {
+        *value = *entries.get(wide_value(bytes, width, at) as usize)?;
+    }
+    Some(())
+}
+
+/// One loop that unpacks and looks up takes little more than half the time of two loops.
+#[inline(never)]
+fn look_up_width<T: Copy, const WIDTH: usize>(bytes: &[u8], entries: &[T], out: &mut [T]) -> Option<()> {
+    for (group, values) in bytes.as_chunks::<WIDTH>().0.iter().zip(out.as_chunks_mut::<GROUP>().0) {
+        macro_rules! each {
+            ($($at:literal)*) => { $(values[$at] = *entries.get(value_in_group(group, $at) as usize)?;)* };
+        }
+        each!(0 1 2 3 4 5 6 7);
+    }
+    Some(())
+}
+
+/// With a constant width and position, a value is one load, one shift and one mask.
+#[inline(always)]
+fn value_in_group<const WIDTH: usize>(group: &[u8; WIDTH], at: usize) -> u32 {
+    // The eight bytes never reach past the group.
+    let start = (at * WIDTH / 8).min(WIDTH.saturating_sub(8));
+    let mut word = [0; 8];
+    word[..WIDTH.min(8)].copy_from_slice(&group[start..start + WIDTH.min(8)]);
+    ((u64::from_le_bytes(word) >> (at * WIDTH - 8 * start)) & ((1 << WIDTH) - 1)) as u32
 }
 
 /// Returns the packed value at a position. Bits beyond the end of `bytes` are 0.
@@ -78,6 +111,13 @@ mod tests {
                 let mut narrow = [u32::MAX; 128];
                 unpack(&bytes, width, &mut narrow);
                 assert_eq!(narrow.map(u64::from)[..], values, "{width} bits");
+            }
+            if width <= 18 {
+                let entries: Vec<u64> = (0..=values.iter().copied().max().unwrap_or(0)).collect();
+                let mut found = [u64::MAX; 128];
+                assert_eq!(look_up(&bytes, width, &entries, &mut found), Some(()));
+                assert_eq!(found[..], values, "{width} bits");
+                assert_eq!(look_up(&bytes, width, &entries[..entries.len() - 1], &mut found), None);
             }
         }
     }

@@ -82,8 +82,7 @@ impl<'a> Reader<'a> {
 
     /// Appends the `entries` that the first `count` values number. Returns `None` if the data ends first, or a value has no entry.
     pub(crate) fn entries<T: Copy + Default>(mut self, count: usize, entries: &[T], out: &mut Vec<T>) -> Option<()> {
-        let mut codes = [0; GROUP * GROUPS_MAX];
-        let mut are_known = true;
+        let mut values = [T::default(); GROUP * GROUPS_MAX];
         while self.run.end < count {
             self.next_run()?;
             let wanted = self.run.end.min(count) - self.run.start;
@@ -93,18 +92,13 @@ impl<'a> Reader<'a> {
                 continue;
             }
             for first in (0..wanted).step_by(GROUP * GROUPS_MAX) {
-                let part = (wanted - first).min(codes.len());
-                bit_packing::unpack(&self.bytes[first / GROUP * self.width..], self.width, &mut codes);
-                out.extend(codes[..part].iter().map(|code| {
-                    entries.get(*code as usize).copied().unwrap_or_else(|| {
-                        std::hint::cold_path();
-                        are_known = false;
-                        T::default()
-                    })
-                }));
+                let part = (wanted - first).min(values.len());
+                let groups = &mut values[..part.next_multiple_of(GROUP)];
+                bit_packing::look_up(&self.bytes[first / GROUP * self.width..], self.width, entries, groups)?;
+                out.extend_from_slice(&values[..part]);
             }
         }
-        are_known.then_some(())
+        Some(())
     }
 
     /// Whether the first run is run-length encoded, and has at least `count` ones.
