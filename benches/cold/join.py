@@ -1,6 +1,7 @@
 """The part `join`: a second compute node comes to a group under load."""
 
 import contextlib
+import shutil
 import signal
 import statistics
 import time
@@ -19,7 +20,7 @@ from .stage import Stage
 CLIENTS = 4
 NEW_NODE = "joining"
 # The group is under load for so long before the node starts. A node lists its hot pages only every few seconds.
-LEAD_SECONDS = 10.0
+LEAD_SECONDS = 7.0
 # For the warm-up, the moves of the sessions and all rounds.
 SECONDS_MAX = 600.0
 NODE = "SELECT node FROM quire_sessions WHERE pid = pg_backend_pid()"
@@ -55,7 +56,23 @@ def compared(runs: list[Run], repeats: int) -> Record | None:
         first = of_kind[0]
         first_pages[first.step] = first.pages
         queries.append({"query": number, "ms": first.ms, "warm_ms": statistics.median(later), "later_ms": later, "pages": first.pages})
-    return {"clients": CLIENTS, "first_session_seconds": runs[0].at_seconds, "pages": sum(first_pages.values()), "queries": queries}
+    return {"first_session_seconds": runs[0].at_seconds, "first_query": runs[0].query, "pages": sum(first_pages.values()), "queries": queries}
+
+
+def medians(joins: list[Record]) -> Record:
+    """The figures of several joins. For each kind, and for a node's very first query, they are those of the join with the median ratio."""
+
+    def middle(runs: list[Record]) -> Record:
+        ordered = sorted(runs, key=lambda run: run["ms"] / run["warm_ms"])
+        return ordered[len(runs) // 2] | {"ratios": [run["ms"] / run["warm_ms"] for run in runs]}
+
+    return {
+        "clients": CLIENTS,
+        "first_session_seconds": statistics.median(one["first_session_seconds"] for one in joins),
+        "pages": max(one["pages"] for one in joins),
+        "very_first": middle([run for one in joins for run in one["queries"] if run["query"] == one["first_query"]]),
+        "queries": [middle(list(runs)) for runs in zip(*(one["queries"] for one in joins), strict=True)],
+    }
 
 
 class Load:
@@ -97,6 +114,11 @@ class Load:
         self.steps += 1
 
     def join(self) -> Record:
+        self.runs.clear()
+        shutil.rmtree(self.stage.args.work / NEW_NODE, ignore_errors=True)
+        end = time.monotonic() + LEAD_SECONDS
+        while time.monotonic() < end:
+            self.step()
         self.launched = time.monotonic()
         self.node.launch()
         found: Record = {}
@@ -108,12 +130,14 @@ class Load:
             return bool(found)
 
         wait_until("the new node has run all queries", has_all_runs, SECONDS_MAX, pause_seconds=0, details=lambda: f"{len(self.runs)} runs")
+        self.node.stop()
         return found
 
 
 def join(stage: Stage) -> Record:
     """Four clients run TPC-H through `quire proxy`, and a second compute node starts with an empty cache. The clients begin their queries
     together, so a query has the same neighbours in each round. Its warm time is the median of the same client's next runs on the new node.
+    Four queries that share the processors end in any order, so the node joins several times, and each kind has its median ratio.
     """
     args, storage = stage.args, stage.cluster.storage_addresses
     stage.restart_empty()
@@ -125,7 +149,4 @@ def join(stage: Stage) -> Record:
         clients = [stack.enter_context(contextlib.closing(stage.connect(proxy.url))) for _ in range(CLIENTS)]
         stage.warm_up(clients[0])
         load = Load(stage, clients, node)
-        end = time.monotonic() + LEAD_SECONDS
-        while time.monotonic() < end:
-            load.step()
-        return load.join()
+        return medians([load.join() for _ in range(args.repeats)])

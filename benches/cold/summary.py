@@ -96,9 +96,10 @@ def sum_ms(queries: list[Record], name: str = "ms") -> float:
 
 
 def join_bars(record: Record) -> list[Bar]:
-    queries = record["parts"]["join"]["queries"]
+    queries, first = record["parts"]["join"]["queries"], record["parts"]["join"]["very_first"]
     ratios = [one["ms"] / one["warm_ms"] for one in queries]
     found = {"sum": sum_ms(queries) / sum_ms(queries, "warm_ms"), "median": statistics.median(ratios), "worst": max(ratios)}
+    found["the node's very first"] = first["ms"] / first["warm_ms"]
     return [Bar(f"first run / warm, {what}", JOIN_TIMES_MAX, value) for what, value in found.items()]
 
 

@@ -6,7 +6,7 @@ from typing import Any
 from harness import Metrics, since
 
 from . import report
-from .join import CLIENTS, Run, compared, query_of
+from .join import CLIENTS, Run, compared, medians, query_of
 from .moved import processor_seconds, storage_figures
 from .outage import slices
 from .summary import SUMMED, SUMMED_AGAIN, complete, problems
@@ -61,6 +61,15 @@ class Join(unittest.TestCase):
         # the two clients have met all kinds after 17 steps
         self.assertEqual((found["first_session_seconds"], found["pages"]), (7.0, 3 * 17))
 
+    def test_a_slow_beginning_shows_although_each_join_begins_with_another_kind(self) -> None:
+        def joined(first: int) -> dict[str, Any]:
+            queries = [{"query": n, "ms": 30 if n == first else 10, "warm_ms": 10} for n in range(3)]
+            return {"first_query": first, "first_session_seconds": 1, "pages": first, "queries": queries}
+
+        found = medians([joined(first) for first in range(3)])
+        self.assertEqual([one["ms"] for one in found["queries"]], [10, 10, 10])
+        self.assertEqual((found["very_first"]["ms"], found["pages"]), (30, 2))
+
 
 def part(*times_ms: float | None, **figures: float) -> dict[str, Any]:
     cost = dict.fromkeys((*SUMMED, *SUMMED_AGAIN), 0) | {"bytes": 20_000_000, "pages_read": 7} | figures
@@ -109,10 +118,10 @@ class Report(unittest.TestCase):
         self.assertFalse(any(bar["met"] for bar in record({"empty": part(150, 150, bytes=0)})["bars"]))
         self.check({"empty": part(150, 150), "stragglers": part(150, 150)}, {"stragglers: time / empty": (None, False)})
 
-    def test_a_join_has_three_ratios(self) -> None:
+    def test_a_join_has_four_ratios(self) -> None:
         queries = [{"query": 1, "ms": ms, "warm_ms": warm, "pages": 0} for ms, warm in ((100, 100), (110, 100), (30, 10))]
-        joined = {"what": "?", "queries": queries, "pages": 0, "first_session_seconds": 2.0}
-        expected = {"sum": (1.14, True), "median": (1.1, True), "worst": (3, False)}
+        joined = {"what": "?", "queries": queries, "very_first": queries[1], "pages": 0, "first_session_seconds": 2.0}
+        expected = {"sum": (1.14, True), "median": (1.1, True), "worst": (3, False), "the node's very first": (1.1, True)}
         self.check({"join": joined}, {f"join: first run / warm, {what}": value for what, value in expected.items()})
 
     def test_the_end_of_an_outage_has_a_bar_of_its_own(self) -> None:
