@@ -1,5 +1,7 @@
-"""Workloads other than TPC-H, on Quire and on DuckDB in memory: benches/tpcds.py and benches/clicks.py. docs/benchmarks/analytics.md has the method.
+"""Workloads other than TPC-H, on Quire and on DuckDB in memory: tpcds.py, clicks.py, kinds.py, ssb.py and joins.py in benches/.
+docs/benchmarks/analytics.md has the method.
 
-`dsdgen` and `hits` make a `workload` in the user's cache. `run` loads it into the `systems` and measures as benches/tpch does; `compare` judges
+`dsdgen`, `hits`, `groups`, `star` and `movies` make a `workload` in the user's cache, most with a `generator` and the queries of `benchbox`.
+`run` loads it into the `systems` and measures as benches/tpch does; `compare` judges
 the answers, with what `ties` learns from DuckDB about rows whose order is open.
 """

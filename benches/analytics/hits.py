@@ -2,22 +2,21 @@
 
 import pathlib
 import re
-import runpy
 
 import duckdb
 
-from .workload import Workload, cached, installed
+from . import benchbox
+from .generator import script
+from .workload import Workload, cached
 
-PACKAGE = "benchbox==0.4.2"
-GENERATOR = pathlib.Path(__file__).with_suffix(".sql").read_text()
+GENERATOR = script("hits")
 # From this size on, rows are left behind each HAVING and OFFSET. For a smaller table their constants shrink with it.
 FULL_ROWS = 10_000_000
 THRESHOLD = re.compile(r"(HAVING COUNT\(\*\) >|OFFSET) (\d+)")
 
 
 def queries(rows: int) -> dict[int, str]:
-    # The file alone: importing the package would need all of its dependencies.
-    module = runpy.run_path(str(installed(PACKAGE) / "benchbox/core/clickbench/queries.py"))
+    module = benchbox.module("clickbench/queries.py")
     texts = {int(name[1:]): sql.rstrip(";") for name, sql in module["ClickBenchQueryManager"]().get_all_queries().items()}
     # Where the package differs from ClickBench.
     texts[29] = texts[29].replace(r"\\1", r"\1")

@@ -1,11 +1,6 @@
 -- For DuckDB: the view `hits`, of the variables `rows` and `seed`. Each value is a hash, so threads change nothing.
 -- Counter 62, July 2013, Google and the three long numbers are what the queries look for.
 
--- 63 random bits for a number. Each use has a stream of its own, below 64.
-CREATE MACRO bits(n, stream) AS (hash(n::bigint * 64 + (stream + getvariable('seed')::bigint * 1099511627776)) >> 1)::bigint;
-CREATE MACRO uniform(n, stream) AS bits(n, stream) / pow(2, 63);
--- From 1 to `most`, about as Zipf's law has it.
-CREATE MACRO skewed(n, stream, most) AS floor(pow(most + 1, uniform(n, stream)))::bigint;
 CREATE MACRO word(n, stream) AS [
     'news', 'weather', 'catalog', 'video', 'forum', 'search', 'auto', 'realty',
     'music', 'photo', 'travel', 'market', 'sport', 'games', 'recipes', 'jobs'

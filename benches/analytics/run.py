@@ -3,13 +3,15 @@
 import argparse
 import contextlib
 import sys
+from dataclasses import asdict
 
 import harness
 from tpch import load, markdown, servers
+from tpch.compare import Row, canonical
 from tpch.engines import Settings
 from tpch.measure import Answers, Lane, say, take_turns, unseen_lanes
 from tpch.options import queries_option, timing_options, unseen_option
-from tpch.summary import KINDS, Record, with_ratios
+from tpch.summary import KINDS, Bar, Record, ratios, with_ratios
 from tpch.systems import Library
 
 from .systems import DuckDb, Quire
@@ -25,6 +27,11 @@ def parser(name: str, description: str | None, queries: int) -> argparse.Argumen
     return made
 
 
+def has_values(rows: list[Row]) -> bool:
+    """An aggregate of no rows still gives a row, of NULLs."""
+    return any(cell != canonical(None) for row in rows for cell in row)
+
+
 def judge(workload: Workload, duckdb: Library, lanes: list[Lane], number: int, answers: Answers) -> None:
     """Every run of Quire, by DuckDB's first."""
     ours, theirs = (lane.results[number] for lane in lanes)
@@ -33,7 +40,7 @@ def judge(workload: Workload, duckdb: Library, lanes: list[Lane], number: int, a
     our_runs, their_runs = (answers[lane.name] for lane in lanes)
     if problem := duckdb.ask("difference", workload.queries[number], their_runs[0], our_runs):
         ours.spoil("wrong", str(problem))
-    elif workload.always_finds_rows and not theirs.rows:
+    elif workload.always_finds_rows and not has_values(their_runs[0]):
         theirs.spoil("failed", "the query finds no rows: the table is too small")
     else:
         ours.answer = theirs.answer = "same"
@@ -66,10 +73,26 @@ def measured(args: argparse.Namespace, workload: Workload) -> list[Record]:
         return list(records.values())
 
 
+def bars(workload: Workload, ours: Record, theirs: Record) -> list[Bar]:
+    """Of the goals whose queries have all run. A query without the right answer misses its goals."""
+    made = []
+    for goal in workload.goals:
+        chosen = [query for query in ours["queries"] if query["query"] in goal.queries]
+        if len(chosen) < len(goal.queries):
+            continue
+        is_right = all(query["answer"] == "same" for query in chosen)
+        value = ratios({"queries": chosen}, theirs)[goal.figure] if is_right else None
+        made.append(Bar(f"{goal.what}, Quire / DuckDB", goal.bound, value))
+    return made
+
+
 def main(name: str, args: argparse.Namespace, workload: Workload) -> None:
     systems = harness.conduct(name, args, lambda args: measured(args, workload))
     record = with_ratios(harness.conditions(name, args) | {"workload": workload.name, "systems": systems})
+    record["bars"] = [asdict(bar) for bar in bars(workload, systems[0]["run"], systems[1]["run"])]
     print(markdown.medians(record))
+    if record["bars"]:
+        print(markdown.bars(record))
     for kind, suffix in KINDS.items():
         if kind in systems[0]:
             print(f"answers{suffix}: {markdown.answers(systems[0][kind])}")

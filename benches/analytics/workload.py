@@ -5,12 +5,25 @@ import pathlib
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from typing import Literal
 
 import harness
 
 CACHE = harness.CACHE / "bench-data"
+# A public workload that is new to Quire shall gain about as much on DuckDB as those that it was tuned for.
+OVERALL_RATIO_MAX = 0.45
+
+
+@dataclass(frozen=True)
+class Goal:
+    """A bound for Quire's time over DuckDB's. The report shows it, and the exit status ignores it: a busy machine is no defect."""
+
+    what: str
+    queries: Collection[int]
+    figure: Literal["sum", "geomean"]
+    bound: float
 
 
 @dataclass(frozen=True)
@@ -22,6 +35,11 @@ class Workload:
     queries: dict[int, str]
     # whether an empty answer is a defect of the data
     always_finds_rows: bool = False
+    goals: Sequence[Goal] = ()
+
+
+def overall_goals(queries: Collection[int]) -> list[Goal]:
+    return [Goal("sum", queries, "sum", OVERALL_RATIO_MAX), Goal("geometric mean", queries, "geomean", OVERALL_RATIO_MAX)]
 
 
 def tables(folder: pathlib.Path) -> list[str]:
