@@ -9,12 +9,10 @@ from harness import Dev, Failed, Replicated
 
 from . import __doc__ as description
 from .large_table import large_table
-from .rates import pgbench, sysbench, tpcc
+from .rates import POSTGRES_SETTINGS, pgbench, sysbench, tpcc
 from .statements import statements
 
 PARTS = {part.__name__: part for part in (statements, pgbench, sysbench, tpcc, large_table)}
-# The tables stay in memory, and a standby that lags during a load is not lost.
-POSTGRES_SETTINGS = {"shared_buffers": "2GB", "wal_keep_size": "2GB", "max_wal_size": "2GB"}
 
 
 def measure(args: argparse.Namespace) -> None:

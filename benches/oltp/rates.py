@@ -19,6 +19,8 @@ MANY_CLIENTS_SHARE = 0.9
 ONE_WRITER_SHARE = 0.6
 SYSBENCH_SHARE = TPCC_SHARE = 0.8
 
+# The tables stay in memory, and a standby that lags during a load is not lost.
+POSTGRES_SETTINGS = {"shared_buffers": "2GB", "wal_keep_size": "2GB", "max_wal_size": "2GB"}
 PGBENCH_SCALE = 32
 SYSBENCH_ROWS = 1_000_000
 TPCC_SIZE = Size(warehouses=4, items=100_000, customers=3000)
