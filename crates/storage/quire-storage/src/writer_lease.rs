@@ -1,18 +1,20 @@
-//! The writer lease: a compute node that is the leader's only caller reuses its snapshot, although it commits.
+//! The writer lease: a compute node that is the leader's only caller, or its only writer, reuses its snapshot although it commits.
 //!
-//! The replies to the holder's commits keep its view up to date. Nobody else learns of any commit while the lease lasts: a reply to another
-//! caller waits until the holder has returned the lease, or until the lease has expired.
+//! The replies to the holder's commits keep its view up to date. Nobody else learns of a commit that this view may lack: a reply to another
+//! caller waits until the holder has confirmed a view with the commit, or until the leases on older views have expired.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
+use quire_types::Lsn;
 use tokio::sync::Notify;
 
 /// The duration of the writer lease, and so the longest that another caller waits for a holder that does not answer. Together with the
 /// [leader lease](crate::leader_lease) it stays within the followers' promise.
 pub(crate) const DURATION: Duration = Duration::from_millis(40);
-/// How long a compute node must have been the only caller before it gets the lease. Other callers wait at most once in this time.
+/// How long a compute node must have been the only caller or the only writer before it gets the lease. Writers that take turns would
+/// otherwise pass the lease and the keys back and forth.
 const ALONE: Duration = Duration::from_secs(1);
 /// The number of a caller that cannot hold the lease. Each of its requests counts as that of another caller.
 pub(crate) const ANONYMOUS: u64 = 0;
@@ -20,28 +22,35 @@ pub(crate) const ANONYMOUS: u64 = 0;
 /// Tracks the leader's callers, each by its connection for locks, and the writer lease.
 pub(crate) struct WriterLease {
     state: Mutex<State>,
-    returned: Notify,
+    confirmed: Notify,
 }
 
 struct State {
-    last_caller: u64,
-    /// The time since which no caller but the last one has had a reply.
-    alone_since: Instant,
+    calls: Series,
+    /// The commits and the requests for row locks.
+    writes: Series,
     holder: u64,
     until: Instant,
-    /// The number of leases that were granted or renewed.
-    grants: u64,
-    /// Whether the holder has been asked to return the last lease.
-    is_recalled: bool,
+    /// The holder uses its lease on no view before this LSN.
+    confirmed: Lsn,
+    /// The last LSN that the holder has been asked to confirm.
+    asked: Lsn,
     /// The number of leadership transfers in progress.
     transfers: usize,
 }
 
-/// A request to the holder of the writer lease to return it.
+/// The latest requests of one kind that all came from one caller.
+struct Series {
+    caller: u64,
+    began: Instant,
+    last: Instant,
+}
+
+/// A request to the holder of the writer lease to stop using views before an LSN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Recall {
     pub(crate) holder: u64,
-    pub(crate) grant: u64,
+    pub(crate) lsn: Lsn,
 }
 
 /// A guard that prevents writer leases during a leadership transfer.
@@ -50,13 +59,28 @@ pub(crate) struct TransferGuard<'a>(&'a WriterLease);
 
 impl WriterLease {
     pub(crate) fn new() -> WriterLease {
-        let now = clock::now();
-        let state =
-            State { last_caller: ANONYMOUS, alone_since: now, holder: ANONYMOUS, until: now, grants: 0, is_recalled: false, transfers: 0 };
-        WriterLease { state: Mutex::new(state), returned: Notify::new() }
+        let state = State {
+            calls: Series::of(ANONYMOUS),
+            writes: Series::of(ANONYMOUS),
+            holder: ANONYMOUS,
+            until: clock::now(),
+            confirmed: Lsn(0),
+            asked: Lsn(0),
+            transfers: 0,
+        };
+        WriterLease { state: Mutex::new(state), confirmed: Notify::new() }
     }
 
-    /// Whether a caller has been the only one for long enough to get the lease.
+    /// Records that a caller commits or locks rows.
+    pub(crate) fn note_write(&self, caller: u64) {
+        let writes = &mut self.state.lock().writes;
+        if writes.has_paused() {
+            *writes = Series::of(caller);
+        }
+        writes.add(caller);
+    }
+
+    /// Whether a caller has been the only caller or the only writer for long enough to get the lease.
     pub(crate) fn is_alone(&self, caller: u64) -> bool {
         self.state.lock().is_alone(caller)
     }
@@ -64,50 +88,64 @@ impl WriterLease {
     /// Grants or renews the lease for [`DURATION`], if the caller is alone. The snapshot must be taken after this call.
     pub(crate) fn grant(&self, caller: u64) -> bool {
         let mut state = self.state.lock();
-        let is_granted = state.is_alone(caller);
-        if is_granted {
-            (state.holder, state.until, state.is_recalled) = (caller, clock::now() + DURATION, false);
-            state.grants += 1;
+        let now = clock::now();
+        if !state.is_alone(caller) || caller != state.holder && now < state.until {
+            return false;
         }
-        is_granted
+        if caller != state.holder {
+            state.holder = caller;
+            state.confirmed = Lsn(0);
+            state.asked = Lsn(0);
+        }
+        state.until = now + DURATION;
+        true
     }
 
-    /// Waits until a reply may tell a caller what has been committed so far. Calls `recall` if another caller's lease is in the way.
-    pub(crate) async fn make_way(&self, caller: u64, recall: impl FnOnce(Recall)) {
-        let recalled = {
-            let (mut state, now) = (self.state.lock(), clock::now());
-            if caller == ANONYMOUS || caller != state.last_caller {
-                (state.last_caller, state.alone_since) = (caller, now);
-            }
-            if caller == state.holder || now >= state.until {
+    /// Waits until a reply may tell a caller of the commits up to `lsn`, which this node has applied. Calls `recall` if another caller's
+    /// lease is in the way.
+    pub(crate) async fn make_way(&self, caller: u64, lsn: Lsn, recall: impl FnOnce(Recall)) {
+        let (needed, until, is_asked) = {
+            let mut state = self.state.lock();
+            state.calls.add(caller);
+            if caller == state.holder || clock::now() >= state.until || state.confirmed >= lsn {
                 return;
             }
-            let was_recalled = std::mem::replace(&mut state.is_recalled, true);
-            (!was_recalled).then_some(Recall { holder: state.holder, grant: state.grants })
+            let is_asked = state.asked >= lsn;
+            state.asked = state.asked.max(lsn);
+            (Recall { holder: state.holder, lsn }, state.until, is_asked)
         };
         metrics::counter!("quire_storage_writer_lease_waits_total").increment(1);
-        if let Some(recalled) = recalled {
-            recall(recalled);
+        if !is_asked {
+            recall(needed);
         }
-        Box::pin(self.ended()).await;
+        // Each lease that is granted from now on comes with these commits.
+        let _expired = Box::pin(clock::timeout(until.saturating_duration_since(clock::now()), self.confirmation_of(lsn))).await;
     }
 
-    /// Waits until the present lease is returned or has expired.
+    async fn confirmation_of(&self, lsn: Lsn) {
+        loop {
+            let changed = self.confirmed.notified();
+            if self.state.lock().confirmed >= lsn {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Records that a caller, if it is the holder, no longer uses its lease on a view before `lsn`.
+    pub(crate) fn confirm(&self, caller: u64, lsn: Lsn) {
+        let mut state = self.state.lock();
+        if state.holder == caller && state.confirmed < lsn {
+            state.confirmed = lsn;
+            self.confirmed.notify_waiters();
+        }
+    }
+
+    /// Waits until the leases that have been granted so far have expired.
     pub(crate) async fn ended(&self) {
-        let returned = self.returned.notified();
         let left = self.state.lock().until.saturating_duration_since(clock::now());
         if !left.is_zero() {
-            // Either way the lease is over.
-            let _expired = clock::timeout(left, returned).await;
-        }
-    }
-
-    /// Ends the lease early, because its holder has answered this recall.
-    pub(crate) fn take_back(&self, Recall { holder, grant }: Recall) {
-        let mut state = self.state.lock();
-        if state.holder == holder && state.grants == grant {
-            state.until = state.until.min(clock::now());
-            self.returned.notify_waiters();
+            clock::sleep(left).await;
         }
     }
 
@@ -122,7 +160,31 @@ impl WriterLease {
 
 impl State {
     fn is_alone(&self, caller: u64) -> bool {
-        caller != ANONYMOUS && caller == self.last_caller && self.transfers == 0 && clock::since(self.alone_since) >= ALONE
+        let is_only_writer = self.writes.is_long_one_of(caller) && !self.writes.has_paused();
+        self.transfers == 0 && (is_only_writer || self.calls.is_long_one_of(caller))
+    }
+}
+
+impl Series {
+    fn of(caller: u64) -> Series {
+        let now = clock::now();
+        Series { caller, began: now, last: now }
+    }
+
+    fn add(&mut self, caller: u64) {
+        if caller == self.caller {
+            self.last = clock::now();
+        } else {
+            *self = Series::of(caller);
+        }
+    }
+
+    fn is_long_one_of(&self, caller: u64) -> bool {
+        caller != ANONYMOUS && caller == self.caller && clock::since(self.began) >= ALONE
+    }
+
+    fn has_paused(&self) -> bool {
+        clock::since(self.last) >= ALONE
     }
 }
 
@@ -140,41 +202,90 @@ mod tests {
 
     use super::*;
 
-    /// Returns a lease that the caller 1 holds.
+    fn nobody(recall: Recall) {
+        unreachable!("no lease is in the way: {recall:?}");
+    }
+
+    /// Returns a lease that the caller 1 holds, because it is the only caller.
     async fn held() -> WriterLease {
         let lease = WriterLease::new();
-        lease.make_way(1, |_| unreachable!("nobody holds the lease")).await;
+        lease.make_way(1, Lsn(1), nobody).await;
         assert!(!lease.grant(1));
         clock::sleep(ALONE).await;
         assert!(!lease.grant(2) && !lease.grant(ANONYMOUS) && lease.grant(1));
         lease
     }
 
+    async fn write_for_a_while(lease: &WriterLease, writer: u64) {
+        for _ in 0..2 {
+            lease.note_write(writer);
+            clock::sleep(ALONE / 2).await;
+        }
+        lease.note_write(writer);
+    }
+
     #[test]
     fn another_caller_waits_for_a_silent_holder_and_ends_its_leases() {
         let story = async {
-            let (lease, mut recalls) = (held().await, vec![]);
+            let lease = held().await;
+            let mut recalls = vec![];
             let began = clock::now();
-            assert!(lease.make_way(1, |recall| recalls.push(recall)).now_or_never().is_some());
-            assert!(lease.make_way(2, |recall| recalls.push(recall)).now_or_never().is_none());
-            lease.make_way(2, |recall| recalls.push(recall)).await;
+            assert!(lease.make_way(1, Lsn(5), |recall| recalls.push(recall)).now_or_never().is_some());
+            assert!(lease.make_way(2, Lsn(5), |recall| recalls.push(recall)).now_or_never().is_none());
+            lease.make_way(2, Lsn(5), |recall| recalls.push(recall)).await;
             assert!(clock::since(began) >= DURATION && !lease.grant(1) && !lease.grant(2));
-            assert_eq!(recalls, [Recall { holder: 1, grant: 1 }]);
+            assert_eq!(recalls, [Recall { holder: 1, lsn: Lsn(5) }]);
         };
         simulation::run(1, story).unwrap();
     }
 
     #[test]
-    fn only_the_answer_to_the_last_grant_returns_the_lease() {
+    fn only_the_holders_view_with_the_commits_makes_way() {
         let story = async {
             let lease = held().await;
-            assert!(lease.grant(1));
-            lease.take_back(Recall { holder: 1, grant: 1 });
-            lease.take_back(Recall { holder: 2, grant: 2 });
-            let (mut recalled, began) = (None, clock::now());
-            assert!(lease.make_way(ANONYMOUS, |recall| recalled = Some(recall)).now_or_never().is_none());
-            tokio::join!(biased; lease.make_way(2, |_| {}), async { lease.take_back(recalled.unwrap()) });
+            let began = clock::now();
+            let mut waiting = Box::pin(lease.make_way(ANONYMOUS, Lsn(5), |_| {}));
+            for (caller, lsn) in [(1, Lsn(4)), (2, Lsn(5)), (1, Lsn(5))] {
+                assert!(waiting.as_mut().now_or_never().is_none());
+                lease.confirm(caller, lsn);
+            }
+            waiting.await;
+            lease.make_way(2, Lsn(5), nobody).await;
             assert!(clock::since(began) < DURATION);
+        };
+        simulation::run(1, story).unwrap();
+    }
+
+    #[test]
+    fn a_writer_keeps_the_lease_beside_a_reader_until_another_writes_or_it_pauses() {
+        let story = async {
+            let lease = WriterLease::new();
+            write_for_a_while(&lease, 1).await;
+            lease.make_way(2, Lsn(5), nobody).await;
+            assert!(lease.grant(1) && !lease.grant(2));
+            lease.note_write(2);
+            assert!(!lease.grant(1) && !lease.grant(2));
+            write_for_a_while(&lease, 1).await;
+            lease.make_way(ANONYMOUS, Lsn(5), nobody).await;
+            assert!(lease.grant(1));
+            clock::sleep(ALONE).await;
+            assert!(!lease.grant(1));
+            lease.note_write(1);
+            assert!(!lease.grant(1));
+        };
+        simulation::run(1, story).unwrap();
+    }
+
+    #[test]
+    fn a_writer_gets_the_lease_only_after_the_last_holders_has_expired() {
+        let story = async {
+            let lease = held().await;
+            lease.confirm(1, Lsn(5));
+            write_for_a_while(&lease, 2).await;
+            assert!(lease.grant(1) && !lease.grant(2));
+            lease.ended().await;
+            assert!(lease.grant(2));
+            assert!(lease.make_way(1, Lsn(5), |_| {}).now_or_never().is_none());
         };
         simulation::run(1, story).unwrap();
     }

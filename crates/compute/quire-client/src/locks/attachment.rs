@@ -242,23 +242,28 @@ async fn listen(link: &Weak<LeaderLink>, events: &mut Events) -> String {
             () = leader.later_than(events.leadership.unwrap_or_default()), if events.leadership.is_some() => return "another node leads".to_string(),
             next = events.stream.message() => next,
         };
-        let event = match next {
-            Ok(Some(v1::LockEvent { event })) => event,
+        let v1::LockEvent { event, recalls_by_lsn } = match next {
+            Ok(Some(message)) => message,
             Ok(None) => return "the storage node has ended it".to_string(),
             Err(status) => return status.message().to_string(),
         };
         if let Some((link, event)) = link.upgrade().zip(event)
-            && let Err(status) = handle(&link, events, event)
+            && let Err(status) = handle(&link, events, event, recalls_by_lsn)
         {
             return status.message().to_string();
         }
     }
 }
 
-fn handle(link: &Arc<LeaderLink>, events: &mut Events, event: Event) -> Result<(), Status> {
+fn handle(link: &Arc<LeaderLink>, events: &mut Events, event: Event, recalls_by_lsn: bool) -> Result<(), Status> {
     let seen = if let Event::Answer(answer) = &event { link.snapshots.take_granted(answer)? } else { None };
-    // The lock's earlier holder may be a transaction of this node whose commit is not answered yet.
-    if matches!(event, Event::Answer(_)) && seen.is_none() || matches!(event, Event::RecallLease(_)) {
+    let is_outdated = match event {
+        // The lock's earlier holder may be a transaction of this node whose commit is not answered yet.
+        Event::Answer(_) => seen.is_none(),
+        Event::RecallLease(lsn) => !recalls_by_lsn || link.snapshots.known_lsn().0 < lsn,
+        _ => false,
+    };
+    if is_outdated {
         link.snapshots.end_lease();
     }
     let mut current = link.locks.current.lock();
@@ -274,8 +279,8 @@ fn handle(link: &Arc<LeaderLink>, events: &mut Events, event: Event) -> Result<(
             drop(current);
             link.ask_soon();
         }
-        Event::RecallLease(grant) => {
-            connection.push(Operation::ReturnLease(grant));
+        Event::RecallLease(number) => {
+            connection.push(Operation::ReturnLease(number));
             drop(current);
             link.ask_soon();
         }

@@ -166,6 +166,8 @@ impl v1::directory_server::Directory for DirectoryService {
         if self.replica.published().incarnations().contains(&incarnation) {
             self.fence(vec![incarnation]).await.map_err(propose_status)?;
         }
+        // The caller's next read must have the expelled node's last commits, also on the holder of the writer lease.
+        self.replica.writer_lease.ended().await;
         Ok(Response::new(v1::ExpelReply {}))
     }
 

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use quire_kit::clock::Instant;
 use quire_kit::{Shutdown, clock, task};
 use quire_proto::v1;
-use quire_types::{LockMode, LockName};
+use quire_types::{LockMode, LockName, Lsn};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::directory::DirectoryService;
@@ -217,7 +217,13 @@ impl LockService {
 
     /// Waits until no other caller's writer lease keeps a reply from telling `caller` what has been committed so far.
     pub(crate) async fn make_way(&self, caller: u64) {
-        self.replica.writer_lease.make_way(caller, |recall| self.state.lock().recall(recall)).await;
+        let lsn = self.replica.view().lsn;
+        self.make_way_up_to(caller, lsn).await;
+    }
+
+    /// Waits like [`LockService::make_way`], for a reply that tells only of the commits up to `lsn`.
+    pub(crate) async fn make_way_up_to(&self, caller: u64, lsn: Lsn) {
+        self.replica.writer_lease.make_way(caller, lsn, |recall| self.state.lock().recall(recall)).await;
     }
 
     /// Confirms that this node is the leader, within a timeout.

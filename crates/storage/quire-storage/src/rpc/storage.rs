@@ -110,6 +110,7 @@ impl StorageService {
         interest: Option<Arc<v1::Interest>>,
     ) -> Result<(ViewUpdate, Duration, Option<v1::LockAnswers>), Status> {
         let _heard = request.locks.as_ref().map(|operations| self.locks.hear(operations));
+        self.note_view(request.caller, &request.log_id, Lsn(request.known_lsn));
         let is_alone = self.locks.is_alone(request.caller);
         let lease = match is_alone {
             true => self.writer_lease(request.caller).await,
@@ -125,8 +126,15 @@ impl StorageService {
         let since = missed_changes::since(&self.replica, &request.log_id, Lsn(request.known_lsn), request.names_only).await;
         let since = since.ok_or_else(|| Status::unavailable("the log is being set up"))?;
         connection.into_iter().for_each(|connection| self.locks.note_snapshot(connection, since.lsn, interest.clone()));
-        self.locks.make_way(request.caller).await;
+        self.locks.make_way_up_to(request.caller, since.lsn).await;
         Ok((since, lease, locks))
+    }
+
+    /// Records the view that a caller had when it sent its request. If the caller has the writer lease, others may wait for that.
+    fn note_view(&self, caller: u64, log_id: &str, lsn: Lsn) {
+        if self.replica.published().is_named(log_id) {
+            self.replica.writer_lease.confirm(caller, lsn);
+        }
     }
 
     /// Waits until the view has every acknowledged commit, and returns the duration of the caller's writer lease, which may be zero.
@@ -372,6 +380,8 @@ impl v1::storage_server::Storage for StorageService {
         let began = clock::now();
         let mut request = request.into_inner();
         let (caller, wanted) = (request.caller, request.interest.take().map(|tables| (request.log_id.clone(), request.known_lsn, tables)));
+        self.note_view(caller, &request.log_id, Lsn(request.known_lsn));
+        self.replica.writer_lease.note_write(caller);
         let result = self.certify(request).await;
         let seconds = clock::since(began).as_secs_f64();
         self.commit_metrics.seconds.record(seconds);

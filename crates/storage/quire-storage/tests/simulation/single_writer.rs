@@ -39,6 +39,8 @@ const GRANTS_AT_ONCE: usize = 10;
 #[derive(Clone, Copy, Debug)]
 enum Visit {
     Read,
+    /// Reads all the time, until the writer has worked without the leader meanwhile.
+    KeepReading,
     Write,
     Listen,
 }
@@ -145,6 +147,24 @@ impl Oracle {
         }
     }
 
+    async fn read_beside_delegation(&self, visitor: &StorageClient) {
+        let reading = async {
+            loop {
+                self.read(visitor).await;
+                pause(HOLDS).await;
+            }
+        };
+        let writing = async {
+            clock::sleep(SETTLES).await;
+            self.await_delegation().await;
+        };
+        tokio::select! {
+            biased;
+            () = writing => {}
+            _ = reading => {}
+        }
+    }
+
     /// Lets the writer notify the visitor, who thereby learns of the commit.
     async fn notify(&self, mut listening: NotificationSubscription) {
         let hearing = async {
@@ -186,6 +206,7 @@ async fn play_round(group: &mut Group, oracle: &Oracle, visitor: &StorageClient,
         pause(2 * HOLDS).await;
         match visit {
             Visit::Read => assert!(oracle.read(visitor).await.is_some(), "{fault:?}: the visitor cannot read"),
+            Visit::KeepReading => Box::pin(oracle.read_beside_delegation(visitor)).await,
             Visit::Write => assert!(Box::pin(oracle.write(visitor, 0, vec![])).await.is_some(), "{fault:?}: the visitor cannot write"),
             Visit::Listen => Box::pin(oracle.notify(listening)).await,
         }
@@ -206,14 +227,14 @@ pub(super) async fn tell() {
     let oracle = Oracle { writer, state: Arc::default() };
     let sessions: Vec<_> = (0..SESSIONS).map(|_| task::spawn("session", oracle.clone().run_session())).collect();
 
-    let visits = [Visit::Read, Visit::Write, Visit::Listen];
+    let visits = [Visit::Read, Visit::KeepReading, Visit::Write, Visit::Listen];
     let of_leaders = [Fault::StoppedLeader, Fault::KilledLeader, Fault::IsolatedLeader].map(|fault| (any(&visits), Some(fault)));
     for (visit, fault) in visits.map(|visit| (visit, None)).into_iter().chain(of_leaders) {
         Box::pin(play_round(&mut group, &oracle, &visitor, visit, fault)).await;
         let refusals = std::mem::take(&mut oracle.state.lock().refusals);
         assert!(refusals.is_empty(), "{visit:?}, {fault:?}: no lock is lost, and yet {refusals:?}");
     }
-    for visit in [Visit::Read, Visit::Write] {
+    for visit in [Visit::Read, Visit::KeepReading, Visit::Write] {
         Box::pin(play_round(&mut group, &oracle, &visitor, visit, Some(Fault::CutOffWriter))).await;
     }
 

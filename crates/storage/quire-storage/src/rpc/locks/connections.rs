@@ -103,7 +103,7 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn tell(&self, event: Event) {
         // Sending fails only if the node has disconnected.
-        let _gone = self.events.as_ref().map(|events| events.send(Ok(v1::LockEvent { event: Some(event) })));
+        let _gone = self.events.as_ref().map(|events| events.send(Ok(message_of(event))));
     }
 
     pub(super) fn revoke(&self, table: TableId) {
@@ -151,6 +151,10 @@ impl Drop for StreamGuard {
     }
 }
 
+fn message_of(event: Event) -> v1::LockEvent {
+    v1::LockEvent { recalls_by_lsn: matches!(event, Event::RecallLease(_)), event: Some(event) }
+}
+
 impl State {
     /// Returns a connection if its event stream of this epoch is open.
     pub(super) fn attached(&mut self, client: ClientId, epoch: u64) -> Option<&mut Node> {
@@ -161,9 +165,9 @@ impl State {
         self.nodes.get(&client).is_some_and(|node| node.listing == Listing::Listed)
     }
 
-    /// Asks the holder of the writer lease to return it.
-    pub(super) fn recall(&self, Recall { holder, grant }: Recall) {
-        self.nodes.get(&ClientId(holder)).into_iter().for_each(|node| node.tell(Event::RecallLease(grant)));
+    /// Asks the holder of the writer lease to stop using older views.
+    pub(super) fn recall(&self, Recall { holder, lsn }: Recall) {
+        self.nodes.get(&ClientId(holder)).into_iter().for_each(|node| node.tell(Event::RecallLease(lsn.0)));
     }
 
     /// Whether a transaction holds locks that order writers, and would lose them with this leader.
@@ -379,14 +383,15 @@ impl LockService {
         Ok(Box::pin(UnboundedReceiverStream::new(outgoing).then(move |mut event| {
             let (guard, replica) = (guard.clone(), replica.upgrade());
             async move {
-                if let Ok(v1::LockEvent { event: Some(Event::Answer(answer)) }) = &mut event
+                if let Ok(v1::LockEvent { event: Some(Event::Answer(answer)), .. }) = &mut event
                     && answer.status() == v1::lock_answer::Status::Done
                     && let Some(replica) = replica
                 {
                     if let Some((from, snapshot)) = guard.next_snapshot(replica.published()) {
                         (answer.snapshot_from, answer.snapshot) = (from.0, snapshot.encode_to_vec().into());
                     }
-                    replica.writer_lease.make_way(client.0, |recall| guard.state.lock().recall(recall)).await;
+                    let lsn = replica.view().lsn;
+                    replica.writer_lease.make_way(client.0, lsn, |recall| guard.state.lock().recall(recall)).await;
                 }
                 event
             }
@@ -482,7 +487,7 @@ fn not_ready() -> Status {
 
 /// Returns an event stream that ends after one event.
 fn only(event: Event) -> Replies<v1::LockEvent> {
-    Box::pin(stream::iter([Ok(v1::LockEvent { event: Some(event) })]))
+    Box::pin(stream::iter([Ok(message_of(event))]))
 }
 
 fn parsed(client: ClientId, claim: v1::reclaim::Claim) -> Result<Claim, Malformed> {

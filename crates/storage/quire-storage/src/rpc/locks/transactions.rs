@@ -8,13 +8,12 @@ use quire_proto::v1::lock_answer::Status as Stopped;
 use quire_proto::v1::lock_operation::Operation;
 use quire_proto::v1::take_locks::Policy as WirePolicy;
 use quire_proto::{Malformed, decode_rows, v1};
-use quire_types::{Commit, LockMode, LockName, Outcome, RowId, TableId};
+use quire_types::{Commit, LockMode, LockName, Lsn, Outcome, RowId, TableId};
 use tonic::Status;
 
 use super::{LockService, Phase, State, changing};
 use crate::locks::{ALL_KEYS, Answer, ClientId, LockTable, OwnerId, Policy, RequestKey, Session, is_weak_table_lock};
 use crate::raft::Leadership;
-use crate::writer_lease::Recall;
 
 /// A guard that keeps the locks of a commit in flight, even if its compute node disconnects.
 pub(crate) struct CommitGuard {
@@ -92,6 +91,9 @@ impl LockService {
         match operation.operation.ok_or(Malformed("lock_operation"))? {
             Operation::Take(take) => {
                 let asked = RequestKey { owner: register_owner(table, client, take.owner)?, request: take.request, mark: take.mark };
+                if !take.rows.is_empty() || take.locks.iter().any(is_key) {
+                    self.replica.writer_lease.note_write(client.0);
+                }
                 if is_leaving && !table.is_writer(asked.owner) && !take.locks.iter().all(is_weak) {
                     // The request waits until its connection ends, and then goes to the next leader.
                     return Ok(Some(v1::LockAnswer { request: asked.request, status: Stopped::Queued.into(), ..Default::default() }));
@@ -125,7 +127,7 @@ impl LockService {
                 }
                 table.surrender(client, TableId(surrender.table), granted);
             }
-            Operation::ReturnLease(grant) => self.replica.writer_lease.take_back(Recall { holder: client.0, grant }),
+            Operation::ReturnLease(lsn) => self.replica.writer_lease.confirm(client.0, Lsn(lsn)),
         }
         Ok(None)
     }
@@ -196,6 +198,10 @@ pub(super) fn named(lock: &v1::Lock) -> Result<(LockName, LockMode), Malformed> 
         (LockName::RowSet(..) | ALL_KEYS, _) | (_, LockMode::Cached) => Err(Malformed("lock")),
         named => Ok(named),
     }
+}
+
+fn is_key(lock: &v1::Lock) -> bool {
+    matches!(named(lock), Ok((LockName::Key(..), _)))
 }
 
 fn is_weak(lock: &v1::Lock) -> bool {
