@@ -76,6 +76,64 @@ async fn a_single_writers_lock_keeps_out_another_node() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_reader_on_another_node_sees_each_commit_and_leaves_the_writer_its_lease() -> Result<()> {
+    let (mut cluster, writer, _) = start().await?;
+    let reader = cluster.connect(1).await?;
+    let began = Instant::now();
+    let mut committed = 0;
+    loop {
+        let before = requests(&mut cluster).await?;
+        for _ in 0..BLOCKS {
+            writer.batch_execute(BLOCK).await?;
+            committed += 1;
+            assert_eq!(lines(&reader, "SELECT n FROM t WHERE id = 3").await?, [committed.to_string()]);
+        }
+        let asked = requests(&mut cluster).await? - before;
+        if asked < BLOCKS / 2 {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < PATIENCE, "beside a reader, {BLOCKS} blocks of a single writer take {asked} requests");
+    }
+}
+
+#[tokio::test]
+async fn a_first_insert_asks_once_and_has_the_definitions_of_another_node() -> Result<()> {
+    let (mut cluster, client, _) = start().await?;
+    let stranger = cluster.connect(1).await?;
+    let tables = "CREATE TABLE child (t int REFERENCES t, note text DEFAULT 'old'); CREATE TABLE plain (n int)";
+    client.batch_execute(&format!("{tables}; CREATE ROLE clerk; GRANT ALL ON child, plain TO clerk")).await?;
+    client.batch_execute("SET ROLE clerk").await?;
+    let (child, plain) = ("INSERT INTO child VALUES (4)", "INSERT INTO plain VALUES (1)");
+    let first = async |sql: &str| -> Result<String> {
+        client.batch_execute("BEGIN").await?;
+        let code = code(&client, sql).await;
+        client.batch_execute("COMMIT").await?;
+        Ok(code)
+    };
+    assert_eq!([first(child).await?, first(plain).await?], ["23503", "00000"]);
+    stranger.batch_execute("INSERT INTO t VALUES (4, 0)").await?;
+    assert_eq!([first(child).await?, first(child).await?], ["00000", "00000"]);
+
+    stranger.batch_execute(FIRST).await?;
+    client.batch_execute("BEGIN").await?;
+    let before = requests(&mut cluster).await?;
+    client.batch_execute(child).await?;
+    assert_eq!(requests(&mut cluster).await? - before, 1);
+    client.batch_execute("ROLLBACK").await?;
+
+    stranger.batch_execute("ALTER TABLE child ALTER note SET DEFAULT 'new'").await?;
+    assert_eq!(first(child).await?, "00000");
+    assert_eq!(lines(&stranger, "SELECT note FROM child ORDER BY note").await?, ["new", "old", "old"]);
+    for (table, insert) in [("child", child), ("plain", plain)] {
+        stranger.batch_execute(&format!("REVOKE INSERT ON {table} FROM clerk")).await?;
+        assert_eq!(first(insert).await?, "42501");
+        stranger.batch_execute(&format!("GRANT INSERT ON {table} TO clerk")).await?;
+        assert_eq!(first(insert).await?, "00000");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_wait_within_a_single_writer_is_listed_and_can_be_avoided() -> Result<()> {
     let (mut cluster, holder, waiter) = start().await?;
     write_alone(&mut cluster, &holder).await?;

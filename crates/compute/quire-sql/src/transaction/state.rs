@@ -80,6 +80,8 @@ pub(crate) struct Transaction {
     /// Whether the current statement reuses a cached read view instead of a new snapshot, and so may read only what the log validates at
     /// COMMIT.
     at_hand: bool,
+    /// Whether that view may be older than the transaction, because the statement is its first.
+    pub(crate) lacks_snapshot: bool,
     locks: Locks,
     /// Holds the transaction's locks until its last copy is dropped.
     _owned_locks: Option<Arc<OwnedLocks>>,
@@ -170,6 +172,7 @@ impl Transaction {
             row_memory: Tally::default(),
             write_snapshot: None,
             at_hand: false,
+            lacks_snapshot: false,
             locks: Locks::default(),
             _owned_locks: None,
             redefined: vec![],
@@ -393,6 +396,7 @@ impl Transaction {
         }
         self.view = view;
         self.at_hand = false;
+        self.lacks_snapshot = false;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use futures::future::BoxFuture;
 use quire_client::{IfLocked, View, WantedLock};
 use quire_error::sqlstate;
 use quire_types::{LockMode, LockName, Lsn};
@@ -9,6 +10,7 @@ use smallvec::SmallVec;
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
+use crate::base::errors::is_given_up;
 use crate::dml::prepared_change::settle_locks;
 use crate::dml::response::Response;
 use crate::dml::rows::named_rows::NamedRows;
@@ -55,7 +57,9 @@ impl Session {
             }
             let done = self.step(job, transaction).await;
             let has_lost = postpones && locks.end_postponing() && !Box::pin(settle_locks(&self.statement, &locks)).await?;
+            let is_outdated = transaction.lacks_snapshot && !self.confirm_view(transaction, done.as_ref().err()).await?;
             let runs_again = has_lost
+                || is_outdated
                 || may_restart
                     && done
                         .as_ref()
@@ -83,6 +87,26 @@ impl Session {
                 escalated.extend(Box::pin(self.move_to_newer_view(transaction, escalates)).await?);
             }
         }
+    }
+
+    /// Whether the result of a block's first statement stands, although the statement has run on a cached read view of any age. The view
+    /// that came with the statement's locks tells, and otherwise a snapshot.
+    fn confirm_view<'a>(&'a self, transaction: &'a mut Transaction, error: Option<&SqlError>) -> BoxFuture<'a, Result<bool, SqlError>> {
+        let is_final = error.map(|error| !may_come_from_old_view(error));
+        Box::pin(async move {
+            if let Some(is_final) = is_final {
+                return Ok(is_final);
+            }
+            let view = match transaction.locks().newest(Lsn(0)) {
+                Some(newest) => self.statement.of_database(&newest)?,
+                None => self.snapshot().await?,
+            };
+            let has_same_definitions = Arc::ptr_eq(&view.catalog, &transaction.view().catalog);
+            if has_same_definitions {
+                transaction.refresh(view)?;
+            }
+            Ok(has_same_definitions)
+        })
     }
 
     /// Whether a statement's locks may be postponed to its end: it comes from the client, can be undone, and may call functions that write.
@@ -116,6 +140,13 @@ fn may_be_outdated(error: &SqlError) -> bool {
     error.code.starts_with(sqlstate::class::DATA_EXCEPTION)
         || error.code.starts_with(sqlstate::class::SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION)
         || matches!(error.code, sqlstate::NOT_NULL_VIOLATION | sqlstate::CHECK_VIOLATION)
+}
+
+/// Whether a statement that has failed on a cached read view of any age may succeed on a snapshot.
+pub(super) fn may_come_from_old_view(error: &SqlError) -> bool {
+    use sqlstate::{DEADLOCK_DETECTED, DISK_FULL, IO_ERROR, LOCK_NOT_AVAILABLE, TRANSACTION_RESOLUTION_UNKNOWN};
+    !is_given_up(error)
+        && ![TRANSACTION_RESOLUTION_UNKNOWN, DISK_FULL, IO_ERROR, LOCK_NOT_AVAILABLE, DEADLOCK_DETECTED].contains(&error.code)
 }
 
 /// Returns the table lock and row locks to request before a statement runs. The transaction records the new row locks, to release them if

@@ -7,16 +7,17 @@ use futures::future::BoxFuture;
 use quire_client::{PastPoint, View};
 use quire_error::sqlstate;
 use quire_syntax::statements::PgStatement;
-use quire_types::{Catalog, Isolation, TEMPLATE_DATABASE};
+use quire_types::{Catalog, Isolation, Lsn, TEMPLATE_DATABASE};
 use sqlparser::ast::Statement;
 
 use crate::SqlError;
-use crate::base::errors::{client_error, is_given_up, is_retryable};
+use crate::base::errors::{client_error, is_retryable};
 use crate::dml::batches::new_segments::{FlushPoint, flush_to_segments};
 use crate::dml::response::Response;
 use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;
+use crate::session::transactions::attempts::may_come_from_old_view;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
 
@@ -85,11 +86,14 @@ impl Session {
                 let newest = locks.newest(transaction.view().lsn).map(|newest| self.statement.of_database(&newest)).transpose()?;
                 return transaction.borrow(newest.unwrap_or_else(|| transaction.view().clone()));
             }
-            if transaction.queried
+            let is_first = !transaction.queried && self.parse_snapshot.is_none() && locks.newest(Lsn(0)).is_none();
+            if (transaction.queried || is_first)
                 && expected.inserts_values()
                 && let Some(view) = self.statement.latest_view()
             {
-                return transaction.borrow(view);
+                transaction.borrow(view)?;
+                transaction.lacks_snapshot = is_first;
+                return Ok(());
             }
         }
         let view = self.statement_snapshot(transaction.as_of).await?;
@@ -152,18 +156,7 @@ impl Session {
             // The statement's functions may have left cursors open.
             self.end_cursors(result.is_ok());
             match result {
-                Err(error)
-                    if is_early
-                        && !is_given_up(&error)
-                        && !matches!(
-                            error.code,
-                            sqlstate::TRANSACTION_RESOLUTION_UNKNOWN
-                                | sqlstate::DISK_FULL
-                                | sqlstate::IO_ERROR
-                                | sqlstate::LOCK_NOT_AVAILABLE
-                                | sqlstate::DEADLOCK_DETECTED
-                        ) =>
-                {
+                Err(error) if is_early && may_come_from_old_view(&error) => {
                     tracing::debug!(sqlstate = error.code, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();
                 }
