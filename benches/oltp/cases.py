@@ -155,6 +155,28 @@ CASES = [
     ),
     *inventory_changes(rows=3000, first=0, runs=5),
     *inventory_changes(rows=5, first=18_000, runs=51),
+    *inventory_changes(rows=100, first=18_500, runs=11),
+    *(
+        Case(
+            f"120 partitions: {name}",
+            sql,
+            lambda n: (n * 100,),
+            runs=11,
+            bar=tight_bar,
+            check="SELECT day, count(*), sum(item * amount), sum(changes) FROM ledger GROUP BY day ORDER BY day",
+        )
+        for name, sql in [
+            (
+                "UPDATE FROM without the key, 5 rows",
+                "UPDATE ledger s SET amount = s.amount + d.amount FROM delivery d WHERE s.code = d.id + 120 AND d.id > $1::int AND d.id <= $1::int + 5",
+            ),
+            (
+                "upsert with a trigger, 100 rows",
+                """INSERT INTO ledger SELECT item, day, amount FROM delivery WHERE id > $1::int AND id <= $1::int + 100
+                ON CONFLICT (item, day) DO UPDATE SET amount = ledger.amount + excluded.amount""",
+            ),
+        ]
+    ),
     *(
         Case(
             f"prepared claim, {name}",

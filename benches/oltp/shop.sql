@@ -91,3 +91,17 @@ INSERT INTO inventory SELECT item, (date '2016-01-01' + m * interval '1 month'):
 -- Each delivery belongs to another row of the inventory, and consecutive deliveries belong to different partitions.
 CREATE TABLE delivery (id int PRIMARY KEY, item int NOT NULL, day date NOT NULL, amount int NOT NULL);
 INSERT INTO delivery SELECT g, 1 + g * 7 % 997, (date '2016-01-01' + g % 120 * interval '1 month')::date, 1 + g % 9 FROM generate_series(1, 20000) g;
+
+-- The ledger has a trigger, and a code that does not tell the partition.
+CREATE TABLE ledger (item int, day date, amount int NOT NULL, code int, changes int DEFAULT 0, PRIMARY KEY (item, day)) PARTITION BY RANGE (day);
+DO $$
+BEGIN
+    FOR m IN 0..119 LOOP
+        EXECUTE format('CREATE TABLE ledger_%s PARTITION OF ledger FOR VALUES FROM (%L) TO (%L)',
+            m, (date '2016-01-01' + m * interval '1 month')::date, (date '2016-02-01' + m * interval '1 month')::date);
+    END LOOP;
+END $$;
+
+INSERT INTO ledger SELECT item, day, amount, item * 120 + (day - date '2016-01-01') / 30 % 120 FROM inventory WHERE item <= 500;
+CREATE FUNCTION count_change() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.changes := OLD.changes + 1; RETURN NEW; END';
+CREATE TRIGGER counted BEFORE UPDATE ON ledger FOR EACH ROW EXECUTE FUNCTION count_change();

@@ -9,6 +9,7 @@ use arrow::array::ArrayRef;
 use arrow::compute::cast;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_cache::{CacheError, MemoryCache, PageCache};
 use quire_client::{StorageClient, View};
@@ -19,7 +20,7 @@ use quire_scan::{ScanError, Tier};
 use quire_segment::{Footer, RowDecoder, decode_packed};
 use quire_types::{
     ColumnDef, ColumnId, Delta, DeltaMeta, Lsn, PageError, PageId, PageRead, ScanExtent, SegmentId, SegmentMeta, SqlType, TableDef,
-    TableView,
+    TableId, TableView,
 };
 
 use crate::access::{TableAccess, TableAccessCache};
@@ -45,6 +46,8 @@ const SEARCHES_BYTES_MAX: usize = 8 << 20;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The most delta batches that are held in their encoded form, which for single rows is many times as large as the decoded one.
 const FETCHED_BATCHES_MAX: usize = 65_536;
+/// The most bytes of a table's delta that are fetched ahead. More take longer than the round trip, and may never be read.
+const PREFETCHED_DELTA_BYTES_MAX: u64 = 64 << 10;
 
 /// A compute node's source of table data: the page cache, the storage client, and the caches of delta rows, indexes and statistics.
 /// Implements [`quire_scan::ColumnSource`].
@@ -250,7 +253,29 @@ impl PageColumns {
 
     /// Returns the delta rows of a table view in the table's schema. Uncached batches are read from storage.
     pub async fn delta_runs(&self, table: &Arc<TableDef>, view: &TableView, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {
-        let mut found = self.delta_now(table, &view.delta)?;
+        self.fetch_delta(table, &view.delta, lsn).await
+    }
+
+    /// Fetches the few delta rows that the cache lacks of each of these tables, all at once. A statement that goes through many partitions
+    /// would otherwise wait for one after the other. An error is left to the table's reader.
+    pub async fn prefetch_deltas(&self, mut tables: Vec<TableId>, view: &View) {
+        tables.sort_unstable();
+        tables.dedup();
+        let mut fetches = vec![];
+        for id in tables {
+            if let Some(rows) = view.tables.get(&id)
+                && let Some(table) = view.catalog.tables.get(&id)
+                && let Ok(Err(missing)) = self.delta_now(table, &rows.delta)
+                && missing.iter().map(|batch| batch.bytes).sum::<u64>() <= PREFETCHED_DELTA_BYTES_MAX
+            {
+                fetches.push(self.fetch_delta(table, &rows.delta, view.lsn).boxed());
+            }
+        }
+        futures::future::join_all(fetches).await;
+    }
+
+    async fn fetch_delta(&self, table: &Arc<TableDef>, delta: &Delta, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {
+        let mut found = self.delta_now(table, delta)?;
         loop {
             let missing = match found {
                 Ok(runs) => return Ok(runs),
@@ -262,14 +287,9 @@ impl PageColumns {
                 let encoded = Box::pin(self.client.deltas(table.id, missing, lsn)).await;
                 let encoded = encoded.map_err(|error| ScanError::Delta { table: table.name.clone(), reason: error.to_string() })?;
                 let encoded: Option<Vec<Bytes>> = encoded.into_iter().collect();
-                self.keep_deltas(
-                    &runs,
-                    &view.delta,
-                    missing,
-                    &encoded.ok_or_else(|| ScanError::SnapshotTooOld { table: table.name.clone() })?,
-                )?;
+                self.keep_deltas(&runs, delta, missing, &encoded.ok_or_else(|| ScanError::SnapshotTooOld { table: table.name.clone() })?)?;
             }
-            found = runs.cover(&view.delta);
+            found = runs.cover(delta);
         }
     }
 

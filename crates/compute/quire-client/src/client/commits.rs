@@ -13,6 +13,7 @@ use crate::error::ClientError;
 use crate::group::leader::FailedKind;
 use crate::group::node::Node;
 use crate::locks::transaction_locks::TransactionLocks;
+use crate::snapshots::recent_rows::own_rows;
 
 impl StorageClient {
     /// Commits a transaction and returns its outcome.
@@ -34,7 +35,11 @@ impl StorageClient {
         let moves_only = |change: &CatalogChange| matches!(change, CatalogChange::MoveSequence { .. });
         let defines = !commit.catalog.iter().all(moves_only) || commit.writes.iter().any(|write| write.truncate);
         let held = locks.map(|locks| locks.for_commit(commit.txn_id)).unwrap_or_default();
+        let rows = own_rows(&commit);
         let outcome = self.inner.commits.send(commit, held).await;
+        if let Ok(Outcome::Committed(lsn)) = &outcome {
+            self.inner.link.snapshots.recent_rows.keep_own(*lsn, rows);
+        }
         if let (Ok(outcome), Some(locks)) = (&outcome, locks) {
             locks.decided(outcome.committed().is_some());
         }

@@ -1,14 +1,20 @@
 //! A cache of the delta rows that arrive with snapshots: those of the latest small commits, which the snapshot's reader needs next.
+//! It also has the rows of the node's own larger commits, which no snapshot brings.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quire_proto::v1;
-use quire_types::{DeltaMeta, TableId};
+use quire_types::{Commit, DeltaMeta, Lsn, TableId};
 
 /// The most delta batches cached. The oldest are evicted, and fetched again on demand.
 const BATCHES_MAX: usize = 4096;
+/// The most bytes of the node's own rows that are cached. The oldest are evicted.
+const OWN_BYTES_MAX: usize = 8 << 20;
+/// The sizes of a commit's rows at which they are cached. Fewer arrive with a snapshot, and more are worth a request.
+const OWN_COMMIT_BYTES: RangeInclusive<usize> = (2 << 10)..=(2 << 20);
 
 /// A cache of recent delta batches, by table and first row id.
 #[derive(Debug, Default)]
@@ -23,6 +29,17 @@ struct RowCache {
     rows: HashMap<(TableId, u64), Bytes>,
     /// The cache keys in insertion order, for eviction.
     order: VecDeque<(TableId, u64)>,
+    /// The rows of the node's own commits. A commit adds at most one batch to a table's delta.
+    own: BTreeMap<(Lsn, TableId), Bytes>,
+    own_bytes: usize,
+}
+
+/// Returns the rows of a commit by table, if they are worth [caching](RecentRows::keep_own).
+pub(crate) fn own_rows(commit: &Commit) -> Vec<(TableId, Bytes)> {
+    if !OWN_COMMIT_BYTES.contains(&commit.writes.iter().map(|write| write.rows.len()).sum::<usize>()) {
+        return vec![];
+    }
+    commit.writes.iter().filter(|write| write.row_count > 0).map(|write| (write.table, write.rows.clone())).collect()
 }
 
 impl RecentRows {
@@ -48,24 +65,45 @@ impl RecentRows {
         }
     }
 
+    /// Caches the rows that this node has committed at `lsn`. Its next statement would otherwise request them, one table after the other.
+    pub(crate) fn keep_own(&self, lsn: Lsn, tables: Vec<(TableId, Bytes)>) {
+        if tables.is_empty() {
+            return;
+        }
+        let mut kept = self.kept.lock();
+        for (table, rows) in tables {
+            let bytes = rows.len();
+            if kept.own.insert((lsn, table), rows).is_none() {
+                kept.own_bytes += bytes;
+            }
+        }
+        while kept.own_bytes > OWN_BYTES_MAX {
+            let Some((_, oldest)) = kept.own.pop_first() else { break };
+            kept.own_bytes = kept.own_bytes.saturating_sub(oldest.len());
+        }
+    }
+
     /// Evicts the cached rows of the tables for which `is_gone` is true. A new table may reuse the id of a dropped one.
     pub(crate) fn forget(&self, is_gone: impl Fn(TableId) -> bool) {
         let mut kept = self.kept.lock();
         kept.rows.retain(|(table, _), _| !is_gone(*table));
         kept.order.retain(|(table, _)| !is_gone(*table));
+        kept.own.retain(|(_, table), _| !is_gone(*table));
+        kept.own_bytes = kept.own.values().map(Bytes::len).sum();
     }
 
     /// Returns the rows of the given delta batches if all of them are cached.
     pub(crate) fn all(&self, table: TableId, deltas: &[DeltaMeta]) -> Option<Vec<Bytes>> {
         let kept = self.kept.lock();
-        deltas.iter().map(|delta| kept.rows.get(&(table, delta.first.0)).cloned()).collect()
+        let own = |delta: &DeltaMeta| kept.own.get(&(delta.lsn, table)).filter(|rows| rows.len() as u64 == delta.bytes);
+        deltas.iter().map(|delta| kept.rows.get(&(table, delta.first.0)).or_else(|| own(delta)).cloned()).collect()
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use quire_types::{Lsn, RowId};
+    use quire_types::RowId;
 
     use super::*;
 
@@ -89,6 +127,18 @@ mod tests {
         assert!(recent.all(TableId(1), &[delta(10)]).is_some());
         recent.keep("b", vec![rows(1, 1)]);
         assert_eq!(recent.all(TableId(1), &[delta(10)]), None);
+    }
+
+    #[test]
+    fn own_rows_are_found_by_their_commit_until_newer_ones_evict_them() {
+        let (recent, own) = (RecentRows::default(), rows(1, 1).rows);
+        recent.keep_own(Lsn(1), vec![(TableId(1), own.clone()), (TableId(2), own.clone())]);
+        assert_eq!(recent.all(TableId(1), &[delta(7)]), Some(vec![own]));
+        assert_eq!(recent.all(TableId(1), &[DeltaMeta { lsn: Lsn(2), ..delta(7) }]), None);
+        recent.forget(|table| table == TableId(2));
+        assert_eq!(recent.all(TableId(2), &[delta(7)]), None);
+        recent.keep_own(Lsn(2), vec![(TableId(1), Bytes::from(vec![0_u8; OWN_BYTES_MAX]))]);
+        assert_eq!(recent.all(TableId(1), &[delta(7)]), None);
     }
 
     #[test]

@@ -62,8 +62,10 @@ pub(super) async fn insert_on_conflict_in_parts(
     let (operations, set) = conflict_operations(&change);
     let intent = WriteIntent { what: "INSERT", table, parts: &parts, operations, set, finds_rows: true, is_staged };
     let StartedChange { triggers, mode } = begin_change(cx, &intent, None, transaction).await?;
-    let statement = begin_parts(cx);
+    let (statement, view) = (begin_parts(cx), cx.cell.get().view);
     while let Some(spread) = input.next(cx, table, transaction).await? {
+        let reached: Vec<TableId> = spread.iter().map(|routed| routed.table.id).collect();
+        Box::pin(cx.engine.source.prefetch_deltas(reached, &view)).await;
         for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
             let own = change_for_part(&change, &part, transaction.catalog())?;
             let Upserted { rows, origins, old, .. } =

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::tree::{Action, Change, Column, Expr, ExprKind, HiddenColumn, Insert, MergeAction, OnConflict, Source};
-use quire_types::Deferrable;
+use quire_types::{Catalog, Deferrable, TableDef};
 
 use crate::dml::batches::change_queries::{change_query, change_query_with_tables, joined_columns, merged_values};
 use crate::dml::batches::staged_rows::staged_queries;
 use crate::dml::change_kinds::{has_parts, operations_of};
+use crate::dml::generated_columns::stored_positions;
 use crate::dml::new_ids::{is_positioned, returns_new_places};
 use crate::dml::own_queries::{unnamed_column, whole_row_expansion};
 use crate::dml::query_rows::stored_types;
@@ -97,6 +98,7 @@ impl RowChange {
     pub(crate) fn new(cx: &WriteContext, change: &Change) -> Option<RowChange> {
         let (Source::Table(target), catalog) = (&change.target.source, cx.cell.catalog()) else { return None };
         let (def, (operations, set)) = (&target.def.0, operations_of(change));
+        let triggers = Triggers::on(def, &set, &catalog, false).and_then(|triggers| triggers.fired_by(&operations)).map(Box::new);
         let is_supported = match &change.action {
             // Only the batch writer reports the places of new rows.
             _ if returns_new_places(change) => false,
@@ -104,19 +106,12 @@ impl RowChange {
             Action::Insert(..) if !change.found_values().is_empty() => false,
             Action::Merge(_) if change.returning.is_some() => false,
             // A partition may compute a generated column by an expression of its own, after the row has been routed.
-            Action::Insert(..)
-                if def.is_partitioned()
-                    && change.returning.is_some()
-                    && crate::dml::generated_columns::stored_positions(def).next().is_some() =>
-            {
-                false
-            }
-            _ if def.is_partitioned() && has_triggers(def, &catalog) => false,
+            Action::Insert(..) if def.is_partitioned() && change.returning.is_some() && stored_positions(def).next().is_some() => false,
+            _ if def.is_partitioned() && has_triggers(def, &catalog) && !fires_in_place(change, triggers.as_deref(), &catalog) => false,
             Action::Insert(_, conflict) => !def.is_partitioned() || conflict.is_some() || change.checks.is_empty(),
             // This excludes a table with children by INHERITS, and ONLY a partitioned table.
             _ => has_parts(change) == def.is_partitioned() && !operations.is_empty(),
         };
-        let triggers = Triggers::on(def, &set, &catalog, false).and_then(|triggers| triggers.fired_by(&operations)).map(Box::new);
         if !is_supported || def.columns.is_empty() || triggers.iter().any(|triggers| !triggers.before_statement(&operations).is_empty()) {
             return None;
         }
@@ -272,6 +267,22 @@ impl Upsert {
         let filter = update.filter.as_ref().map_or(Some(None), |filter| compile(filter).map(Some))?;
         Some(Upsert { arbiters, update: Some(UpsertUpdate { filter, set }) })
     }
+}
+
+/// Whether the row writer can fire the triggers of a statement on a partitioned table. It can if there are none, or only BEFORE UPDATE
+/// triggers without effects under ON CONFLICT, which never moves a row to another partition.
+fn fires_in_place(change: &Change, triggers: Option<&Triggers>, catalog: &Catalog) -> bool {
+    let table = change.table();
+    // In a partition with triggers, only the batch writer computes the generated columns of a new row.
+    let is_plain = |part: &Arc<TableDef>| {
+        (part.id == table.id || catalog.triggers_on(part.id).next().is_none()) && stored_positions(part).next().is_none()
+    };
+    let may_fire = |triggers: &Triggers| {
+        matches!(change.action, Action::Insert(..))
+            && triggers.precede_only_existing_rows()
+            && table_access(&triggers.before_row(&[Operation::Update]), catalog) == TableAccess::None
+    };
+    triggers.is_none_or(may_fire) && catalog.descendants(&table).iter().all(is_plain)
 }
 
 /// Returns the keys by which ON CONFLICT finds conflicts: the `chosen` one, or all. Returns `None` if the batch writer is needed, which

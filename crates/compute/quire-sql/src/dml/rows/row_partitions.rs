@@ -1,4 +1,4 @@
-//! The row writer on a partitioned table without triggers.
+//! The row writer on a partitioned table.
 //!
 //! The statement's query runs once, over all partitions. Each partition that it reaches gets a writer, and the locks of all of them go to
 //! the leader together. Foreign keys wait for the last partition.
@@ -161,7 +161,8 @@ impl<'a> RowExecution<'a> {
         match self.other_writers.iter_mut().find(|writer| std::ptr::eq(writer.table, table)) {
             Some(writer) => std::mem::swap(writer, &mut self.writer),
             None => {
-                let writer = RowWriter::new(self.cx, table, self.plan.change.command(), self.writer.scope, None);
+                let triggers = self.plan.triggers.as_ref().map(|triggers| Box::new(triggers.in_partition(&table.def)));
+                let writer = RowWriter::new(self.cx, table, self.plan.change.command(), self.writer.scope, triggers);
                 self.other_writers.push(std::mem::replace(&mut self.writer, writer));
             }
         }

@@ -12,7 +12,7 @@ use quire_client::{View, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::cancel;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
-use quire_types::{ColumnMask, LockMode, LockName, Region, RowId};
+use quire_types::{ColumnMask, LockMode, LockName, Region, RowId, TableId};
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
@@ -86,7 +86,10 @@ impl<'a> RowExecution<'a> {
         for at in 0..found.len() {
             values.extend(self.plan.table.complete(self.cx, self.transaction, given, found.row(at)).await?);
         }
-        for (partition, values) in self.routed(partitions, &values).await? {
+        let routed = self.routed(partitions, &values).await?;
+        let reached: Vec<TableId> = routed.iter().map(|(partition, _)| partition.table.def.id).collect();
+        Box::pin(self.cx.engine.source.prefetch_deltas(reached, &self.writer.scope.view)).await;
+        for (partition, values) in routed {
             self.turn_to(&partition.table);
             self.writer.arbiters = &partition.arbiters;
             self.check_new(&values).await?;

@@ -130,6 +130,17 @@ impl Triggers {
         self
     }
 
+    /// Whether all triggers fire before each row, and none for a new row.
+    pub(crate) fn precede_only_existing_rows(&self) -> bool {
+        self.all.iter().all(|trigger| trigger.for_each_row && trigger.timing == TriggerTiming::Before && !trigger.events.insert)
+    }
+
+    /// Returns a table's row triggers as those of a partition that has the table's order of columns.
+    pub(crate) fn in_partition(&self, partition: &Arc<TableDef>) -> Triggers {
+        let all = self.all.iter().map(|trigger| of_partition(trigger, &self.table, partition)).collect();
+        Triggers { table: partition.clone(), all, set: self.set.clone(), first: self.first, changed: vec![] }
+    }
+
     /// Records the old and new versions of written rows, if an AFTER trigger may need them.
     pub(crate) fn note(
         &mut self,

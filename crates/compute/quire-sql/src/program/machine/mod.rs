@@ -88,6 +88,8 @@ pub(super) struct Machine<'a> {
     has_given_up: bool,
     /// Whether a cursor has missed data, and so the other tables have been read ahead.
     has_missed: bool,
+    /// The number of tables that the run could not open without waiting.
+    late_opens: usize,
     held_bytes: usize,
     reserved: Vec<Charge>,
     pub(super) figures: RunStatistics,
@@ -137,6 +139,7 @@ impl<'a> Machine<'a> {
             may_give_up: program.budget < u64::MAX,
             has_given_up: false,
             has_missed: false,
+            late_opens: 0,
             held_bytes: 0,
             reserved: vec![],
             figures: RunStatistics { counters: vec![Default::default(); program.counters], scans: vec![], searches: vec![] },

@@ -25,6 +25,9 @@ use crate::transaction::scope::Scope;
 /// The expected cost of each row that an index scan finds, including the operators above the scan, in the units of the query interpreter's
 /// work budget.
 const CANDIDATE_WORK: u64 = 2;
+/// The number of waits for a table's delta at which a run fetches the deltas of all its tables together. It probably goes through many
+/// partitions then.
+const LATE_OPENS_MAX: usize = 8;
 
 pub(super) struct OpenScan {
     pub(super) cursor: Cursor,
@@ -75,6 +78,11 @@ impl Machine<'_> {
         let (code, scope) = (&self.program.scans[number], self.context.cell.get());
         let (access, permit) = (&code.source.access, self.permit(&scope, &code.source)?);
         if self.scans[number].is_none() {
+            self.late_opens += 1;
+            if self.late_opens == LATE_OPENS_MAX {
+                let tables: Vec<TableId> = self.program.scans.iter().map(|scan| scan.source.access.def.id).collect();
+                Box::pin(self.context.engine.source.prefetch_deltas(tables, view_of(&scope, &code.source))).await;
+            }
             self.open(number, &scope, permit).await?;
         }
         if let Some(reads) = scope.reads_of(access.def.id).filter(|reads| !reads.is_whole()) {

@@ -70,6 +70,7 @@ impl Planner<'_> {
             return None;
         }
         self.cost_max = self.cost_max.max((PART_COST * parts.len() as f64).min(COST_MAX));
+        self.finds_rows |= purpose == Purpose::Find && self.survey.reads_hidden(relation.id, HiddenColumn::RowId);
         for condition in &mut policy {
             self.plan_subqueries(condition)?;
             self.plan_stable_calls(condition);

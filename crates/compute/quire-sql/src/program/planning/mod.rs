@@ -68,6 +68,8 @@ struct Planner<'a> {
     wants_values: bool,
     /// Whether a subquery may earn credit, so that a join which is too costly by itself may still be part of the plan.
     expects_credit: bool,
+    /// Whether the query finds the rows of an UPDATE, DELETE or MERGE.
+    finds_rows: bool,
 }
 
 enum WithSource {
@@ -136,6 +138,7 @@ impl<'a> Planner<'a> {
             steps: 0,
             wants_values: false,
             expects_credit: false,
+            finds_rows: false,
         }
     }
 

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use quire_binder::tree::{Expr, ExprKind, HiddenColumn};
+use quire_binder::tree::{Expr, ExprKind, HiddenColumn, Id};
 use quire_table::cursor::Direction;
-use quire_types::TableDef;
+use quire_types::{KeyPart, TableDef};
 
 use super::index_search::IndexMatch;
 use super::indexes::{Index, StoredRelation, StoredTable, with_lists_as_or};
@@ -23,6 +23,9 @@ const LARGE_SCAN_FACTOR: f64 = 4.0;
 const ORDERED_SCAN_FACTOR: f64 = 2.0;
 /// The maximum number of arms of an OR that is planned as one index search for each arm. A longer OR is only a filter.
 const ARMS_MAX: usize = 200;
+/// The cost that the query of a change may have for each partition that DataFusion would scan. DataFusion takes about twice as long for
+/// one, since it plans such a query for each run.
+const CHANGED_PART_COST: f64 = 2_500.0;
 
 /// One table to scan, with the relation that it is a part of.
 #[derive(Clone, Copy)]
@@ -36,12 +39,28 @@ impl Planner<'_> {
         conditions.splice(..0, stored.policy.iter().cloned());
         match &stored.tables[..] {
             [table] => self.table_plan(ScannedTable { stored, table }, conditions, goal),
-            [_, ..] if stored.def.is_partitioned() => self.partitions(stored, &stored.def, &conditions, goal),
+            [_, ..] if stored.def.is_partitioned() => {
+                if self.finds_rows && !self.may_exclude_partitions(stored, &conditions) {
+                    self.cost_max = self.cost_max.max(CHANGED_PART_COST * stored.tables.len() as f64);
+                }
+                self.partitions(stored, &stored.def, &conditions, goal)
+            }
             tables => {
                 let plans = tables.iter().map(|table| self.table_plan(ScannedTable { stored, table }, conditions.clone(), Goal::ALL));
                 plans.collect::<Option<_>>().map(Plan::append)
             }
         }
+    }
+
+    /// Whether a condition tests the partition key against constants or parameters, so that DataFusion may plan only a few partitions.
+    fn may_exclude_partitions(&self, stored: &StoredRelation, conditions: &[Expr]) -> bool {
+        let (def, mut key) = (&stored.def, Vec::<Id>::new());
+        for part in def.inheritance.key.iter().flat_map(|key| &key.parts) {
+            let KeyPart::Column(id) = &part.part else { continue };
+            key.extend(def.column(*id).and_then(|column| def.column_index(&column.name)).map(|at| stored.relation.columns[at].id));
+        }
+        let is_foreign = |id: Id| !ids_of(&stored.relation).any(|own| own == id);
+        conditions.iter().any(|condition| self.reads_any(condition, &|id| key.contains(&id)) && !self.reads_any(condition, &is_foreign))
     }
 
     /// Plans the scan of a partitioned table. If the conditions fix the whole partition key, a run reads only one partition.
