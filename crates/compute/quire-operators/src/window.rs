@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod backlog;
+mod best_keys;
 mod calls;
 mod frames;
 mod growing;

@@ -60,7 +60,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn rows(&self) -> usize {
+    pub(crate) fn rows(&self) -> usize {
         self.offsets.len() - 1
     }
 
@@ -71,6 +71,27 @@ impl Keys {
     #[inline]
     pub(crate) fn get(&self, row: usize) -> &[u8] {
         &self.bytes[self.offsets[row] as usize..self.offsets[row + 1] as usize]
+    }
+
+    /// Returns the number of a row's [`words`](Keys::words).
+    #[inline]
+    pub(crate) fn word_count(&self, row: usize) -> usize {
+        ((self.offsets[row + 1] - self.offsets[row]) as usize).div_ceil(8)
+    }
+
+    /// Returns a row's key as numbers of eight bytes, the last one padded with zeros. They compare as the key's bytes do.
+    #[inline]
+    pub(crate) fn words(&self, row: usize) -> impl Iterator<Item = u64> {
+        let bytes: &[u8] = &self.bytes;
+        let end = self.offsets[row + 1] as usize;
+        (self.offsets[row] as usize..end).step_by(8).map(move |start| {
+            let rest = &bytes[start..];
+            let word = match rest.first_chunk::<8>() {
+                Some(word) => u64::from_be_bytes(*word),
+                None => rest.iter().rfold(0_u64, |word, byte| (word >> 8) | (u64::from(*byte) << 56)),
+            };
+            word & (u64::MAX << (8 * (start + 8).saturating_sub(end)))
+        })
     }
 
     /// Returns up to `count` bytes, fewer than 16, of a row's key from offset `depth`, as the high bytes of a zero-padded number.

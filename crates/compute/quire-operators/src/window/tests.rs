@@ -1,6 +1,8 @@
 //! Windows and top rows beside DataFusion's operators.
 #![allow(clippy::unwrap_used)]
 
+use arrow::array::{ArrayRef, AsArray, Int64Array, StringViewArray};
+use arrow::datatypes::Int64Type;
 use datafusion::common::DataFusionError;
 use datafusion::datasource::MemTable;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -189,19 +191,89 @@ async fn a_state_that_does_not_fit_is_refused() {
     }
 }
 
+/// Returns the rows that pruning keeps for a filter `call <= count`.
+async fn pruned(batches: &[RecordBatch], call: &str, count: usize, memory_bytes: usize) -> RecordBatch {
+    let window = Window::of(operator(&batches[..1], &format!("{call} AS n")).await.as_ref()).unwrap();
+    assert!(TopRowsFilter::of(&window, 0, count).is_none());
+    let top = TopRowsFilter::of(&window, batches[0].num_columns(), count).unwrap();
+    let context = context(batches[0].num_rows(), memory_bytes);
+    let kept = all(top.run(stream_of(batches.to_vec()), 0, &context, &ExecutionPlanMetricsSet::new())).await.unwrap();
+    assert_eq!(context.memory_pool().reserved(), 0);
+    kept
+}
+
 #[tokio::test]
 async fn pruning_keeps_the_top_rows() {
-    let strategy = (vec(any::<u64>(), 2..150), select(PARTITIONS), select(ORDERS), 1..5usize, select(vec![20_000usize, 1 << 30]));
+    let rankings = select(vec!["row_number()", "rank()", "dense_rank()"]);
+    let orders = select(vec!["i", "d DESC", "i DESC NULLS LAST, d", "f DESC, i", "t", "t DESC, i"]);
+    let sizes = (1..7usize, 2..12usize, select(vec![8_000usize, 1 << 30]));
     let mut dropped = 0;
-    for (seeds, partition, order, count, memory_bytes) in cases(30, strategy) {
-        let (batches, rank) = (table(&seeds, 10), format!("rank() OVER ({partition} ORDER BY {order}) AS n"));
-        let window = Window::of(operator(&batches, &rank).await.as_ref()).unwrap();
-        assert!(TopRowsFilter::of(&window, 0, count).is_none());
-        let top = TopRowsFilter::of(&window, batches[0].num_columns(), count).unwrap();
-        let kept = all(top.run(stream_of(batches.clone()), 0, &context(10, memory_bytes), &ExecutionPlanMetricsSet::new())).await.unwrap();
+    for (seeds, ranking, partition, order, sizes) in cases(100, (vec(any::<u64>(), 2..150), rankings, select(PARTITIONS), orders, sizes)) {
+        // Within a partition, its own key orders nothing.
+        if partition.ends_with(&order[..1]) {
+            continue;
+        }
+        let (count, batch_rows, memory_bytes) = sizes;
+        let batches = table(&seeds, batch_rows);
+        let kept = pruned(&batches, &format!("{ranking} OVER ({partition} ORDER BY {order})"), count, memory_bytes).await;
         dropped += seeds.len() - kept.num_rows();
-        let sql = format!("SELECT * FROM (SELECT id, {rank} FROM r) WHERE n <= {count} ORDER BY id");
+        // Quire's sort keeps ties in input order.
+        let ties = if ranking == "row_number()" { ", id" } else { "" };
+        let call = format!("{ranking} OVER ({partition} ORDER BY {order}{ties})");
+        let sql = format!("SELECT * FROM (SELECT id, {call} AS n FROM r) WHERE n <= {count} ORDER BY id");
         assert_eq!(theirs(&plan(&[kept], &sql).await).await, theirs(&plan(&batches, &sql).await).await, "{sql}");
     }
-    assert!(dropped > 100, "{dropped}");
+    assert!(dropped > 500, "{dropped}");
+}
+
+#[tokio::test]
+async fn pruning_keeps_keys_that_only_begin_alike() {
+    let texts: ArrayRef = Arc::new(StringViewArray::from_iter_values(["c", "b", "a"].map(|end| "x".repeat(200) + end)));
+    let batch = RecordBatch::try_from_iter([("t", texts)]).unwrap();
+    assert_eq!(pruned(&[batch], "row_number() OVER (ORDER BY t)", 1, 1 << 30).await.num_rows(), 3);
+}
+
+/// Prunes pairs of a group and a value for the two least values of each group.
+async fn pruned_pairs(pairs: &[(i64, i64)]) -> Vec<(i64, i64)> {
+    let batch = |pairs: &[(i64, i64)]| {
+        let groups: ArrayRef = Arc::new(Int64Array::from_iter_values(pairs.iter().map(|pair| pair.0)));
+        let values: ArrayRef = Arc::new(Int64Array::from_iter_values(pairs.iter().map(|pair| pair.1)));
+        RecordBatch::try_from_iter([("g", groups), ("v", values)]).unwrap()
+    };
+    let batches: Vec<RecordBatch> = pairs.chunks(8192).map(batch).collect();
+    let kept = pruned(&batches, "rank() OVER (PARTITION BY g ORDER BY v)", 2, 1 << 30).await;
+    let column = |at: usize| kept.column(at).as_primitive::<Int64Type>().values().to_vec();
+    column(0).into_iter().zip(column(1)).collect()
+}
+
+#[tokio::test]
+async fn pruning_waits_for_many_groups_to_fill() {
+    const GROUPS: usize = 200_000;
+    let pair = |seed: u64| {
+        let bits = (seed ^ (seed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        (((bits >> 32) as usize % GROUPS) as i64, i64::from(bits as u32))
+    };
+    let least_two = |pairs: &[(i64, i64)]| {
+        let mut least = vec![[i64::MAX; 2]; GROUPS];
+        for &(group, value) in pairs {
+            let [first, second] = least[group as usize];
+            least[group as usize] = [first.min(value), second.min(first.max(value))];
+        }
+        least
+    };
+    let pairs: Vec<(i64, i64)> = seeds(8 * GROUPS as u64).into_iter().map(pair).collect();
+    let kept = pruned_pairs(&pairs).await;
+    assert!(kept.len() < pairs.len() * 2 / 3, "{}", kept.len());
+    assert!(least_two(&kept) == least_two(&pairs));
+}
+
+#[tokio::test]
+async fn pruning_stops_if_groups_are_small_or_rows_come_in_the_worst_order() {
+    let small_groups: Vec<(i64, i64)> = (0..400_000).map(|row| (row / 2, row)).collect();
+    let worst_order: Vec<(i64, i64)> = (0..100_000).map(|row| (row % 10_000, -row)).collect();
+    for mut pairs in [small_groups, worst_order] {
+        // Only pruning that has stopped keeps this row.
+        pairs.push((0, i64::MAX));
+        assert_eq!(pruned_pairs(&pairs).await.len(), pairs.len());
+    }
 }
