@@ -1,6 +1,7 @@
 //! Counts and positions of characters in UTF-8, a machine word at a time. The standard library is tuned for longer texts than most columns have.
 
-use arrow::array::{Array, Int32Array, StringViewArray};
+use arrow::array::{Array, Int32Array, MAX_INLINE_VIEW_LEN, StringViewArray};
+use arrow::buffer::BooleanBuffer;
 
 /// A mask with the lowest bit of each byte of a 64-bit word.
 const LOW_BITS: u64 = u64::from_ne_bytes([1; 8]);
@@ -34,7 +35,18 @@ pub fn count(text: &str) -> usize {
 
 /// Counts the characters of each text of a column. A text has at most a gigabyte, so its count fits.
 pub fn counts(texts: &StringViewArray) -> Int32Array {
-    Int32Array::new((0..texts.len()).map(|row| count(texts.value(row)) as i32).collect(), texts.nulls().cloned())
+    let views = &texts.views()[..];
+    let mut counts: Vec<i32> = views.iter().map(|view| *view as i32).collect();
+    // A short text is in its view, whose length is the count if no byte has its highest bit. That length does not have it either.
+    let unsure = BooleanBuffer::collect_bool(views.len(), |row| {
+        let view = views[row];
+        let bits = view as u64 | (view >> 64) as u64;
+        (view as u32 > MAX_INLINE_VIEW_LEN) | (bits & (LOW_BITS << 7) != 0)
+    });
+    for row in unsure.set_indices() {
+        counts[row] = count(texts.value(row)) as i32;
+    }
+    Int32Array::new(counts.into(), texts.nulls().cloned())
 }
 
 /// Counts the UTF-8 continuation bytes, which have the form `10xxxxxx`.
@@ -74,6 +86,13 @@ mod tests {
     fn a_column_keeps_its_nulls() {
         let texts = StringViewArray::from(vec![Some("x"), Some("äb"), None, Some("a text of 漢字 that is long")]);
         assert_eq!(counts(&texts.slice(1, 3)), Int32Array::from(vec![Some(2), None, Some(25)]));
+    }
+
+    #[test]
+    fn short_and_long_texts_are_counted_in_one_column() {
+        let texts: Vec<String> = (0..16).flat_map(|before| ["", "ä", "😀b"].map(|end| "a".repeat(before) + end)).collect();
+        let wanted = Int32Array::from_iter_values(texts.iter().map(|text| text.chars().count() as i32));
+        assert_eq!(counts(&StringViewArray::from_iter_values(&texts)), wanted);
     }
 
     #[test]

@@ -51,6 +51,9 @@ pub use letters::{lower_letter, upper_letter, without_accents, without_case};
 mod hash;
 pub use hash::hash_bytes;
 
+mod selection;
+pub use selection::selected;
+
 mod shortest;
 mod text;
 pub use text::{write_styled, write_text};
@@ -60,6 +63,12 @@ pub use seconds::{with_digits, with_modifier};
 
 mod array_shape;
 pub use array_shape::{Arrays, DIMENSIONS_MAX, Dimension, ITEMS_MAX, MARKED_MIN, Shape, too_many_dimensions, too_many_items};
+
+mod gatherer;
+pub use gatherer::Gatherer;
+
+mod order_statistics;
+pub use order_statistics::Selector;
 
 mod array_text;
 pub use array_text::{array_items, read_array};

@@ -69,9 +69,21 @@ pub(crate) fn parse_float<T: FromStr + Copy + Into<f64>>(text: &str, ty: SqlType
     Ok(value)
 }
 
+/// Whether a column has no infinity and no NaN, not even in a row that is NULL. The loops do not end early, so they vectorize.
+pub fn are_finite(array: &ArrayRef) -> bool {
+    match array.data_type() {
+        DataType::Float64 => array.as_primitive::<Float64Type>().values().iter().fold(true, |all, value| all & value.is_finite()),
+        DataType::Float32 => array.as_primitive::<Float32Type>().values().iter().fold(true, |all, value| all & value.is_finite()),
+        _ => true,
+    }
+}
+
 /// Gives all NaNs in a float column the same bits, and returns other columns unchanged. The processor's own NaN is negative, and a client
 /// may send any NaN.
 pub fn with_one_nan(array: ArrayRef) -> ArrayRef {
+    if are_finite(&array) {
+        return array;
+    }
     let is_other = |bits: u64, is_nan: bool, one: u64| is_nan && bits != one;
     match array.data_type() {
         DataType::Float64 => {

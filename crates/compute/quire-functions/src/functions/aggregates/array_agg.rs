@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock};
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray};
+use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;
@@ -15,10 +16,11 @@ use datafusion::logical_expr::{
 };
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::{Arrays, Shape};
+use quire_values::{Arrays, Gatherer, Shape};
 
 use super::gathered_in_order::{self, OneGroup, OrderedGroups, is_ordered};
 use crate::functions::arrays::making::stack;
+use crate::functions::base::fold::left_out;
 use crate::functions::base::native::sql_error;
 
 const ONCE: &str = "quire_array_agg_once";
@@ -126,7 +128,11 @@ impl AggregateUDFImpl for ArrayAgg {
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
         let has_constants = self.name == RANKED_VALUES && !is_ordered(&args);
-        let inner = if let Some(rows) = self.in_order(&args)? { Box::new(rows) } else { self.function.create_groups_accumulator(args)? };
+        let inner: Box<dyn GroupsAccumulator> = match (self.in_order(&args)?, Gatherer::of(args.expr_fields[0].data_type())) {
+            (Some(rows), _) => Box::new(rows),
+            (None, Some(gatherer)) if !args.ignore_nulls => Box::new(FixedWidthGroups(gatherer)),
+            (None, _) => self.function.create_groups_accumulator(args)?,
+        };
         Ok(Box::new(ArrayGroupsAccumulator { size: Size::default(), has_constants, inner }))
     }
 
@@ -263,6 +269,42 @@ impl GroupsAccumulator for ArrayGroupsAccumulator {
     }
 }
 
+/// Gathers values of a fixed width, with the states of DataFusion's accumulator. That one would look up each value by its batch and row.
+struct FixedWidthGroups(Gatherer);
+
+impl GroupsAccumulator for FixedWidthGroups {
+    fn update_batch(&mut self, values: &[ArrayRef], groups: &[usize], filter: Option<&BooleanArray>, count: usize) -> Result<()> {
+        self.0.add_values(&values[0], groups, filter.and_then(left_out).as_ref(), count);
+        Ok(())
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
+        Ok(match emit_to {
+            EmitTo::All => self.0.take_all()?,
+            EmitTo::First(count) => self.0.take_first(count)?,
+        })
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
+        Ok(vec![self.evaluate(emit_to)?])
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], count: usize) -> Result<()> {
+        self.0.add_lists(states[0].as_list::<i32>(), groups, count);
+        Ok(())
+    }
+
+    fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
+        let item = Arc::new(Field::new_list_field(values[0].data_type().clone(), true));
+        let offsets = OffsetBuffer::from_repeated_length(1, values[0].len());
+        Ok(vec![Arc::new(ListArray::try_new(item, offsets, values[0].clone(), filter.and_then(left_out))?)])
+    }
+
+    fn size(&self) -> usize {
+        self.0.bytes()
+    }
+}
+
 /// Converts aggregated lists to stored SQL arrays. A list of arrays becomes an array with one more dimension.
 fn whole(gathered: &ListArray) -> Result<ListArray> {
     let Some(inner) = gathered.values().as_list_opt::<i32>() else { return Ok(Arrays::new(gathered.clone(), None).into_stored()) };
@@ -276,7 +318,7 @@ fn whole(gathered: &ListArray) -> Result<ListArray> {
     // No inner array is NULL or empty, so their elements are contiguous.
     let ends = gathered.value_offsets().iter().map(|end| inner.lists.value_offsets()[*end as usize]);
     let DataType::List(item) = inner.lists.data_type() else { return Err(sql_error(SqlError::internal("arrays are lists"))) };
-    let offsets = arrow::buffer::OffsetBuffer::new(ends.collect());
+    let offsets = OffsetBuffer::new(ends.collect());
     let lists = ListArray::try_new(item.clone(), offsets, inner.lists.values().clone(), gathered.nulls().cloned())?;
     Ok(Arrays::new(lists, Some(shapes)).into_stored())
 }

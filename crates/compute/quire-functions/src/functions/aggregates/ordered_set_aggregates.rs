@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt64Array, make_comparator};
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, ListArray, UInt64Array, make_comparator};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{SortOptions, interleave, take};
 use arrow::datatypes::{DataType, Field, Float64Type, IntervalMonthDayNanoType};
@@ -15,9 +15,9 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
-use quire_values::Arrays;
 use quire_values::interval::{difference, product, sum};
 use quire_values::keys::has_equal_variants;
+use quire_values::{Arrays, Selector};
 
 use super::ranking::{continuous_position, discrete_rank, needed_ranks};
 use super::selection::{Keys, Order, RankedRows};
@@ -117,36 +117,86 @@ fn keys_of(call: &Call, values: &ArrayRef) -> Result<Keys> {
     Ok(keys)
 }
 
-/// Calls `answer` for each percentile fraction of each row; a row has one fraction or an array of them. The result is `None` for a NULL
-/// fraction and for a row without values.
-fn each_fraction<T>(call: &Call, lists: &ListArray, answer: impl Fn(&mut RankedRows, f64) -> T) -> Result<Vec<Option<T>>> {
-    let keys = (call.arrays.len() > 2).then(|| keys_of(call, lists.values())).transpose()?;
+/// Where the percentiles of all rows lie. A row has one fraction or an array of them.
+struct Bounds {
+    /// For each fraction, how far its percentile is on the way from the lower to the upper bound. It is `None` for a NULL fraction and for
+    /// a row without values.
+    parts: Vec<Option<f64>>,
+    /// The lower and the upper bound of each percentile that has a part.
+    values: ArrayRef,
+}
+
+/// Finds the values next to each percentile. `position` has the zero-based position of a fraction among a number of values.
+fn bounds(call: &Call, lists: &ListArray, position: fn(f64, usize) -> f64) -> Result<Bounds> {
+    let is_unsorted = call.arrays.len() > 2;
+    let mut selector = if is_unsorted { Selector::of(lists.values()) } else { None };
+    let keys = (is_unsorted && selector.is_none()).then(|| keys_of(call, lists.values())).transpose()?;
     let several = several(call)?;
     let fractions =
         values_as(several.as_ref().map_or(&call.arrays[1], |several| several.lists.values()), &DataType::Float64, call.time_context)?;
     let fractions = fractions.as_primitive::<Float64Type>();
-    let mut answers = vec![];
+    let mut parts = vec![];
+    let mut ranks: Vec<usize> = vec![];
+    let mut picks: Vec<u64> = vec![];
     for row in call.each_row() {
         let row = row?;
-        let order = keys.as_ref().map(|keys| Order { keys, is_descending: call.truth(2).value(row) });
-        let mut ranked = RankedRows::new(places(lists, row), order);
+        let items = span(lists, row);
+        let present = items.len() - lists.values().nulls().map_or(0, |nulls| nulls.slice(items.start, items.len()).null_count());
+        let count =
+            if call.arrays.len() > 3 && call.int8(3).is_valid(row) { present.max(call.int8(3).value(row) as usize) } else { present };
         let own = several.as_ref().map_or(row..row + 1, |several| span(&several.lists, row));
-        let count = if call.arrays.len() > 3 && call.int8(3).is_valid(row) { call.int8(3).value(row) as usize } else { 0 };
-        if count > ranked.count() {
-            ranked = ranked.among(count, needed_ranks(&fractions.slice(own.start, own.len()), count))?;
-        }
-        for at in own {
-            let fraction = fractions.is_valid(at).then(|| fractions.value(at));
-            if let Some(fraction) = fraction.filter(|fraction| !(0.0..=1.0).contains(fraction)) {
-                return Err(sql_error(SqlError::new(
-                    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
-                    format!("percentile value {fraction} is not between 0 and 1"),
-                )));
+        ranks.clear();
+        for at in own.clone() {
+            match checked_fraction(fractions, at)? {
+                Some(fraction) if count > 0 => {
+                    let place = position(fraction, count);
+                    ranks.extend([place.floor() as usize, place.ceil() as usize]);
+                    parts.push(Some(place - place.floor()));
+                }
+                _ => parts.push(None),
             }
-            answers.push(fraction.filter(|_| ranked.count() > 0).map(|fraction| answer(&mut ranked, fraction)));
+        }
+        if count > present {
+            among_kept(&mut ranks, &needed_ranks(&fractions.slice(own.start, own.len()), count), present)?;
+        }
+        if is_unsorted && call.truth(2).value(row) {
+            ranks.iter_mut().for_each(|rank| *rank = present - 1 - *rank);
+        }
+        if let Some(selector) = &mut selector {
+            call.room.fits(size_of::<i64>() * items.len()).map_err(sql_error)?;
+            selector.select(items, present, &ranks);
+        } else {
+            let mut ranked = RankedRows::new(places(lists, row), keys.as_ref().map(|keys| Order { keys, is_descending: false }));
+            picks.extend(ranks.iter().map(|rank| ranked.at(*rank) as u64));
         }
     }
-    Ok(answers)
+    let values = match selector {
+        Some(selector) => selector.finish()?,
+        None => take(lists.values(), &UInt64Array::from(picks), None)?,
+    };
+    Ok(Bounds { parts, values })
+}
+
+/// Returns a fraction, or `None` for NULL. Fails with 22003 unless it is between 0 and 1.
+fn checked_fraction(fractions: &Float64Array, at: usize) -> Result<Option<f64>> {
+    match fractions.is_valid(at).then(|| fractions.value(at)) {
+        Some(fraction) if !(0.0..=1.0).contains(&fraction) => Err(sql_error(SqlError::new(
+            sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("percentile value {fraction} is not between 0 and 1"),
+        ))),
+        fraction => Ok(fraction),
+    }
+}
+
+/// Turns ranks among all of a group's values into ranks among the `present` ones, which had the ranks `kept`.
+fn among_kept(ranks: &mut [usize], kept: &[usize], present: usize) -> Result<()> {
+    if kept.len() != present {
+        return Err(sql_error(SqlError::internal("a percentile lacks values that it needs")));
+    }
+    for rank in ranks {
+        *rank = kept.partition_point(|other| *other < *rank);
+    }
+    Ok(())
 }
 
 /// Returns the percentile fractions as arrays; `None` if the call has one fraction for each row.
@@ -165,39 +215,34 @@ fn arranged(call: &Call, lists: &ListArray, answers: ArrayRef) -> Result<ArrayRe
 
 fn continuous(call: &Call) -> Result<ArrayRef> {
     let lists = &arrays_of(&call.arrays[0])?.lists;
-    let between = each_fraction(call, lists, |ranked, fraction| {
-        let at = continuous_position(fraction, ranked.count());
-        (ranked.at(at.floor() as usize), ranked.at(at.ceil() as usize), at - at.floor())
-    })?;
-    let answers = if let Some(spans) = lists.values().as_primitive_opt::<IntervalMonthDayNanoType>() {
-        let span = |(low, high, part): (usize, usize, f64)| {
-            if low == high {
-                return Ok(spans.value(low));
-            }
-            let (low, high) = (spans.value(low), spans.value(high));
-            let found = difference(high, low).and_then(|way| product(way, part)).and_then(|way| sum(way, low));
-            found.ok_or_else(|| out_of_range(SqlType::Interval))
+    let Bounds { parts, values } = bounds(call, lists, continuous_position)?;
+    let answers = if let Some(spans) = values.as_primitive_opt::<IntervalMonthDayNanoType>() {
+        let mut pairs = spans.values().as_chunks::<2>().0.iter();
+        let mut between = |part: f64| {
+            let &[low, high] = pairs.next()?;
+            let found = if part == 0.0 { Some(low) } else { difference(high, low).and_then(|way| sum(product(way, part)?, low)) };
+            Some(found.ok_or_else(|| out_of_range(SqlType::Interval)))
         };
-        intervals(between.into_iter().map(|between| between.map(span).transpose()))?
+        intervals(parts.into_iter().map(|part| part.and_then(&mut between).transpose()))?
     } else {
         let floats = |values: &ArrayRef| values_as(values, &DataType::Float64, call.time_context);
         // Any value that is no float is an error, also one that no fraction picks. Numbers of a fixed width all convert.
-        let values = if lists.value_type().is_numeric() { lists.values().clone() } else { floats(lists.values())? };
-        let places: Vec<u64> = between.iter().flatten().flat_map(|(low, high, _)| [*low as u64, *high as u64]).collect();
-        let bounds = floats(&take(&values, &UInt64Array::from(places), None)?)?;
-        let mut bounds = bounds.as_primitive::<Float64Type>().values().as_chunks::<2>().0.iter();
-        let mut number =
-            |(_, _, part): (usize, usize, f64)| bounds.next().map(|&[low, high]| if low == high { low } else { low + part * (high - low) });
-        float8s(between.into_iter().map(|between| Ok(between.and_then(&mut number))))?
+        if !lists.value_type().is_numeric() {
+            floats(lists.values())?;
+        }
+        let values = floats(&values)?;
+        let mut pairs = values.as_primitive::<Float64Type>().values().as_chunks::<2>().0.iter();
+        let mut between = |part: f64| pairs.next().map(|&[low, high]| if low == high { low } else { low + part * (high - low) });
+        float8s(parts.into_iter().map(|part| Ok(part.and_then(&mut between))))?
     };
     arranged(call, lists, answers)
 }
 
-/// Gathers the list elements at the indexes `picks`, with NULL for `None`.
-fn picked(lists: &ListArray, picks: Vec<Option<usize>>) -> Result<ArrayRef> {
-    let null = arrow::array::new_null_array(lists.values().data_type(), 1);
+/// Gathers the values at the indexes `picks`, with NULL for `None`.
+fn picked(values: &ArrayRef, picks: Vec<Option<usize>>) -> Result<ArrayRef> {
+    let null = arrow::array::new_null_array(values.data_type(), 1);
     let picks: Vec<(usize, usize)> = picks.into_iter().map(|p| p.map_or((1, 0), |at| (0, at))).collect();
-    Ok(interleave(&[lists.values(), &null], &picks)?)
+    Ok(interleave(&[values, &null], &picks)?)
 }
 
 /// Returns the aggregated values of each group. Fails if the values are arrays, because aggregation has merged them into one
@@ -209,11 +254,10 @@ fn gathered(call: &Call, function: &str) -> Result<ListArray> {
 
 fn discrete(call: &Call) -> Result<ArrayRef> {
     let lists = &gathered(call, "percentile_disc")?;
-    let picks = each_fraction(call, lists, |ranked, fraction| {
-        let rank = discrete_rank(fraction, ranked.count());
-        ranked.at(rank)
-    })?;
-    arranged(call, lists, picked(lists, picks)?)
+    let Bounds { parts, values } = bounds(call, lists, |fraction, count| discrete_rank(fraction, count) as f64)?;
+    let mut lower_bounds = (0..values.len()).step_by(2);
+    let picks = parts.iter().map(|part| if part.is_some() { lower_bounds.next() } else { None }).collect();
+    arranged(call, lists, picked(&values, picks)?)
 }
 
 fn mode(call: &Call) -> Result<ArrayRef> {
@@ -235,7 +279,7 @@ fn mode(call: &Call) -> Result<ArrayRef> {
         }
         picks.push(best);
     }
-    picked(lists, picks)
+    picked(lists.values(), picks)
 }
 
 fn counted_mode(call: &Call) -> Result<ArrayRef> {
@@ -248,5 +292,5 @@ fn counted_mode(call: &Call) -> Result<ArrayRef> {
         let order = Order { keys: &keys, is_descending: call.truth(1).value(row) };
         picks.push(order.most_frequent(&places(lists, row), canonical.as_ref().unwrap_or(&keys), call.room)?);
     }
-    picked(lists, picks)
+    picked(lists.values(), picks)
 }

@@ -1,4 +1,6 @@
 //! Order statistics of unsorted values: the value at a rank by quickselect, and the most frequent value by counting.
+//!
+//! Percentiles of most numbers, dates and times use [`quire_values::Selector`] instead, which moves the values themselves.
 
 use std::cmp::Ordering;
 use std::slice;
@@ -115,32 +117,15 @@ pub(crate) struct RankedRows<'a> {
     order: Option<Order<'a>>,
     /// The ranks at which quickselect has already partitioned the row indexes, ascending.
     settled: Vec<usize>,
-    /// The number of the group's values. It exceeds that of the row indexes if values were omitted.
-    count: usize,
-    /// The ranks among all values that the row indexes have, ascending, if values were omitted.
-    kept_ranks: Option<Vec<usize>>,
 }
 
 impl<'a> RankedRows<'a> {
     pub(crate) fn new(places: Vec<usize>, order: Option<Order<'a>>) -> RankedRows<'a> {
-        RankedRows { count: places.len(), places, order, settled: vec![], kept_ranks: None }
-    }
-
-    /// Declares that the rows are those with the given `ranks` among `count` values. No other rank may be requested.
-    pub(crate) fn among(self, count: usize, ranks: Vec<usize>) -> Result<RankedRows<'a>> {
-        if ranks.len() != self.places.len() {
-            return Err(sql_error(SqlError::internal("a percentile lacks values that it needs")));
-        }
-        Ok(RankedRows { count, kept_ranks: Some(ranks), ..self })
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.count
+        RankedRows { places, order, settled: vec![] }
     }
 
     /// Returns the row index of the value at the zero-based `rank` in sort order.
     pub(crate) fn at(&mut self, rank: usize) -> usize {
-        let rank = self.kept_ranks.as_ref().map_or(rank, |ranks| ranks.partition_point(|kept| *kept < rank));
         if let (Some(order), Err(next)) = (self.order, self.settled.binary_search(&rank)) {
             let compare = |one: &usize, other: &usize| order.compare(*one, *other);
             if self.settled.len() < SELECTIONS_MAX {

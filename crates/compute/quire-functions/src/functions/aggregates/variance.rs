@@ -151,12 +151,55 @@ struct Moments<T> {
     squares: T,
 }
 
-impl Moments<i256> {
-    #[inline]
+/// The moments of unscaled values. Most sums fit in 128 bits, which keeps the state small and the additions short.
+#[derive(Debug, Default)]
+struct DecimalMoments {
+    count: i64,
+    sum: i128,
+    squares: i128,
+    /// What did not fit of the sum and of the squares. It adds to them.
+    excess: Option<Box<[i256; 2]>>,
+}
+
+impl DecimalMoments {
+    #[inline(always)]
+    fn add_value(&mut self, value: i128) -> Result<()> {
+        // The square of 64 bits takes one multiplication.
+        let short = i128::from(value as i64);
+        if short == value && self.try_add(1, short, short * short) { Ok(()) } else { self.add(1, i256::from_i128(value), square(value)) }
+    }
+
+    /// Returns whether the sums fit in 128 bits. Otherwise nothing is added.
+    #[inline(always)]
+    fn try_add(&mut self, count: i64, sum: i128, squares: i128) -> bool {
+        let (Some(sum), Some(squares)) = (self.sum.checked_add(sum), self.squares.checked_add(squares)) else { return false };
+        self.count += count;
+        self.sum = sum;
+        self.squares = squares;
+        true
+    }
+
+    #[inline(never)]
     fn add(&mut self, count: i64, sum: i256, squares: i256) -> Result<()> {
-        let (Some(sum), Some(squares)) = (self.sum.checked_add(sum), self.squares.checked_add(squares)) else { return Err(overflow()) };
-        *self = Moments { count: self.count + count, sum, squares };
+        if sum.to_i128().zip(squares.to_i128()).is_some_and(|(sum, squares)| self.try_add(count, sum, squares)) {
+            return Ok(());
+        }
+        let total = self.total()?;
+        let (Some(sum), Some(squares)) = (total.sum.checked_add(sum), total.squares.checked_add(squares)) else { return Err(overflow()) };
+        **self.excess.get_or_insert_default() = [sum, squares];
+        self.count += count;
+        self.sum = 0;
+        self.squares = 0;
         Ok(())
+    }
+
+    fn total(&self) -> Result<Moments<i256>> {
+        let mut total = Moments { count: self.count, sum: i256::from_i128(self.sum), squares: i256::from_i128(self.squares) };
+        if let Some(&[sum, squares]) = self.excess.as_deref() {
+            total.sum = total.sum.checked_add(sum).ok_or_else(overflow)?;
+            total.squares = total.squares.checked_add(squares).ok_or_else(overflow)?;
+        }
+        Ok(total)
     }
 }
 
@@ -174,11 +217,13 @@ struct OfDecimals {
 }
 
 impl Fold for OfDecimals {
-    type State = Moments<i256>;
+    type State = DecimalMoments;
+
+    const PRELOAD: Option<fn(&Self::State) -> u64> = Some(|state| state.count as u64 | state.sum as u64 | state.squares as u64);
 
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let unscaled = values[0].as_primitive::<Decimal128Type>().values();
-        rows.each(values[0].nulls(), |state, row| state.add(1, i256::from_i128(unscaled[row]), square(unscaled[row])))
+        rows.each(values[0].nulls(), |state, row| state.add_value(unscaled[row]))
     }
 
     fn merge(&self, partial: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
@@ -188,6 +233,7 @@ impl Fold for OfDecimals {
     }
 
     fn partial(&self, states: &[Self::State]) -> Result<Vec<ArrayRef>> {
+        let states = states.iter().map(DecimalMoments::total).collect::<Result<Vec<_>>>()?;
         let wide = |part: fn(&Moments<i256>) -> i256| -> ArrayRef {
             Arc::new(Decimal256Array::from_iter_values(states.iter().map(part)).with_data_type(DataType::Decimal256(SUM_DIGITS, 0)))
         };
@@ -199,11 +245,17 @@ impl Fold for OfDecimals {
         let short = |sum: i256, scale: usize| sum.to_i128().map(|unscaled| ShortNumeric { unscaled, scale });
         let long = |sum: i256, scale: usize| Exact::new(IBig::from_le_bytes(&sum.to_le_bytes()), scale);
         let (mut column, scale) = (Column::with_capacity(states.len()), self.scale.max(0) as usize);
-        for &Moments { count, sum, squares } in states {
+        for state in states {
+            let Moments { count, sum, squares } = state.total()?;
             let shorts = short(sum, scale).zip(short(squares, 2 * scale));
             self.measure.push(&mut column, count, shorts, &|| (long(sum, scale), long(squares, 2 * scale)))?;
         }
         Ok(column.finish())
+    }
+
+    #[inline]
+    fn heap_bytes(state: &Self::State) -> usize {
+        if state.excess.is_some() { size_of::<[i256; 2]>() } else { 0 }
     }
 
     fn can_retract(&self) -> bool {
@@ -277,8 +329,22 @@ struct FloatVariance {
 }
 
 impl FloatVariance {
-    #[inline]
+    #[inline(always)]
     fn add(&mut self, value: f64) -> Result<()> {
+        let count = self.count + 1.0;
+        let sum = self.sum + value;
+        let apart = value * count - sum;
+        let deviations = self.deviations + apart * apart / (count * self.count);
+        // One test finds all special cases: the first value divides by zero, and an infinity or NaN spreads to the deviations.
+        if !deviations.is_finite() {
+            return self.add_special(value);
+        }
+        *self = FloatVariance { count, sum, deviations };
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn add_special(&mut self, value: f64) -> Result<()> {
         self.count += 1.0;
         self.sum = float_sum(self.sum, value)?;
         if self.count > 1.0 {
@@ -331,6 +397,8 @@ struct OfFloats(Measure);
 impl Fold for OfFloats {
     type State = FloatVariance;
 
+    const PRELOAD: Option<fn(&Self::State) -> u64> = Some(|state| state.count.to_bits() | state.deviations.to_bits());
+
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()> {
         let floats = values[0].as_primitive::<Float64Type>().values();
         rows.each(values[0].nulls(), |state, row| state.add(floats[row]))
@@ -352,5 +420,26 @@ impl Fold for OfFloats {
 
     fn result(&mut self, state: &Self::State) -> Result<ScalarValue> {
         Ok(ScalarValue::Float64(state.result(self.0)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moments_beyond_128_bits_are_exact() -> Result<()> {
+        let largest = i128::from(i64::MAX);
+        let mut moments = DecimalMoments::default();
+        let mut expected = Moments::<i256>::default();
+        for value in [3, largest, -largest - 1, largest, -7, largest + 1, 10_i128.pow(37), largest, 5] {
+            moments.add_value(value)?;
+            expected.sum = expected.sum.wrapping_add(i256::from_i128(value));
+            expected.squares = expected.squares.wrapping_add(square(value));
+            expected.count += 1;
+            let total = moments.total()?;
+            assert_eq!((total.count, total.sum, total.squares), (expected.count, expected.sum, expected.squares));
+        }
+        Ok(())
     }
 }

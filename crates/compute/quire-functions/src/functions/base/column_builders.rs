@@ -12,8 +12,8 @@ use arrow::array::{
 };
 use arrow::buffer::{Buffer, NullBuffer};
 use arrow::datatypes::{
-    ArrowPrimitiveType, ByteViewType, DataType, Date32Type, Decimal128Type, Field, Float32Type, Float64Type, Int16Type, Int32Type,
-    Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
+    ArrowPrimitiveType, ByteViewType, DataType, Date32Type, Decimal128Type, Field, Float64Type, Int16Type, Int32Type, Int64Type,
+    IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
 use datafusion::common::Result;
 use quire_error::{SqlError, sqlstate};
@@ -109,7 +109,6 @@ collectors! {
     int2s, i16, Int16Type;
     int4s, i32, Int32Type;
     int8s, i64, Int64Type;
-    float4s, f32, Float32Type;
     dates, i32, Date32Type;
     times, i64, Time64MicrosecondType;
     timestamps, i64, TimestampMicrosecondType;

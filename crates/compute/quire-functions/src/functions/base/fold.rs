@@ -12,10 +12,18 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 
+/// The most bytes of states that stay in a core's cache from one batch to the next.
+const CACHED_BYTES_MAX: usize = 1 << 19;
+/// The number of rows whose states are preloaded together. Their cache lines fit in a core's first cache.
+const PRELOADED_ROWS: usize = 256;
+
 /// An aggregate defined as a fold of rows into a state for each group. The implementing value holds what all groups share.
 pub(crate) trait Fold: Sized + Send + 'static {
     /// The aggregate's state for one group. The default is that of a group without rows.
     type State: Default + Debug + Send + Sync;
+
+    /// Reads a few bits from all over a state, to bring it into the cache. An aggregate has this if its steps mostly wait for memory.
+    const PRELOAD: Option<fn(&Self::State) -> u64> = None;
 
     /// Folds the arguments of rows into the states of their groups.
     fn update(&self, values: &[ArrayRef], rows: &mut Rows<Self>) -> Result<()>;
@@ -68,7 +76,11 @@ impl<F: Fold> Rows<'_, F> {
     #[inline]
     pub(crate) fn each(&mut self, nulls: Option<&NullBuffer>, mut step: impl FnMut(&mut F::State, usize) -> Result<()>) -> Result<()> {
         let skipped = NullBuffer::union(self.filtered.as_ref(), nulls);
+        let is_uncached = size_of_val(self.states) > CACHED_BYTES_MAX;
         for row in 0..self.count {
+            if F::PRELOAD.is_some() && is_uncached && row.is_multiple_of(PRELOADED_ROWS) {
+                self.preload(row);
+            }
             if skipped.as_ref().is_some_and(|skipped| skipped.is_null(row)) {
                 continue;
             }
@@ -79,6 +91,17 @@ impl<F: Fold> Rows<'_, F> {
             outcome?;
         }
         Ok(())
+    }
+
+    /// Brings the states of the rows from `first` on into the cache. This loop is so short that many of its cache misses overlap.
+    #[inline(never)]
+    fn preload(&self, first: usize) {
+        let (Some(read), Some(groups)) = (F::PRELOAD, self.groups) else { return };
+        let mut bits = 0;
+        for group in &groups[first..groups.len().min(first + PRELOADED_ROWS)] {
+            bits |= read(&self.states[*group]);
+        }
+        std::hint::black_box(bits);
     }
 }
 

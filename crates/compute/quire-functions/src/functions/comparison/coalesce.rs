@@ -11,6 +11,7 @@ use datafusion::common::Result;
 use datafusion::functions::core::coalesce;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use quire_values::selected;
 
 use super::keys::keys;
 use crate::functions::base::call_name::call_name;
@@ -84,7 +85,7 @@ impl ScalarUDFImpl for Coalesce {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let mut found = args.args[0].to_array(args.number_rows)?;
         for next in &args.args[1..] {
-            found = zip(&is_not_null(&found)?, &found, &next.to_array(args.number_rows)?)?;
+            found = selected(is_not_null(&found)?.values(), &found, &next.to_array(args.number_rows)?)?;
         }
         Ok(ColumnarValue::Array(found))
     }

@@ -11,6 +11,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
+use quire_values::numeric::are_finite;
 use quire_values::with_one_nan;
 
 use crate::functions::base::native::{Call, Native, is_decimal, is_float, is_int, plain, sql_error};
@@ -129,6 +130,9 @@ type Kernel = fn(&dyn arrow::array::Datum, &dyn arrow::array::Datum) -> std::res
 fn checked(call: &Call, kernel: Kernel) -> Result<ArrayRef> {
     let (left, right) = (&call.arrays[0], &call.arrays[1]);
     let out = kernel(left, right).map_err(|_| out_of_range(left.data_type()))?;
+    if are_finite(&out) {
+        return Ok(out);
+    }
     refuse_infinities(&out, left, right)?;
     Ok(with_one_nan(out))
 }

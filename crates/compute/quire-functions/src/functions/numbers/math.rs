@@ -1,20 +1,22 @@
 //! Functions of numbers, for integers, floats and numerics. What needs more digits than a float has is in `precise`.
 
-use std::ops::{BitAnd, BitOr, BitXor};
+use std::ops::{BitAnd, BitOr, BitXor, Not};
+use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, PrimitiveArray};
 use arrow::datatypes::{DataType, Field, i256};
 use datafusion::common::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::exact::{Exact as Number, RoundingMode, is_exact};
+use quire_values::with_one_nan;
 
 use super::exact;
 use crate::functions::addresses::macaddr;
 use crate::functions::addresses::network;
-use crate::functions::base::column_builders::{Row, float4s, float8s, int2s, int4s, int8s, numerics};
-use crate::functions::base::native::{Call, plain};
+use crate::functions::base::column_builders::{Row, int2s, int4s, int8s, numerics};
+use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{
     Form, Function, Kind, ResultType, argument_scale, constant_int, each1, each2, form, numeric_field, result_scale, variadic,
 };
@@ -126,39 +128,36 @@ fn truncated(value: i128, size: i128) -> i128 {
     value / size
 }
 
+/// Applies a quick function that cannot fail to all values of a column. The rows that are NULL are computed too, which saves a branch.
+fn mapped<T: ArrowPrimitiveType>(values: &PrimitiveArray<T>, of: impl Fn(T::Native) -> T::Native) -> Result<ArrayRef> {
+    Ok(with_one_nan(Arc::new(values.unary::<_, T>(of))))
+}
+
+/// Applies a quick function to a column of the integer type `ty`. Fails if it has no result for a value.
+fn in_range<T: ArrowPrimitiveType>(values: &PrimitiveArray<T>, of: impl Fn(T::Native) -> Option<T::Native>, ty: &str) -> Result<ArrayRef> {
+    let results = values.try_unary::<_, T, ()>(|value| of(value).ok_or(())).map_err(|()| sql_error(range(ty)))?;
+    Ok(Arc::new(results))
+}
+
 fn signs() -> Vec<ScalarUDF> {
     vec![
         Function::udf(
             "abs",
             vec![
-                form(&[Int4], ResultType::Is(Int4), |call| {
-                    int4s(each1(call.int4(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("integer"))))
-                }),
-                form(&[Int8], ResultType::Is(Int8), |call| {
-                    int8s(each1(call.int8(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("bigint"))))
-                }),
+                form(&[Int4], ResultType::Is(Int4), |call| in_range(call.int4(0), i32::checked_abs, "integer")),
+                form(&[Int8], ResultType::Is(Int8), |call| in_range(call.int8(0), i64::checked_abs, "bigint")),
                 form(&[Numeric], ResultType::By(same_scale), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.abs()))))),
                 exact::absolute(),
-                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.abs()))))),
-                form(&[Int2], ResultType::Is(Int2), |call| {
-                    int2s(each1(call.int2(0), |v| v.checked_abs().map(Some).ok_or_else(|| range("smallint"))))
-                }),
-                form(&[Float4], ResultType::Is(Float4), |call| float4s(each1(call.float4(0), |v| Ok(Some(v.abs()))))),
+                form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::abs)),
+                form(&[Int2], ResultType::Is(Int2), |call| in_range(call.int2(0), i16::checked_abs, "smallint")),
+                form(&[Float4], ResultType::Is(Float4), |call| mapped(call.float4(0), f32::abs)),
             ],
         ),
         Function::udf(
             "sign",
             vec![
                 form(&[Float8], ResultType::Is(Float8), |call| {
-                    float8s(each1(call.float8(0), |v| {
-                        Ok(Some(if v > 0.0 {
-                            1.0
-                        } else if v < 0.0 {
-                            -1.0
-                        } else {
-                            0.0
-                        }))
-                    }))
+                    mapped(call.float8(0), |v: f64| f64::from(i8::from(v > 0.0) - i8::from(v < 0.0)))
                 }),
                 form(&[Numeric], ResultType::By(whole), |call| numerics(call, each1(call.numeric(0), |v| Ok(Some(v.signum()))))),
                 exact::sign(),
@@ -168,9 +167,9 @@ fn signs() -> Vec<ScalarUDF> {
         Function::udf(
             "quire_not_bits",
             vec![
-                form(&[Int4], ResultType::Is(Int4), |call| int4s(each1(call.int4(0), |v| Ok(Some(!v))))),
-                form(&[Int8], ResultType::Is(Int8), |call| int8s(each1(call.int8(0), |v| Ok(Some(!v))))),
-                form(&[Int2], ResultType::Is(Int2), |call| int2s(each1(call.int2(0), |v| Ok(Some(!v))))),
+                form(&[Int4], ResultType::Is(Int4), |call| mapped(call.int4(0), Not::not)),
+                form(&[Int8], ResultType::Is(Int8), |call| mapped(call.int8(0), Not::not)),
+                form(&[Int2], ResultType::Is(Int2), |call| mapped(call.int2(0), Not::not)),
                 form(&[Kind::Inet], ResultType::Is(Kind::Inet), network::opposite),
                 bits::opposite(),
             ]
@@ -186,19 +185,19 @@ fn rounding() -> Vec<ScalarUDF> {
         Function::udf(
             name,
             vec![
-                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.ceil()))))),
+                form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::ceil)),
                 form(&[Numeric], ResultType::By(whole), |call| to_whole(call, |v, size| -(-v).div_euclid(size))),
                 exact::ceiling(),
             ],
         )
     };
     let round = [
-        form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.round_ties_even()))))),
+        form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::round_ties_even)),
         form(&[Numeric], ResultType::By(whole), |call| to_whole(call, round_half)),
         form(&[Numeric, Int4], ResultType::By(wanted_scale), |call| to_digits(call, round_half, RoundingMode::Round)),
     ];
     let trunc = [
-        form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.trunc()))))),
+        form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::trunc)),
         form(&[Numeric], ResultType::By(whole), |call| to_whole(call, truncated)),
         form(&[Numeric, Int4], ResultType::By(wanted_scale), |call| to_digits(call, truncated, RoundingMode::Truncate)),
     ];
@@ -208,7 +207,7 @@ fn rounding() -> Vec<ScalarUDF> {
         Function::udf(
             "floor",
             vec![
-                form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.floor()))))),
+                form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::floor)),
                 form(&[Numeric], ResultType::By(whole), |call| to_whole(call, i128::div_euclid)),
                 exact::floor(),
             ],
@@ -255,10 +254,7 @@ fn to_digits(call: &Call, cut: fn(i128, i128) -> i128, exactly: RoundingMode) ->
 }
 
 fn roots() -> Vec<ScalarUDF> {
-    vec![Function::udf(
-        "cbrt",
-        vec![form(&[Float8], ResultType::Is(Float8), |call| float8s(each1(call.float8(0), |v| Ok(Some(v.cbrt())))))],
-    )]
+    vec![Function::udf("cbrt", vec![form(&[Float8], ResultType::Is(Float8), |call| mapped(call.float8(0), f64::cbrt))])]
 }
 
 macro_rules! integers {
