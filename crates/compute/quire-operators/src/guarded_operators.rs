@@ -70,6 +70,7 @@ impl Pauses {
         if let Err(cancelled) = cancel::check() {
             return Poll::Ready(Err(DataFusionError::External(Box::new(cancelled))));
         }
+        quire_kit::processors::spread();
         let since = *self.since.get_or_insert_with(clock::now);
         if since.elapsed() < PAUSE_AFTER {
             return Poll::Ready(Ok(()));

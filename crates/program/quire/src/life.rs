@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use quire_kit::{Shutdown, task, telemetry, threads};
+use quire_kit::{Shutdown, processors, task, telemetry, threads};
 use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::runtime::{Builder, Runtime};
 
@@ -38,8 +38,10 @@ impl ComputeThreads {
     /// Starts the runtimes for connections and for statements. Call it once in a process.
     pub(crate) fn start() -> anyhow::Result<ComputeThreads> {
         let serving = runtime_with("compute", |builder| builder.worker_threads(processors().max(2)))?;
-        let working =
-            runtime_with("statements", |builder| builder.worker_threads(2 * processors() + SPARE_THREADS).on_thread_start(lower_priority))?;
+        let working = runtime_with("statements", |builder| {
+            builder.worker_threads(2 * processors() + SPARE_THREADS).on_thread_start(lower_priority);
+            builder.on_thread_unpark(processors::wake).on_thread_park(processors::sleep).on_thread_stop(processors::sleep)
+        })?;
         threads::divide(serving.handle().clone(), working.handle().clone());
         Ok(ComputeThreads { serving, working })
     }

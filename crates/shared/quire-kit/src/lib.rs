@@ -9,6 +9,7 @@
 pub mod cancel;
 pub mod clock;
 pub mod output;
+pub mod processors;
 pub mod random;
 pub mod simulation;
 pub mod task;

@@ -64,5 +64,11 @@ async fn run_blocking(work: Box<dyn FnOnce() -> AnyValue + Send>) -> AnyValue {
 ///
 /// The thread's other tasks move to other threads meanwhile, so the runtime must be multi-threaded.
 pub fn wait<F: Future>(future: F) -> F::Output {
-    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
+    block_in_place(|| tokio::runtime::Handle::current().block_on(future))
+}
+
+/// Runs long or blocking work on a runtime's thread, which hands its other tasks to another thread and may not get them back.
+pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    crate::processors::sleep();
+    tokio::task::block_in_place(work)
 }

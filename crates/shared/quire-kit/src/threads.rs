@@ -62,7 +62,7 @@ pub fn enter_workers<T>(start: impl FnOnce() -> T) -> T {
 
 /// Blocks on a future in the middle of a computation. The thread's other tasks move to other threads meanwhile.
 pub fn wait<F: Future>(future: F) -> F::Output {
-    tokio::task::block_in_place(|| Handle::current().block_on(future))
+    crate::task::block_in_place(|| Handle::current().block_on(future))
 }
 
 /// Spawns a future on the worker threads and returns a handle to await.

@@ -17,6 +17,7 @@ use datafusion_physical_expr_common::physical_expr::snapshot_generation;
 use futures::future::try_join_all;
 use futures::stream::{self, Stream, StreamExt};
 use parking_lot::Mutex;
+use quire_kit::processors;
 use quire_types::{ColumnDef, ColumnId, RowId, RowIds, RowSet, SegmentId, SegmentMeta};
 
 use crate::key_ranges::TakenMorsel;
@@ -222,6 +223,7 @@ impl Scan {
             coalescer,
             coalesced_bytes: 0,
             ready: VecDeque::new(),
+            has_begun: false,
             done: false,
         };
         stream::try_unfold(reader, |mut reader| async move { Ok(reader.next().await?.map(|batch| (batch, reader))) }).fuse()
@@ -415,6 +417,7 @@ struct Reader {
     /// The batches that are ready to be returned. Batches without columns (`count(*)`) come here directly, because a coalescer cannot hold
     /// them.
     ready: VecDeque<RecordBatch>,
+    has_begun: bool,
     done: bool,
 }
 
@@ -466,6 +469,11 @@ impl Reader {
                 continue;
             }
             self.scan.look_ahead(reached)?;
+            // The end of a join's build side has just woken the scan's other streams.
+            if !std::mem::replace(&mut self.has_begun, true) && self.scan.morsels.len() > 1 {
+                processors::offer_woken_task();
+            }
+            processors::spread();
             match morsel {
                 Morsel::RowGroup { segment, row_group, first_row, part } => {
                     self.row_group(&segment, row_group, first_row, part).await?;

@@ -76,7 +76,12 @@ pub(super) fn exchanged(step: &Arc<Aggregation>, inputs: Vec<GroupStream>, count
     };
     let filled = filling.map_err(Arc::new).boxed().shared();
     let output = |partition| {
-        filled.clone().map_err(DataFusionError::Shared).map_ok(move |buckets| buckets.merged(partition)).try_flatten_stream().boxed()
+        let merge = move |buckets: Arc<Buckets>| {
+            // The end of the inputs has just woken the other partitions.
+            quire_kit::processors::offer_woken_task();
+            buckets.merged(partition)
+        };
+        filled.clone().map_err(DataFusionError::Shared).map_ok(merge).try_flatten_stream().boxed()
     };
     (0..count).map(output).collect()
 }

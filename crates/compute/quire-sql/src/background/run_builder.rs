@@ -196,10 +196,10 @@ impl Job {
                 let column = table.column(*id).expect("the form was made of this definition");
                 columns.push(self.engine.source.column(segment, row_group, column).await.map_err(read_error)?.0);
             }
-            tokio::task::block_in_place(|| form.add(&mut run, &columns, first..first + meta.rows))?;
+            quire_kit::task::block_in_place(|| form.add(&mut run, &columns, first..first + meta.rows))?;
             first += meta.rows;
         }
-        Ok(tokio::task::block_in_place(|| Bytes::copy_from_slice(&run.finish(form.id).bytes)))
+        Ok(quire_kit::task::block_in_place(|| Bytes::copy_from_slice(&run.finish(form.id).bytes)))
     }
 }
 
