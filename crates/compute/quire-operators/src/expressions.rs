@@ -1,10 +1,12 @@
 //! The expressions of an aggregation, and of the projections below it, over columns that may be packed.
 //!
 //! Equal expressions are one node, which is evaluated once for a batch and only in the form that is asked for. Arithmetic stays in 64 bits
-//! from the page to the sum ([`arithmetic`]), and a function of a column with a dictionary is evaluated once for each entry. DataFusion
-//! evaluates all the rest, and every batch for which these two ways fail, so errors are DataFusion's.
+//! from the page to the sum ([`arithmetic`]), and a function of a column with a dictionary is evaluated once for each entry. A CASE
+//! among columns and constants only copies values ([`choices`]). DataFusion evaluates all the rest, and every batch for which the first two
+//! ways fail, so errors are DataFusion's.
 
 mod arithmetic;
+mod choices;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
@@ -118,7 +120,8 @@ impl Expressions {
         let (schema, inputs) = (Arc::new(self.schema.project(&read)?), read.iter().map(|index| self.column(*index)).collect());
         let is_users = |call: &ScalarFunctionExpr| call.name().starts_with(USER_FUNCTION);
         let needs_rows = is_volatile || expr.exists(|part| Ok(part.downcast_ref().is_some_and(is_users)))?;
-        let call = Call { expr: own.data, schema, inputs, needs_rows, of_entries: RefCell::default() };
+        let own = choices::with_plain_choices(own.data, &schema)?;
+        let call = Call { expr: own, schema, inputs, needs_rows, of_entries: RefCell::default() };
         let data_type = expr.data_type(&self.schema)?;
         let term = if self.narrows && !is_volatile && depth > 0 { self.term(expr, &data_type, depth - 1)? } else { None };
         let node = NodeId(self.nodes.len());

@@ -108,15 +108,14 @@ impl Kind {
             return Ok((options.hashed && can_be_one_group(aggregate)).then_some(Kind::Hash));
         }
         if keys.is_true_no_grouping() {
-            // A sum of numerics may come with the `max` of their scales.
-            let others: Vec<_> = functions.iter().filter(|function| !totals::is_total(function)).collect();
-            let are_totals = others.len() < functions.len()
-                && others.iter().all(|function| {
-                    function.fun().name() == "max" && function.field().data_type().is_integer() && functions::is_grouped(function)
-                });
+            let are_plain = functions.iter().all(|function| totals::is_total(function) || one_group::is_own_state(function));
+            // DataFusion filters the scan by the extremes that it has found so far, if they are all of one argument.
+            let bounds_scan = functions
+                .iter()
+                .all(|function| matches!(function.fun().name(), "min" | "max") && function.expressions() == functions[0].expressions());
             // DataFusion evaluates no argument here for a row that FILTER leaves out.
             let has_filters = aggregate.filter_expr().iter().any(Option::is_some);
-            return Ok((options.direct && is_raw && are_totals && !has_filters).then_some(Kind::Runs));
+            return Ok((options.direct && is_raw && are_plain && !bounds_scan && !has_filters).then_some(Kind::Runs));
         }
         if keys.is_empty() || aggregate.limit_options().is_some() || !functions.iter().all(|function| functions::is_grouped(function)) {
             return Ok(None);

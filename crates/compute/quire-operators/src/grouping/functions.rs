@@ -158,7 +158,7 @@ impl AccumulatorCall {
 }
 
 fn other_accumulator(step: &Aggregation, function: &Arc<AggregateFunctionExpr>) -> Result<Box<dyn GroupsAccumulator>> {
-    if !step.definition.group_expr().is_true_no_grouping() || is_small(function) && is_grouped(function) {
+    if !step.definition.group_expr().is_true_no_grouping() {
         return function.create_groups_accumulator();
     }
     Ok(Box::new(OneGroup::new(function)?))

@@ -219,19 +219,22 @@ impl<T: ByteViewType> KeyColumn for Views<T> {
         let (views, nulls) = (&keys.views()[..], keys.nulls());
         self.follow(keys.data_buffers());
         let (seen, first_of_source) = (self.seen.as_mut_slice(), self.first_of_source);
-        let (mut long, mut count) = (vec![0; rows.len()], 0);
-        for &row in rows {
-            let (view, group) = (view_at(views, nulls, row as usize), groups[row as usize]);
-            if head(view) != head(seen[group]) {
-                unequal.push(row);
-                continue;
-            }
-            long[count] = row;
-            let is_unproven = (view != seen[group]) | (group < first_of_source);
-            count += usize::from(is_long(view) & is_unproven);
+        // Neither a branch nor the address of a store depends on a group's view here, so the cache misses overlap.
+        let unproven = BooleanBuffer::collect_bool(rows.len(), |at| {
+            let row = rows[at] as usize;
+            let view = view_at(views, nulls, row);
+            let group = groups[row];
+            (view != seen[group]) | (is_long(view) & (group < first_of_source))
+        });
+        let mut long = vec![];
+        for at in unproven.set_indices() {
+            let row = rows[at];
+            // Short keys with equal heads have equal views, so they do not get here.
+            let has_same_head = head(view_at(views, nulls, row as usize)) == head(seen[groups[row as usize]]);
+            if has_same_head { long.push(row) } else { unequal.push(row) }
         }
         let mut stored: Vec<&[u8]> = vec![];
-        for rows in long[..count].chunks(PRELOADED_VALUES) {
+        for rows in long.chunks(PRELOADED_VALUES) {
             stored.clear();
             stored.extend(rows.iter().map(|row| self.values.get_value(groups[*row as usize])));
             // The cache misses of this loop overlap, whereas the comparisons would wait for them one by one.

@@ -1,9 +1,11 @@
 //! A hash table that numbers groups, a batch at a time.
 //!
 //! One loop finds a candidate for each row by some bits of its hash, whatever the keys' types. Then a loop for each key compares the rows with
-//! their candidates. The few rows that differ are looked for again, one by one.
+//! their candidates. The few rows that differ are looked for again, one by one. Once new groups are rare, most rows get their
+//! candidate from a loop that only reads the table.
 
 use arrow::array::ArrayRef;
+use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
 use datafusion::common::hash_utils::create_hashes;
 use datafusion::common::{Result, resources_err};
@@ -17,6 +19,9 @@ const SLOTS_MAX: usize = 1 << 30;
 const CACHED_GROUPS_MAX: usize = 1 << 13;
 /// The number of rows whose slots are preloaded together. Their cache lines take half of a core's first cache.
 const PRELOADED_ROWS: usize = 256;
+/// The number of rows per new group above which a batch's keys count as mostly known. With more new groups, too many rows would be looked
+/// up twice.
+const ROWS_PER_NEW_GROUP_MIN: usize = 4;
 
 /// Hashes group keys as DataFusion's exchange does, so that the output has the partitioning that the operators above rely on.
 pub(super) fn hashes(keys: &[ArrayRef], rows: usize) -> Result<Vec<u64>> {
@@ -31,9 +36,21 @@ pub(super) struct Table {
     slots: Vec<u32>,
     /// The hash of each group.
     hashes: Vec<u64>,
+    /// Whether the keys of the latest batch were mostly known.
+    is_settled: bool,
     columns: Vec<Box<dyn KeyColumn>>,
     types: Vec<DataType>,
     stored_types: Vec<DataType>,
+}
+
+/// The groups that the hashes of a batch suggest.
+struct Candidates {
+    /// The group of each row.
+    groups: Vec<usize>,
+    /// The rows that got a new group.
+    new: Vec<u32>,
+    /// The rows whose keys are yet to be compared with their group's.
+    compared: Vec<u32>,
 }
 
 /// Returns a hash's first slot and the tag bits stored in a slot. The hashes of a bucket share their highest and lowest bits, so they are
@@ -50,10 +67,24 @@ fn preload(slots: &[u32], hashes: &[u64]) {
     std::hint::black_box(hashes.iter().fold(0, |bits, hash| bits | slots[slot_and_tag(*hash, slots.len() - 1).0]));
 }
 
+/// Returns for each hash a group with the same tag bits from its first two slots, where nine in ten groups are. Without one, the number is
+/// `slots.len() - 1` or more. This loop has no unpredictable branch and does not change the table, so its cache misses overlap.
+#[inline(never)]
+fn nearby_groups(slots: &[u32], hashes: &[u64]) -> Vec<usize> {
+    let mask = slots.len() - 1;
+    let group_of = |hash: &u64| {
+        let (at, tag) = slot_and_tag(*hash, mask);
+        let group_at = |at: usize| (slots[at & mask] ^ tag).wrapping_sub(1);
+        group_at(at).min(group_at(at + 1)) as usize
+    };
+    hashes.iter().map(group_of).collect()
+}
+
 impl Table {
     pub(super) fn new(types: Vec<DataType>) -> Table {
         let stored_types: Vec<DataType> = types.iter().map(|key| stored_type(key).expect("other keys stay with DataFusion")).collect();
-        Table { slots: vec![], hashes: vec![], columns: stored_types.iter().map(key_columns::of_type).collect(), types, stored_types }
+        let columns = stored_types.iter().map(key_columns::of_type).collect();
+        Table { slots: vec![], hashes: vec![], is_settled: false, columns, types, stored_types }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -80,13 +111,16 @@ impl Table {
     /// Returns the group number of each row, adding a group for each new key.
     pub(super) fn find_or_insert(&mut self, keys: &[ArrayRef], hashes: &[u64]) -> Result<Vec<usize>> {
         self.reserve(hashes.len())?;
-        let (keys, mut groups, mut unequal) = (self.stored(keys)?, vec![0; hashes.len()], vec![]);
-        let (new, known) = self.candidates(hashes, &mut groups);
+        let keys = self.stored(keys)?;
+        let Candidates { mut groups, new, compared } =
+            if self.is_settled { self.nearby_candidates(hashes) } else { self.candidates(hashes) };
+        self.is_settled = ROWS_PER_NEW_GROUP_MIN * new.len() < hashes.len();
+        let mut unequal = vec![];
         for (column, key) in self.columns.iter_mut().zip(&keys) {
             if !new.is_empty() {
                 column.append(key, &new);
             }
-            column.compare(key, &known, &groups, &mut unequal);
+            column.compare(key, &compared, &groups, &mut unequal);
         }
         unequal.sort_unstable();
         unequal.dedup();
@@ -96,9 +130,25 @@ impl Table {
         Ok(groups)
     }
 
-    /// Assigns each row the first group whose slot has the same hash bits, or a new group. Returns the rows that got a new group, and the
-    /// other rows.
-    fn candidates(&mut self, hashes: &[u64], groups: &mut [usize]) -> (Vec<u32>, Vec<u32>) {
+    /// Assigns each row one of the [`nearby_groups`]. Only the rows without one are probed for.
+    fn nearby_candidates(&mut self, hashes: &[u64]) -> Candidates {
+        let mut groups = nearby_groups(&self.slots, hashes);
+        let mask = self.slots.len() - 1;
+        let missed = quire_simd::positions(&BooleanBuffer::collect_bool(groups.len(), |row| groups[row] >= mask));
+        let missed: &[u32] = missed.values();
+        let missed_hashes: Vec<u64> = missed.iter().map(|row| hashes[*row as usize]).collect();
+        let probed = self.candidates(&missed_hashes);
+        for (row, group) in missed.iter().zip(probed.groups) {
+            groups[*row as usize] = group;
+        }
+        let new = probed.new.iter().map(|at| missed[*at as usize]).collect();
+        // Comparing the few new rows with themselves costs less than leaving them out.
+        Candidates { groups, new, compared: (0..hashes.len() as u32).collect() }
+    }
+
+    /// Assigns each row the first group whose slot has the same hash bits, or a new group.
+    fn candidates(&mut self, hashes: &[u64]) -> Candidates {
+        let mut groups = vec![0; hashes.len()];
         let (slots, first) = (self.slots.as_mut_slice(), self.hashes.len());
         let mask = slots.len() - 1;
         let (mut new, mut known, mut added) = (vec![0; hashes.len()], vec![0; hashes.len()], 0);
@@ -122,7 +172,7 @@ impl Table {
         new.truncate(added);
         known.truncate(hashes.len() - added);
         self.hashes.extend(new.iter().map(|row| hashes[*row as usize]));
-        (new, known)
+        Candidates { groups, new, compared: known }
     }
 
     fn find_exactly(&mut self, keys: &[ArrayRef], row: u32, hash: u64, groups: &mut [usize]) {
@@ -177,6 +227,7 @@ impl Table {
     /// Removes and returns the keys and hashes of all groups. The emptied hash table keeps its capacity.
     pub(super) fn take(&mut self) -> Result<(Vec<ArrayRef>, Vec<u64>)> {
         self.slots.fill(0);
+        self.is_settled = false;
         let keys = self.columns.iter_mut().zip(&self.types).map(|(column, data_type)| converted(&column.take()?, data_type));
         Ok((keys.collect::<Result<_>>()?, std::mem::take(&mut self.hashes)))
     }

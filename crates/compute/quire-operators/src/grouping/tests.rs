@@ -27,7 +27,9 @@ type Row = (Option<i32>, Option<String>, Option<i64>);
 
 const OPTIONS: GroupingOptions = GroupingOptions { direct: true, hashed: true, narrow: true, packed_rows };
 
-const QUERIES: [&str; 16] = [
+const QUERIES: [&str; 18] = [
+    "SELECT count(*), sum(arrow_cast(k, 'Float64')), min(s), max(coalesce(s, 'b')), min(coalesce(n, 1.5)), max(v) FROM t",
+    "SELECT coalesce(s, 'a long constant text'), max(coalesce(v, 7)), min(CASE WHEN k > 3 THEN coalesce(v, 0) END) FROM t GROUP BY 1",
     "SELECT k, count(*), count(v), sum(n), max(s), sum(k) FILTER (WHERE v > 0) FROM t GROUP BY k",
     "SELECT s, k % 3, min(v), sum(n * (1 - k)), count(n + 1) FILTER (WHERE k < 5) FROM t GROUP BY 1, 2",
     "SELECT upper(s), nullif(s, 'a'), sum(length(s)), sum(CASE WHEN s = 'a' THEN n * 2 END) FROM t GROUP BY 1, 2",
@@ -235,6 +237,23 @@ fn many_long_keys_are_found_again() {
     let groups = table.find_or_insert(&keys, &hashes).unwrap();
     assert_eq!(table.find_or_insert(&keys, &hashes).unwrap(), groups);
     assert_eq!(table.len(), 20_000);
+}
+
+#[test]
+fn a_few_new_keys_among_known_ones_get_their_own_groups() {
+    let mut table = Table::new(vec![DataType::Utf8View]);
+    let mut wanted = std::collections::BTreeMap::new();
+    for batch in 0..20_u64 {
+        let numbers: Vec<u64> = (0..999).map(|row| row * 7 % (300 + 11 * batch)).collect();
+        let text = |key: &u64| (*key != 400).then(|| format!("{key:width$}", width = *key as usize % 30));
+        let keys: ArrayRef = Arc::new(numbers.iter().map(text).collect::<StringViewArray>());
+        // Some keys share a hash.
+        let hashes: Vec<u64> = numbers.iter().map(|key| (key % 450).wrapping_mul(0xA24B_AED4_963E_E407)).collect();
+        for (key, group) in numbers.iter().zip(table.find_or_insert(&[keys], &hashes).unwrap()) {
+            assert_eq!(*wanted.entry(*key).or_insert(group), group);
+        }
+        assert_eq!(table.len(), wanted.len());
+    }
 }
 
 #[test]
