@@ -14,6 +14,7 @@ use datafusion_physical_expr::utils::{collect_columns, reassign_expr_columns};
 use quire_segment::unpack;
 use quire_simd::{Integers, rows_of_entries};
 
+use crate::equal_texts;
 use crate::mask::truth;
 
 /// The maximum nesting depth of AND and OR in a predicate that is evaluated on bit-packed or dictionary pages. Each level is a recursive
@@ -169,7 +170,7 @@ fn by_entries(column: &ArrayRef, expr: &Arc<dyn PhysicalExpr>, schema: &SchemaRe
     let texts = column.as_any_dictionary_opt().filter(|texts| texts.values().len() <= column.len())?;
     let ask = |values: ArrayRef| {
         let batch = RecordBatch::try_new(schema.clone(), vec![values]).ok()?;
-        truth(expr.evaluate(&batch).ok()?.into_array(batch.num_rows()).ok()?).ok()
+        equal_texts::rows(expr, &batch).or_else(|| truth(expr.evaluate(&batch).ok()?.into_array(batch.num_rows()).ok()?).ok())
     };
     let rows = rows_of_entries(texts.keys(), &ask(texts.values().clone())?);
     let Some(nulls) = column.nulls().filter(|nulls| nulls.null_count() > 0) else { return Some(rows) };
