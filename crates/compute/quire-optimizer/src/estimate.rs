@@ -7,6 +7,7 @@
 mod join;
 mod number;
 mod predicate;
+mod sampled;
 #[cfg(test)]
 mod tests;
 
@@ -192,12 +193,16 @@ impl Estimator {
         }
         .checked(schema.fields().len());
         let predicates: Vec<&Expr> = scan.filters.iter().flat_map(split_conjunction).collect();
+        let with_samples = |schema: &DFSchema, table: Estimate| {
+            let correct = |predicate: &Expr, estimate| sampled::corrected(&*self.tables, &*scan.source, schema, predicate, estimate);
+            narrowed(&predicate::corrected_conjunction(&predicates, schema, &table, &correct), table)
+        };
         if !predicates.is_empty() {
             // Filters may read columns that a projection omits.
             if scan.projection.is_none() {
-                table = filtered(&predicates, &scan.projected_schema, table);
+                table = with_samples(&scan.projected_schema, table);
             } else if let Ok(qualified) = DFSchema::try_from_qualified_schema(scan.table_name.clone(), &schema) {
-                table = filtered(&predicates, &qualified, table);
+                table = with_samples(&qualified, table);
             }
         }
         if let Some(projection) = &scan.projection {
@@ -212,7 +217,11 @@ impl Estimator {
 
 /// Estimates the rows of `input` that satisfy all `predicates`.
 fn filtered(predicates: &[&Expr], schema: &DFSchema, input: Estimate) -> Estimate {
-    let result = predicate::conjunction(predicates, schema, &input);
+    narrowed(&predicate::conjunction(predicates, schema, &input), input)
+}
+
+/// Applies the estimate of a conjunction to the estimate of its input.
+fn narrowed(result: &predicate::Conjunction, input: Estimate) -> Estimate {
     let (from, to) = (input.rows, input.rows * result.selectivity);
     let distinct: Vec<f64> = input.columns.iter().map(|column| column.distinct).collect();
     let mut narrowed = input.columns;

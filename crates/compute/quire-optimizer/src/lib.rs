@@ -8,7 +8,7 @@ mod options;
 pub use options::OptimizerOptions;
 
 mod statistics;
-pub use statistics::TableStatistics;
+pub use statistics::{Sample, TableStatistics};
 
 mod equal_windows;
 

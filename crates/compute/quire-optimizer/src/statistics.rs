@@ -15,4 +15,18 @@ pub trait TableStatistics: Debug + Send + Sync {
     fn excludes(&self, _table: &dyn TableSource, _conditions: &[Expr]) -> bool {
         false
     }
+
+    /// Tests a condition on a sample of the table's rows, if one is at hand. The condition reads only the column at this position.
+    fn sample(&self, _table: &dyn TableSource, _column: usize, _condition: &Expr) -> Option<Sample> {
+        None
+    }
+}
+
+/// The result of testing a condition on some rows of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    /// The number of rows that were tested.
+    pub rows: usize,
+    /// The number of those for which the condition is true.
+    pub passed: usize,
 }

@@ -31,6 +31,7 @@ mod read_set_regions;
 mod row_fetch;
 pub mod row_places;
 mod row_reader;
+pub mod samples;
 pub mod scan_exec;
 mod scan_source;
 mod statistics;

@@ -24,6 +24,7 @@ use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::page_reader::PageColumns;
 use crate::partition_pruning::PrunablePartition;
 use crate::read_set::TableReadSet;
+use crate::samples::TestedConditions;
 use crate::scan_exec::{ScanEstimate, ScanExec};
 use crate::stored_comparisons::with_bare_columns;
 
@@ -39,6 +40,7 @@ pub struct QuireTable {
     /// Where scans record what they read, in a SERIALIZABLE transaction.
     pub reads: Option<TableReadSet>,
     statistics: OnceLock<Arc<Statistics>>,
+    pub(crate) tested: TestedConditions,
     /// The table's place among the partitions of each ancestor through which it is read, for pruning.
     placed: Vec<PrunablePartition>,
     /// Whether this table is one of several partitions or children that the query reads as a union.
@@ -89,6 +91,7 @@ impl QuireTable {
             source,
             reads: None,
             statistics: OnceLock::new(),
+            tested: TestedConditions::default(),
             placed: vec![],
             is_one_of_several: false,
             place: 0,

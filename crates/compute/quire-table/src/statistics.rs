@@ -34,8 +34,9 @@ pub(crate) struct ManifestStatistics {
     small: Mutex<HashMap<TableId, ((DeltaMeta, RowId), Arc<Vec<Summary>>)>>,
 }
 
-/// The most rows for which a table without segments gets statistics from its delta rows: a millisecond's work.
-const SMALL_ROWS_MAX: u64 = 10_000;
+/// The most rows for which a table without segments gets statistics from its delta rows: a millisecond's work or two. A larger load
+/// becomes a segment at once.
+const SMALL_ROWS_MAX: u64 = 16_384;
 
 struct CachedSummaries {
     segments: Arc<Vec<Arc<SegmentMeta>>>,

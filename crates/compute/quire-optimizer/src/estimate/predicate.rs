@@ -49,6 +49,14 @@ struct Range {
 /// keeps all rows of `a = 1`. The rest are assumed to be correlated: the most selective counts fully, the next by its square root, and
 /// so on.
 pub(super) fn conjunction(predicates: &[&Expr], schema: &DFSchema, input: &Estimate) -> Conjunction {
+    corrected_conjunction(predicates, schema, input, &|_, estimate| estimate)
+}
+
+/// Returns a better selectivity of a predicate than the given estimate.
+pub(super) type Correction<'a> = &'a dyn Fn(&Expr, f64) -> f64;
+
+/// Estimates a [`conjunction`], and passes the selectivity of each predicate that is no range through `correct`.
+pub(super) fn corrected_conjunction(predicates: &[&Expr], schema: &DFSchema, input: &Estimate, correct: Correction<'_>) -> Conjunction {
     let mut ranges: BTreeMap<usize, Range> = BTreeMap::new();
     let mut shares = vec![];
     for predicate in predicates {
@@ -58,7 +66,7 @@ pub(super) fn conjunction(predicates: &[&Expr], schema: &DFSchema, input: &Estim
             merge(&mut range.high, high, f64::min);
             continue;
         }
-        let selectivity = one(predicate, schema, input);
+        let selectivity = correct(predicate, one(predicate, schema, input));
         match listed(predicate, schema) {
             Some((index, values)) => {
                 let range = ranges.entry(index).or_default();
@@ -260,7 +268,7 @@ fn one(predicate: &Expr, schema: &DFSchema, input: &Estimate) -> f64 {
 }
 
 /// Returns the tested value, the list length and the negation flag of a call of `quire_among` or `quire_not_among`.
-fn among(call: &ScalarFunction) -> Option<(&Expr, f64, bool)> {
+pub(super) fn among(call: &ScalarFunction) -> Option<(&Expr, f64, bool)> {
     let negated = match call.func.name() {
         "quire_among" => false,
         "quire_not_among" => true,

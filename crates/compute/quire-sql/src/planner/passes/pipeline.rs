@@ -12,7 +12,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 use quire_functions::functions::registered;
 use quire_optimizer::{Rules, contains_node, with_fences, with_sealed_choices};
-use quire_table::provider::Manifests;
+use quire_table::samples::ManifestsAndSamples;
 
 use crate::lower::query::Features;
 use crate::planner::locks::lock_limits;
@@ -68,7 +68,7 @@ pub(crate) fn joins_or_calls(plan: LogicalPlan, session: &State) -> Result<Logic
 /// Prepares an optimized plan for the physical planner.
 pub(crate) fn after_optimizer(plan: LogicalPlan, config: &ConfigOptions) -> Result<LogicalPlan> {
     let plan = lock_limits::apply(plan).and_then(quire_optimizer::with_null_keys)?;
-    quire_optimizer::with_build_sides(&plan, Arc::new(Manifests), config)
+    quire_optimizer::with_build_sides(&plan, Arc::new(ManifestsAndSamples), config)
         .and_then(repeated_keys::apply)
         .and_then(window_keys::apply)
         .and_then(long_literals::apply)

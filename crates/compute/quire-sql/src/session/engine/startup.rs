@@ -37,7 +37,7 @@ use quire_table::document_parts::DocumentParts;
 use quire_table::indexes::index_order::IndexOrder;
 use quire_table::join_keys::JoinKeys;
 use quire_table::page_reader::PageColumns;
-use quire_table::provider::Manifests;
+use quire_table::samples::ManifestsAndSamples;
 use quire_table::scan_exec::{same_scan, scan_in_order};
 use quire_types::{RequiredPrivilege, Rights, RightsTarget};
 
@@ -275,7 +275,7 @@ fn template(options: &EngineOptions, runtime: &Arc<RuntimeEnv>, functions: &Func
         .with_default_features()
         .with_analyzer_rules(vec![])
         .with_expr_planners(vec![])
-        .with_optimizer_rules(until_cancelled(quire_optimizer::optimizer_rules(Optimizer::new().rules, Arc::new(Manifests))))
+        .with_optimizer_rules(until_cancelled(quire_optimizer::optimizer_rules(Optimizer::new().rules, Arc::new(ManifestsAndSamples))))
         .with_physical_optimizer_rules(physical_rules())
         .with_query_planner(Arc::new(Planner));
     let context = SessionContext::new_with_state(state.build());
