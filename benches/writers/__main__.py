@@ -17,7 +17,7 @@ def measure(args: argparse.Namespace) -> None:
     os.environ["PGSSLMODE"] = "disable"
     # Neither server logs statements.
     os.environ.setdefault("QUIRE_LOG", "error")
-    options = {name: getattr(args, name) for name in ("clients", "duration", "rounds", "scale")}
+    options = {name: getattr(args, name) for name in ("clients", "duration", "rounds", "scale", "share")}
     parts = {name: PARTS[name](args) for name in args.only}
     print(harness.save(harness.conditions("writers", args) | options | parts, args.out, "writers"))
 
@@ -28,6 +28,7 @@ if __name__ == "__main__":
     harness.option(parser, "loads", list(LOADS), nargs="+", choices=LOADS, help="of the part nodes")
     harness.option(parser, "clients", 32, type=int, help="on all nodes together; the part reader also runs with one client")
     harness.option(parser, "duration", 10, type=int, help="seconds of one run of pgbench")
-    harness.option(parser, "rounds", 3, type=int, help="the median of so many runs counts")
+    harness.option(parser, "rounds", 3, type=int, help="the median of so many ratios counts")
     harness.option(parser, "scale", 1.0, type=float, help="of TPC-H in the part reader")
+    harness.option(parser, "share", 0.35, type=float, help="processors of each compute node in the part reader, which needs root")
     harness.conduct("writers", parser.parse_args(), measure)

@@ -54,7 +54,10 @@ def compared(args: argparse.Namespace, cluster: Cluster, theirs: Tables, ours: T
     postgres = statistics.median(postgres_rates)
     for nodes, of_nodes in runs.items():
         middle = {name: statistics.median(run[name] for run in of_nodes) for name in of_nodes[0]}
-        yield {"load": load, "nodes": nodes, "postgres_tps": postgres, "ratio": middle["tps"] / postgres, "bar": SHARES[nodes]} | middle
+        # A shared machine changes its speed from round to round, so each run is compared with its own round's.
+        ratios = [run["tps"] / rate for run, rate in zip(of_nodes, postgres_rates, strict=True)]
+        verdict = {"ratio": statistics.median(ratios), "ratios": ratios, "bar": SHARES[nodes]}
+        yield {"load": load, "nodes": nodes, "postgres_tps": postgres} | verdict | middle
 
 
 def line(figure: dict[str, Any]) -> str:

@@ -73,11 +73,7 @@ impl WriterLease {
 
     /// Records that a caller commits or locks rows.
     pub(crate) fn note_write(&self, caller: u64) {
-        let writes = &mut self.state.lock().writes;
-        if writes.has_paused() {
-            *writes = Series::of(caller);
-        }
-        writes.add(caller);
+        self.state.lock().writes.add(caller);
     }
 
     /// Whether a caller has been the only caller or the only writer for long enough to get the lease.
@@ -160,7 +156,8 @@ impl WriterLease {
 
 impl State {
     fn is_alone(&self, caller: u64) -> bool {
-        let is_only_writer = self.writes.is_long_one_of(caller) && !self.writes.has_paused();
+        // A node that has stopped writing gives the lease up, so that readers do not wait for it.
+        let is_only_writer = self.writes.is_long_one_of(caller) && clock::since(self.writes.last) < ALONE;
         self.transfers == 0 && (is_only_writer || self.calls.is_long_one_of(caller))
     }
 }
@@ -181,10 +178,6 @@ impl Series {
 
     fn is_long_one_of(&self, caller: u64) -> bool {
         caller != ANONYMOUS && caller == self.caller && clock::since(self.began) >= ALONE
-    }
-
-    fn has_paused(&self) -> bool {
-        clock::since(self.last) >= ALONE
     }
 }
 
@@ -271,7 +264,7 @@ mod tests {
             clock::sleep(ALONE).await;
             assert!(!lease.grant(1));
             lease.note_write(1);
-            assert!(!lease.grant(1));
+            assert!(lease.grant(1), "nobody else has written during the pause");
         };
         simulation::run(1, story).unwrap();
     }
