@@ -146,6 +146,8 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE used (id int PRIMARY KEY, name text)").await?;
     client.batch_execute("INSERT INTO used SELECT i, 'name' FROM generate_series(1, 1000) g(i)").await?;
+    // So many rows become a segment, whose pages the query waits for.
+    client.batch_execute("INSERT INTO used SELECT i, 'name' FROM generate_series(1001, 21000) g(i)").await?;
     client.batch_execute("SELECT sum(id) FROM used").await?;
     ensure!(client.batch_execute("SELECT 1 / 0").await.is_err());
     for message in client.simple_query("SHOW ALL").await? {
