@@ -1,11 +1,12 @@
-"""The part `reader`: a node that runs TPC-H beside a node that runs pgbench, each with its own share of the processors."""
+"""The part `reader`: a node that runs TPC-H beside a node that runs pgbench, each on processors of its own and with a quota."""
 
 import argparse
 import contextlib
+import os
 import statistics
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -27,21 +28,34 @@ PERIOD_MS = 10.0
 WARMING_ROUNDS = 2
 
 
+@contextlib.contextmanager
+def on(processors: list[int]) -> Iterator[None]:
+    """Binds this thread, and the processes and threads that it starts meanwhile."""
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, processors)
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, before)
+
+
 class Reports:
     """One client that runs TPC-H's queries in turn, and checks their answers."""
 
-    def __init__(self, url: str, scale: float) -> None:
+    def __init__(self, url: str, scale: float, processors: list[int]) -> None:
+        self.processors = processors
         self.system = Recording(url, {}, QUERY_SECONDS_MAX)
         self.again = Again(scale)
 
     def round_ms(self, goes_on: Callable[[], bool] = lambda: False) -> float:
         """Runs all queries, and then further ones while `goes_on`. Returns the sum of the queries' mean times."""
         times: dict[int, list[float]] = {number: [] for number in texts.NUMBERS}
-        while not all(times.values()) or goes_on():
-            number = min(times, key=lambda number: len(times[number]))
-            result = self.again.query(self.system, number, repeats=0)
-            require(not result.bad, f"Q{number}: {result.answer}: {result.problem}")
-            times[number].append(result.first_ms or 0.0)
+        with on(self.processors):
+            while not all(times.values()) or goes_on():
+                number = min(times, key=lambda number: len(times[number]))
+                result = self.again.query(self.system, number, repeats=0)
+                require(not result.bad, f"Q{number}: {result.answer}: {result.problem}")
+                times[number].append(result.first_ms or 0.0)
         return sum(map(statistics.fmean, times.values()))
 
 
@@ -52,7 +66,7 @@ def beside(args: argparse.Namespace, tables: Tables, clients: int, reports: Repo
     with ThreadPoolExecutor(1) as pool:
         round_ms = pool.submit(reports.round_ms, lambda: not has_ended.is_set()) if reports else None
         try:
-            rate, transactions = tables.run(LOAD, clients, [tables.url], args.threads)
+            rate, transactions = tables.run(LOAD, clients, [tables.url], len(os.sched_getaffinity(0)))
         finally:
             has_ended.set()
     tables.check(LOAD, transactions)
@@ -84,6 +98,10 @@ def line(figure: dict[str, Any]) -> str:
 
 
 def reader(args: argparse.Namespace) -> list[dict[str, Any]]:
+    processors = sorted(os.sched_getaffinity(0))
+    require(len(processors) >= 2, "the part reader needs two processors")
+    of_writer = processors[: len(processors) // 2]
+    of_reader = processors[len(processors) // 2 :]
     share = Share(args.share, PERIOD_MS)
     require(share.is_possible(), f"a share is at least 1 ms in {PERIOD_MS:g}")
     cluster = Cluster(args.quire, args.work / "reader", args.logs)
@@ -98,13 +116,16 @@ def reader(args: argparse.Namespace) -> list[dict[str, Any]]:
         for limited in (cluster.compute, node, other):
             quotas.append(stack.enter_context(quota(limited.name, share.widened())))
             limited.command = quotas[-1].around(limited.command)
-        stack.enter_context(cluster)
-        stack.enter_context(node)
-        stack.enter_context(other)
+        with on(of_writer):
+            stack.enter_context(cluster)
+        with on(of_reader):
+            stack.enter_context(node)
+            stack.enter_context(other)
         with ThreadPoolExecutor() as pool:
             list(pool.map(load, [cluster.url, other.url]))
+        stack.enter_context(on(of_writer))
         tables = Tables(args, cluster.url, [LOAD])
-        own, apart = (Reports(url, args.scale) for url in (node.url, other.url))
+        own, apart = (Reports(url, args.scale, of_reader) for url in (node.url, other.url))
         for reports in (own, apart):
             stack.callback(reports.system.close)
             for _ in range(WARMING_ROUNDS):
