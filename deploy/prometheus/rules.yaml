@@ -30,11 +30,6 @@ groups:
         expr: |
           sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total{tier!="remote"}[5m]))
             / sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total[5m]))
-      # failed requests to the object store / requests; "not_found" is an answer, not a failure
-      - record: quire:objects_errors:ratio_rate5m
-        expr: |
-          sum by (namespace, job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
-            / sum by (namespace, job, instance) (rate(quire_objects_requests_total[5m]))
       # commits by outcome / commits
       - record: quire:commits:ratio_rate5m
         expr: |
@@ -248,8 +243,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the pages that {{ $labels.instance }} is asked for cannot be read"
           page: docs/operating/s3.md#requests-and-errors
 
+  # Only the rules of one group run in order. From another group, this ratio could come an evaluation late, and with it the blame.
   - name: quire-objects
     rules:
+      # failed requests to the object store / requests; "not_found" is an answer, not a failure
+      - record: quire:objects_errors:ratio_rate5m
+        expr: |
+          sum by (namespace, job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
+            / sum by (namespace, job, instance) (rate(quire_objects_requests_total[5m]))
       - alert: QuireObjectStoreDown
         expr: count by (namespace) (max by (namespace, instance) (quire_objects_down) == 1)
         for: 1m

@@ -1,6 +1,9 @@
 # Unit tests of rules.yaml: `make alerts`. A test lists every alert that fires, so the series named `well` show what stays quiet.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
+# promtool would take the groups in a random order. The alerts for consequences come before their cause here, which is the harder order.
+group_eval_order:
+  [quire-storage, quire-compute, quire-pages, quire-objects, quire-ratios, quire-certificates, quire-integrity, quire-background, quire-locks, quire-proxy]
 
 tests:
   - name: without a target in the job quire-storage, a ticket says so

@@ -6,10 +6,6 @@ groups:
         expr: |
           sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total{tier!="remote"}[5m]))
             / sum by (namespace, job, instance, cache) (rate(quire_cache_pages_total[5m]))
-      - record: quire:objects_errors:ratio_rate5m
-        expr: |
-          sum by (namespace, job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
-            / sum by (namespace, job, instance) (rate(quire_objects_requests_total[5m]))
       - record: quire:commits:ratio_rate5m
         expr: |
           sum by (namespace, outcome) (rate(quire_storage_commits_total[5m]))
@@ -205,6 +201,10 @@ groups:
           page: docs/operating/s3.md#requests-and-errors
   - name: quire-objects
     rules:
+      - record: quire:objects_errors:ratio_rate5m
+        expr: |
+          sum by (namespace, job, instance) (rate(quire_objects_requests_total{outcome="error"}[5m]))
+            / sum by (namespace, job, instance) (rate(quire_objects_requests_total[5m]))
       - alert: QuireObjectStoreDown
         expr: count by (namespace) (max by (namespace, instance) (quire_objects_down) == 1)
         for: 1m
