@@ -170,3 +170,27 @@ async fn a_single_writer_commits_after_a_savepoint_has_released_its_keys() -> Re
     assert_eq!(lines(&client, "SELECT count(*) FROM t").await?, ["3"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn another_node_changes_fresh_rows_of_many_partitions() -> Result<()> {
+    const PARTITIONS: usize = 20;
+    let (cluster, one, _) = start().await?;
+    let partition = |n| format!("CREATE TABLE p{n} PARTITION OF p FOR VALUES WITH (MODULUS {PARTITIONS}, REMAINDER {n});");
+    one.batch_execute("CREATE TABLE p (id int PRIMARY KEY, n int) PARTITION BY HASH (id)").await?;
+    one.batch_execute(&(0..PARTITIONS).map(partition).collect::<String>()).await?;
+    let other = cluster.connect(1).await?;
+    let listed: Vec<String> = (1..=60).map(|id| format!("({id}, 0)")).collect();
+    let upsert = |rows: &str| format!("INSERT INTO p {rows} ON CONFLICT (id) DO UPDATE SET n = p.n + 1");
+    let changes = [
+        upsert(&format!("VALUES {}", listed.join(", "))),
+        upsert("SELECT id, 0 FROM generate_series(1, 5000) AS id GROUP BY id HAVING id <= 60"),
+        "UPDATE p SET n = n + 1 FROM generate_series(1, 60) AS changed WHERE id = changed".to_string(),
+    ];
+    for change in changes {
+        // Rows of this size do not come with a snapshot, so the other node must fetch them.
+        one.batch_execute("TRUNCATE p; INSERT INTO p SELECT id, id FROM generate_series(1, 4000) AS id").await?;
+        other.batch_execute(&change).await?;
+        assert_eq!(lines(&one, "SELECT count(*) FROM p WHERE n = id + 1").await?, ["60"], "{change}");
+    }
+    Ok(())
+}

@@ -257,21 +257,28 @@ impl PageColumns {
     }
 
     /// Fetches the few delta rows that the cache lacks of each of these tables, all at once. A statement that goes through many partitions
-    /// would otherwise wait for one after the other. An error is left to the table's reader.
-    pub async fn prefetch_deltas(&self, mut tables: Vec<TableId>, view: &View) {
+    /// would otherwise wait for one after the other.
+    pub async fn prefetch_deltas(&self, mut tables: Vec<TableId>, view: &View) -> Result<(), ScanError> {
         tables.sort_unstable();
         tables.dedup();
         let mut fetches = vec![];
         for id in tables {
             if let Some(rows) = view.tables.get(&id)
                 && let Some(table) = view.catalog.tables.get(&id)
-                && let Ok(Err(missing)) = self.delta_now(table, &rows.delta)
+                && let Err(missing) = self.delta_now(table, &rows.delta)?
                 && missing.iter().map(|batch| batch.bytes).sum::<u64>() <= PREFETCHED_DELTA_BYTES_MAX
             {
                 fetches.push(self.fetch_delta(table, &rows.delta, view.lsn).boxed());
             }
         }
-        futures::future::join_all(fetches).await;
+        for fetched in futures::future::join_all(fetches).await {
+            match fetched {
+                // The statement may never read this table. If it does, storage refuses the rows again at once.
+                Ok(_) | Err(ScanError::SnapshotTooOld { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     async fn fetch_delta(&self, table: &Arc<TableDef>, delta: &Delta, lsn: Lsn) -> Result<Vec<VisibleRun>, ScanError> {

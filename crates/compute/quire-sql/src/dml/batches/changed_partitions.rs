@@ -13,7 +13,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::tree::{Action, Change, MatchKind, MergeClause};
-use quire_operators::errors::datafusion_error;
+use quire_operators::errors::{datafusion_error, scan_error};
 use quire_operators::tally::bytes_of_batch;
 use quire_table::provider::QuireTable;
 use quire_types::{LockMode, TableDef, TableId};
@@ -65,7 +65,7 @@ pub(super) async fn insert_on_conflict_in_parts(
     let (statement, view) = (begin_parts(cx), cx.cell.get().view);
     while let Some(spread) = input.next(cx, table, transaction).await? {
         let reached: Vec<TableId> = spread.iter().map(|routed| routed.table.id).collect();
-        Box::pin(cx.engine.source.prefetch_deltas(reached, &view)).await;
+        Box::pin(cx.engine.source.prefetch_deltas(reached, &view)).await.map_err(scan_error)?;
         for RoutedRows { table: part, rows, places } in in_write_order(spread, &mode) {
             let own = change_for_part(&change, &part, transaction.catalog())?;
             let Upserted { rows, origins, old, .. } =

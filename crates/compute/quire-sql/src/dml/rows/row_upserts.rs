@@ -11,6 +11,7 @@ use quire_binder::tree::CheckKind;
 use quire_client::{View, WantedLock};
 use quire_error::sqlstate;
 use quire_kit::cancel;
+use quire_operators::errors::scan_error;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS, OwnRows};
 use quire_types::{ColumnMask, LockMode, LockName, Region, RowId, TableId};
 
@@ -88,7 +89,7 @@ impl<'a> RowExecution<'a> {
         }
         let routed = self.routed(partitions, &values).await?;
         let reached: Vec<TableId> = routed.iter().map(|(partition, _)| partition.table.def.id).collect();
-        Box::pin(self.cx.engine.source.prefetch_deltas(reached, &self.writer.scope.view)).await;
+        Box::pin(self.cx.engine.source.prefetch_deltas(reached, &self.writer.scope.view)).await.map_err(scan_error)?;
         for (partition, values) in routed {
             self.turn_to(&partition.table);
             self.writer.arbiters = &partition.arbiters;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quire_binder::tree;
 use quire_client::View;
 use quire_functions::functions::wanted_terms;
+use quire_operators::errors::scan_error;
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_table::access::OpenTable;
 use quire_table::cursor::{Cursor, CursorCounts, KeyRange, Step};
@@ -81,7 +82,7 @@ impl Machine<'_> {
             self.late_opens += 1;
             if self.late_opens == LATE_OPENS_MAX {
                 let tables: Vec<TableId> = self.program.scans.iter().map(|scan| scan.source.access.def.id).collect();
-                Box::pin(self.context.engine.source.prefetch_deltas(tables, view_of(&scope, &code.source))).await;
+                Box::pin(self.context.engine.source.prefetch_deltas(tables, view_of(&scope, &code.source))).await.map_err(scan_error)?;
             }
             self.open(number, &scope, permit).await?;
         }
