@@ -111,11 +111,11 @@ impl Leader {
 
     /// Moves on to the next member as presumed leader after `from` failed, unless another caller already has.
     fn rotate(&self, from: &Arc<Node>) {
-        let members = self.nodes.members();
+        let candidates = self.nodes.candidates();
         let mut belief = self.believed.lock();
-        if belief.node.as_ref().is_some_and(|node| Arc::ptr_eq(node, from)) && !members.is_empty() {
-            let next = belief.next % members.len();
-            belief.node = Some(members[next].node.clone());
+        if belief.node.as_ref().is_some_and(|node| Arc::ptr_eq(node, from)) && !candidates.is_empty() {
+            let next = belief.next % candidates.len();
+            belief.node = Some(candidates[next].clone());
             belief.next = next + 1;
         }
     }
@@ -178,8 +178,8 @@ impl Leader {
     pub(crate) async fn ask_others(&self, silent: &Arc<Node>) -> Infallible {
         clock::sleep(SILENCE).await;
         loop {
-            let members = self.nodes.members();
-            let others = members.iter().map(|member| &member.node).filter(|node| !Arc::ptr_eq(node, silent));
+            let candidates = self.nodes.candidates();
+            let others = candidates.iter().filter(|node| !Arc::ptr_eq(node, silent));
             let mut answers: FuturesUnordered<_> = others.map(|node| async move { (node, leadership_of(node).await) }).collect();
             while let Some((node, leadership)) = answers.next().await {
                 leadership.into_iter().for_each(|leadership| self.announce(node, leadership));

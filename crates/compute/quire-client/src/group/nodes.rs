@@ -74,6 +74,23 @@ impl Nodes {
         self.known.lock().members.clone()
     }
 
+    /// Returns the configured nodes that may succeed the only member of a group, as the spares of a log in a bucket do.
+    pub(crate) fn spares(&self) -> Vec<Arc<Node>> {
+        let members = self.members();
+        let [only] = &members[..] else { return vec![] };
+        self.configured.iter().filter(|node| !Arc::ptr_eq(node, &only.node)).cloned().collect()
+    }
+
+    /// Makes a spare the only member, until the next poll of the membership.
+    pub(crate) fn replace_member(&self, spare: &Arc<Node>) {
+        self.known.lock().members = [Member::new(spare.clone())].into();
+    }
+
+    /// Returns the nodes that may lead: the members and the spares.
+    pub(crate) fn candidates(&self) -> Vec<Arc<Node>> {
+        self.members().iter().map(|member| member.node.clone()).chain(self.spares()).collect()
+    }
+
     /// Returns the page servers that the members list, and then the members.
     pub(crate) fn serving_pages(&self) -> [Arc<[Member]>; 2] {
         let known = self.known.lock();
@@ -102,7 +119,9 @@ impl Nodes {
         }
         let mut known = self.known.lock();
         known.by_number.retain(|_, node| !answers.iter().any(|(answering, _)| Arc::ptr_eq(answering, node)));
-        for (node, reply) in answers.iter().rev() {
+        // A deposed owner of a log in a bucket may have its successor's number.
+        let is_deposed = |reply: &v1::ListMembersReply| reply.node_id == latest.node_id && reply.as_of < latest.as_of;
+        for (node, reply) in answers.iter().rev().filter(|(_, reply)| !is_deposed(reply)) {
             known.by_number.insert(reply.node_id, node.clone());
         }
         let members: Vec<Member> = latest.members.iter().filter_map(|member| self.find(&known, member)).collect();
@@ -169,6 +188,18 @@ mod tests {
 
     fn addresses(nodes: &Nodes) -> Vec<String> {
         nodes.members().iter().map(|member| member.node.address().to_string()).collect()
+    }
+
+    #[test]
+    fn a_spare_succeeds_an_owner_of_the_same_number() {
+        let configured: Vec<Arc<Node>> =
+            ["a", "b"].iter().map(|address| Arc::new(Node::new(address, Dialer::over_network(None)))).collect();
+        let nodes = Nodes::new(configured.clone());
+        let old = (configured[0].clone(), reply(1, 7, &[(1, "a")]));
+        nodes.learn(vec![old.clone()]);
+        assert_eq!(nodes.spares().iter().map(|node| node.address()).collect::<Vec<_>>(), ["b"]);
+        nodes.learn(vec![old, (configured[1].clone(), reply(1, 9, &[(1, "b")]))]);
+        assert_eq!(addresses(&nodes), ["b"]);
     }
 
     #[test]

@@ -34,11 +34,11 @@ impl Drop for Watch {
 }
 
 impl LeaderWatches {
-    /// Listens to exactly the present members.
+    /// Listens to exactly the nodes that may lead.
     pub(crate) fn cover(&mut self, link: &Arc<LeaderLink>) {
-        let members = link.leader.nodes().members();
-        self.0.retain(|watch| members.iter().any(|member| Arc::ptr_eq(&member.node, &watch.node)));
-        for node in members.iter().map(|member| &member.node) {
+        let candidates = link.leader.nodes().candidates();
+        self.0.retain(|watch| candidates.iter().any(|node| Arc::ptr_eq(node, &watch.node)));
+        for node in &candidates {
             if !self.0.iter().any(|watch| Arc::ptr_eq(&watch.node, node)) {
                 let task = threads::serve("watch for a leader", watch(Arc::downgrade(link), node.clone()));
                 self.0.push(Watch { node: node.clone(), task });
@@ -61,7 +61,12 @@ async fn watch(link: Weak<LeaderLink>, node: Arc<Node>) {
 async fn listen(link: &Weak<LeaderLink>, node: &Arc<Node>) -> Result<(), Status> {
     let mut leaderships = node.members()?.watch_leadership(v1::WatchLeadershipRequest {}).await?.into_inner();
     while let Some(leadership) = leaderships.message().await? {
-        link.upgrade().into_iter().for_each(|link| link.leader.announce(node, leadership.into()));
+        let Some(link) = link.upgrade() else { break };
+        link.leader.announce(node, leadership.into());
+        // A spare that leads has replaced the only member, and so serves the pages too.
+        if link.leader.nodes().spares().iter().any(|spare| Arc::ptr_eq(spare, node)) {
+            link.leader.nodes().replace_member(node);
+        }
     }
     Ok(())
 }
