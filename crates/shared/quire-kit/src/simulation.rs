@@ -91,7 +91,7 @@ fn with<T>(look: impl FnOnce(&mut World) -> T) -> Option<T> {
 }
 
 /// Whether this thread runs a simulation.
-pub(crate) fn is_on() -> bool {
+pub fn is_on() -> bool {
     WORLD.with_borrow(Option::is_some)
 }
 

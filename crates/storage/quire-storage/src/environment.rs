@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use quire_kit::clock;
+use quire_kit::{Shutdown, clock};
 use quire_link::{Connection, Guard, Trust};
 use quire_objects::{ObjectError, Objects};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
+use crate::raft::bucket_log::takeover::Candidate;
+use crate::raft::bucket_log::writer::Ownership;
 use crate::raft::peer_connections::Connector;
 use crate::space::DiskMonitor;
 use crate::{StorageError, StorageOptions};
@@ -24,6 +26,8 @@ pub(crate) struct NodeEnvironment {
     pub(crate) to_page_servers: Connector,
     pub(crate) objects: Objects,
     pub(crate) space: Arc<DiskMonitor>,
+    /// The ownership of the log, if the log is in a bucket.
+    pub(crate) ownership: Option<Ownership>,
     /// The safeguard that a simulation has turned off.
     pub(crate) without: Option<Safeguard>,
 }
@@ -37,16 +41,34 @@ pub enum Safeguard {
     LoggedExpel,
     /// The leader does not propose a retried commit whose first outcome the log may have forgotten.
     RefusedLateRetry,
+    /// The owner of a log in a bucket serves only within its lease.
+    LogLease,
+    /// The fences of a log in a bucket are never deleted.
+    KeptFences,
+    /// A node that has put a fence checks that no state covers the fence's number.
+    CheckAfterFence,
 }
 
 impl NodeEnvironment {
-    /// Builds a node's real environment from its options, and opens the port.
-    pub(crate) async fn of(options: &StorageOptions) -> Result<NodeEnvironment, StorageError> {
+    /// Builds a node's real environment from its options, and opens the port. With a log store it first waits until this node owns the log.
+    pub(crate) async fn of(options: &StorageOptions, shutdown: &Shutdown) -> Result<NodeEnvironment, StorageError> {
+        let open_port = || Port::open(options.listen, options.trust.clone(), options.insecure);
+        let mut port = open_port().await?;
+        let objects = objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?;
+        let mut ownership = None;
+        if let Some(log_options) = &options.log_store {
+            // A spare refuses connections, so that its callers go on to the owner at once.
+            drop(port);
+            let log_store = Objects::open(&log_options.url).map_err(|error| StorageError::LogStore(error.to_string()))?;
+            ownership = Candidate { options, log_options, log_store, objects: objects.clone(), without: None }.take(shutdown).await?;
+            port = open_port().await?;
+        }
         Ok(NodeEnvironment {
-            port: Port::open(options.listen, options.trust.clone(), options.insecure).await?,
+            port,
+            ownership,
             connector: Connector::over_network(options.trust.clone()),
             to_page_servers: Connector::to_page_servers(options.trust.clone()),
-            objects: objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?,
+            objects,
             space: Arc::new(DiskMonitor::of_disk(options.data_dir.clone())),
             without: None,
         })

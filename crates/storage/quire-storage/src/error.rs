@@ -23,6 +23,12 @@ pub enum StorageError {
     /// The object store cannot be used.
     #[error("cannot use the object store: {0}")]
     ObjectStore(String),
+    /// The bucket that has the log cannot be used.
+    #[error("cannot use the log store: {0}")]
+    LogStore(String),
+    /// The node was told to stop while it waited for a log in a bucket. This is no failure.
+    #[error("this storage node was stopped before it owned the log")]
+    StoppedWaiting,
     /// The node stopped for a reason that a restart would not fix.
     #[error("this storage node cannot go on: {0}")]
     Ended(String),

@@ -7,6 +7,7 @@
 //! majority; `raft::state_machine` applies it and publishes the new view. In the background `seal` turns old delta rows into segments,
 //! `compact` merges segments and drops deleted rows, `collect` removes unreferenced objects, and `archive` uploads committed changes for
 //! restores. `pages` serves pages of segments from disk or the object store. `publish` exposes tables to Iceberg readers.
+//! With `raft::bucket_log`, the log is durable in a bucket instead, and the node's disk is a cache.
 //! A `page_server` has no log: it serves pages in place of the group's members, and runs the `jobs` that the leader plans.
 #![forbid(unsafe_code)]
 
@@ -35,6 +36,7 @@ mod writer_lease;
 mod leader_lease;
 
 mod raft;
+pub use raft::bucket_log::LogStoreOptions;
 
 mod persist;
 

@@ -29,6 +29,9 @@ use crate::jobs::workers::Workers;
 use crate::log_damage::{self, OpenedLog};
 use crate::pages::PageStore;
 use crate::publish::Publisher;
+use crate::raft::bucket_log::directory;
+use crate::raft::bucket_log::lease::Lease;
+use crate::raft::bucket_log::states::States;
 use crate::raft::cluster::Cluster;
 use crate::raft::elections::{self, HEARTBEAT, PROMISE, Promise, RAFT_LEASE};
 use crate::raft::follower_lag::FollowerLag;
@@ -86,14 +89,14 @@ pub struct StorageNode {
 
 impl StorageNode {
     /// Starts a storage node that runs until `shutdown` or until its log cannot be written. The node is listening when this returns, but
-    /// the group may have no leader yet.
+    /// the group may have no leader yet. With a log store, this returns only when the node owns the log.
     pub fn start(options: StorageOptions, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
         // Boxed here, so that this crate compiles all that it calls, and not the caller's once more.
         Box::pin(async move {
             if !options.peers.contains_key(&options.node_id) {
                 return Err(StorageError::Options(format!("node {} is not among the peers", options.node_id)));
             }
-            let environment = NodeEnvironment::of(&options).await?;
+            let environment = Box::pin(NodeEnvironment::of(&options, &shutdown)).await?;
             Box::pin(StorageNode::open(options, environment, shutdown)).await
         })
     }
@@ -104,11 +107,15 @@ impl StorageNode {
         shutdown: Shutdown,
     ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let NodeEnvironment { port, connector, to_page_servers, objects, space, without } = environment;
+        let NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, without } = environment;
+        let ownership = ownership.map(Arc::new);
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
         std::fs::create_dir_all(&options.data_dir).map_err(|e| dir_error(e.to_string()))?;
         format::check(&options.data_dir).map_err(dir_error)?;
+        if ownership.is_none() {
+            directory::check_unmarked(&options.data_dir).map_err(dir_error)?;
+        }
         let OpenedLog { store, closed: store_closed, replaces } =
             log_damage::open(&options.data_dir, is_alone(&options)).map_err(dir_error)?;
         let store: Arc<dyn OrderedStore> = store;
@@ -128,7 +135,7 @@ impl StorageNode {
 
         let checked = crate::archive::identity::last_check(store.as_ref()).map_err(|e| dir_error(e.to_string()))?;
         let cluster = Cluster::new(&options.peers, published.clone(), checked.map(|(log, _)| log));
-        let log = LogStore::new(store.clone(), published.agreed().clone()).map_err(|e| dir_error(e.to_string()))?;
+        let log = LogStore::new(store.clone(), published.agreed().clone(), ownership.as_deref()).map_err(|e| dir_error(e.to_string()))?;
         let entry_sizes = log.sizes();
         let config = raft_config(cluster.started_with()).map_err(StorageError::Raft)?;
         let raft_stopped = Shutdown::new();
@@ -145,7 +152,13 @@ impl StorageNode {
             cluster.await_log(log);
         }
         raft.runtime_config().elect(gate.is_member());
-        let replica = Arc::new(Replica::new(raft.clone(), store.clone(), published.clone(), ahead));
+        let log_lease = ownership.as_ref().map(|ownership| ownership.lease.clone());
+        let replica = Arc::new(Replica::new(raft.clone(), store.clone(), published.clone(), ahead, log_lease));
+        let states = ownership.map(|ownership| Arc::new(States { ownership, store: store.clone(), agreed: published.agreed().clone() }));
+        if states.is_some() {
+            // No other node can lead, so the election need not wait for its timer.
+            raft.trigger().elect(false).await.map_err(|e| StorageError::Raft(e.to_string()))?;
+        }
 
         let archived = Arc::new(ArchiveStatus::default());
         let uploads = Arc::new(tokio::sync::RwLock::new(()));
@@ -227,7 +240,7 @@ impl StorageNode {
                 sealer: sealer.clone(),
                 page_servers: announced,
             }));
-        task::spawn("raft watch", stop_when_raft_fails(raft.clone(), published.clone(), shutdown.clone()));
+        task::spawn("raft watch", stop_when_raft_fails(raft.clone(), replica.log_lease.clone(), published.clone(), shutdown.clone()));
         let leaving = leadership_transfer::leave(replica.clone(), connector.clone(), shutdown.clone());
         // The locks are served for as long as this node leads.
         let has_left = Shutdown::new();
@@ -261,7 +274,7 @@ impl StorageNode {
             changes,
         };
         let expelling = shutdown.clone();
-        let background = [
+        let mut background = vec![
             task::spawn("watch the members", members::run(watch, shutdown.clone())),
             task::spawn("watch the object store", store_watch::run(store_watch, shutdown.clone())),
             task::spawn("purge the log", log_purge::run(raft.clone(), entry_sizes, shutdown.clone())),
@@ -281,6 +294,7 @@ impl StorageNode {
                 leadership_transfer::run_room_watch(replica.clone(), connector.clone(), space.clone(), shutdown.clone()),
             ),
         ];
+        background.extend(states.clone().map(|states| task::spawn("store states of the log", states.run())));
         let membership = Arc::new(gate.membership());
         let joining =
             JoinContext { node: options.node_id, peers: options.peers, connector, cluster, had_log: replaces.is_some(), store_check };
@@ -305,6 +319,9 @@ impl StorageNode {
                 tracing::warn!(%error, "raft did not stop cleanly");
             }
             raft_stopped.trigger();
+            if let Some(states) = states {
+                Box::pin(states.release()).await;
+            }
         });
         Ok(StorageNode {
             address,
@@ -339,6 +356,9 @@ impl StorageNode {
             }
             if replica.published().agreed().level() < Level::NEWEST && level_change::is_alone(&replica) {
                 return Err("the log is being raised to this version's level");
+            }
+            if replica.log_lease.as_ref().is_some_and(|lease| !lease.holds()) {
+                return Err("the log store does not answer");
             }
             if !replica.is_leader() {
                 heard.check()?;
@@ -383,10 +403,22 @@ impl StorageNode {
 }
 
 /// Triggers the node's shutdown if Raft fails, such as when the log cannot be written. A supervisor is expected to restart the node.
-async fn stop_when_raft_fails(raft: Raft, published: Arc<PublishedState>, shutdown: Shutdown) {
+/// A node that has lost its log in a bucket to another node ends for good.
+async fn stop_when_raft_fails(raft: Raft, log_lease: Option<Arc<Lease>>, published: Arc<PublishedState>, shutdown: Shutdown) {
     let metrics = raft.metrics();
     loop {
-        if let Err(error) = &metrics.borrow_watched().running_state {
+        let running_state = metrics.borrow_watched().running_state.clone();
+        if log_lease.as_ref().is_some_and(|lease| lease.is_lost()) {
+            tracing::error!(page = "docs/operating/log-store.md", "this node stops: another node owns the log");
+            published.end("another node owns the log".into());
+            shutdown.trigger();
+            // Proposals wait for puts that will never be made. Their callers go on to the new owner.
+            if let Err(error) = raft.shutdown().await {
+                tracing::warn!(%error, "raft did not stop cleanly");
+            }
+            return;
+        }
+        if let Err(error) = running_state {
             if !shutdown.is_triggered() {
                 // Otherwise the reason has already been logged.
                 if published.ended().is_none() {

@@ -11,6 +11,7 @@ use quire_types::NodeId;
 use crate::collect::KeepOptions;
 use crate::compact::CompactOptions;
 use crate::pressure::PressureOptions;
+use crate::raft::bucket_log::LogStoreOptions;
 use crate::seal::SealOptions;
 
 /// The configuration of a storage node.
@@ -42,4 +43,6 @@ pub struct StorageOptions {
     pub pressure: PressureOptions,
     /// For tests: the percentage of lock requests after which the leader silently drops all locks of the requesting transaction.
     pub forget_locks_percent: u8,
+    /// The bucket that has the log, if the data directories of the group do not.
+    pub log_store: Option<LogStoreOptions>,
 }

@@ -18,6 +18,7 @@ use quire_types::{Change, DeltaMeta, Incarnation, LogEntry, LogTime, Lsn, NodeId
 use crate::leader_lease::LeaderLease;
 use crate::persist::delta_key;
 use crate::raft::agreed::SharedLogStatus;
+use crate::raft::bucket_log::lease::Lease;
 use crate::raft::elections::LEASED_ANSWER_AGE_MAX;
 use crate::raft::large_entries::LargeEntrySender;
 use crate::raft::{Group, Horizon, Leadership, Proposal, Raft};
@@ -296,11 +297,19 @@ pub(crate) struct Replica {
     pub(crate) leases: ReadLeases,
     pub(crate) writer_lease: WriterLease,
     pub(crate) leader_lease: Arc<LeaderLease>,
+    /// The lease on the log, if the log is in a bucket.
+    pub(crate) log_lease: Option<Arc<Lease>>,
     pub(crate) store_clock: StoreClock,
 }
 
 impl Replica {
-    pub(crate) fn new(raft: Raft, store: Arc<dyn OrderedStore>, published: Arc<PublishedState>, ahead: Arc<LargeEntrySender>) -> Replica {
+    pub(crate) fn new(
+        raft: Raft,
+        store: Arc<dyn OrderedStore>,
+        published: Arc<PublishedState>,
+        ahead: Arc<LargeEntrySender>,
+        log_lease: Option<Arc<Lease>>,
+    ) -> Replica {
         Replica {
             raft,
             store,
@@ -309,6 +318,7 @@ impl Replica {
             leases: ReadLeases::new(),
             writer_lease: WriterLease::new(),
             leader_lease: Arc::default(),
+            log_lease,
             store_clock: StoreClock::default(),
         }
     }
@@ -499,7 +509,7 @@ impl Replica {
     /// Waits until this node's view holds every commit acknowledged before the call. By the leader's lease when it is fresh, else by
     /// asking a majority (Raft dissertation, section 6.4).
     pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
-        if self.raft.ensure_linearizable(by_lease()).await.is_ok() {
+        if self.holds_log() && self.raft.ensure_linearizable(by_lease()).await.is_ok() {
             return Ok(());
         }
         self.confirm(Some(Duration::ZERO)).await
@@ -529,11 +539,16 @@ impl Replica {
     /// recently enough.
     async fn renew_lease(&self) -> Result<(), ProposeError> {
         let (asked, votes) = (clock::now(), self.votes());
-        if votes && self.raft.ensure_linearizable(by_lease()).await.is_ok() {
+        if votes && self.holds_log() && self.raft.ensure_linearizable(by_lease()).await.is_ok() {
             self.leader_lease.renew(asked);
             return Ok(());
         }
         self.linearize().await
+    }
+
+    /// Whether no other node can have taken the log from its bucket, if it is in one.
+    pub(crate) fn holds_log(&self) -> bool {
+        self.log_lease.as_ref().is_none_or(|lease| lease.holds())
     }
 
     fn votes(&self) -> bool {
@@ -545,6 +560,13 @@ impl Replica {
     /// Waits until a majority confirms this node's leadership. Acknowledgements up to `age_max` old count; the default is Raft's lease
     /// duration.
     async fn confirm(&self, age_max: Option<Duration>) -> Result<(), ProposeError> {
+        if let Some(lease) = self.log_lease.as_ref().filter(|lease| !lease.holds()) {
+            match Box::pin(clock::timeout(CONFIRM_MAX, lease.until_held())).await {
+                Ok(true) => {}
+                Ok(false) => return Err(ProposeError::NotLeader(None)),
+                Err(_) => return Err(ProposeError::Unknown("the log store does not answer".into())),
+            }
+        }
         match self.raft.ensure_linearizable(LinearizerOption::new(age_max, true).with_wait_timeout(CONFIRM_MAX)).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(ProposeError::NotLeader(leader_of(&to))),

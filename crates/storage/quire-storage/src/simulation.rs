@@ -19,6 +19,7 @@ use crate::archive::replay::{NoObserver, Replay};
 use crate::archive::restore::restore_from;
 use crate::environment::NodeEnvironment;
 use crate::persist::delta_key;
+use crate::raft::bucket_log::takeover::Candidate;
 use crate::raft::state_machine::StateMachine;
 use crate::readers::Readers;
 use crate::replica::PublishedState;
@@ -43,14 +44,23 @@ pub struct Machine {
     pub disk_bytes: Box<dyn Fn() -> Option<(u64, u64)> + Send + Sync>,
     /// The safeguard to turn off.
     pub without: Option<Safeguard>,
+    /// The log store, if the options name one.
+    pub log_objects: Option<Objects>,
 }
 
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
-    let Machine { port, connector, objects, disk_bytes, without } = machine;
+    let Machine { port, connector, objects, disk_bytes, without, log_objects } = machine;
     let to_page_servers = connector.clone();
     let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
-    Box::pin(StorageNode::open(options, NodeEnvironment { port, connector, to_page_servers, objects, space, without }, shutdown))
+    Box::pin(async move {
+        let mut ownership = None;
+        if let Some((log_options, log_store)) = options.log_store.as_ref().zip(log_objects) {
+            ownership = Candidate { options: &options, log_options, log_store, objects: objects.clone(), without }.take(&shutdown).await?;
+        }
+        let environment = NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, without };
+        Box::pin(StorageNode::open(options, environment, shutdown)).await
+    })
 }
 
 /// Starts a page server on a simulated machine.

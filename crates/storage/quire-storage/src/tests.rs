@@ -87,6 +87,7 @@ fn members(dir: &Path, size: u64) -> Vec<Member> {
             keep: KeepOptions::default(),
             pressure: PressureOptions::default(),
             forget_locks_percent: 0,
+            log_store: None,
         };
         members.push(Member { node: None, shutdown: Shutdown::new(), options });
     }

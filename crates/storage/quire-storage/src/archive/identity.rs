@@ -254,6 +254,12 @@ pub(crate) async fn names_log(objects: &Objects, log: &str) -> Result<bool, Arch
     Ok(!listing.changes.is_empty() || !listing.checkpoints.is_empty())
 }
 
+/// Returns the record by which a node knows its log's name before the log does, so that every owner of a log in a bucket makes the same
+/// claim.
+pub(crate) fn note_name(log: &str) -> Write {
+    Write::Put(Family::Meta, LAST_CHECK.into(), format!("{log} ").into_bytes().into())
+}
+
 fn unchecked(objects: &Objects) -> ObjectError {
     ObjectError::Unavailable { reason: format!("this node has not found its database in {} yet", objects.url()) }
 }

@@ -23,6 +23,8 @@ use super::timelines::{self, Timeline, Timelines};
 use super::{ArchiveError, checkpoint, clock_steps};
 use crate::format;
 use crate::persist::{self, StoreIndex};
+use crate::raft::bucket_log::LogStoreError;
+use crate::raft::bucket_log::unarchived::{Unarchived, UnarchivedReader};
 use crate::raft::restored;
 use crate::slots;
 use crate::store::{Family, OrderedStore, RocksStore, StoreFailure, Write};
@@ -45,6 +47,8 @@ pub struct RestoreOptions {
     pub target: RestoreTarget,
     /// Whether the old database is permanently gone, so that the new database may remove its unneeded objects.
     pub old_is_gone: bool,
+    /// URL of the bucket that has the log, if that is not the object store.
+    pub log_store: Option<String>,
 }
 
 /// The summary of a completed restore.
@@ -64,6 +68,8 @@ pub struct RestoreSummary {
     pub rows: u64,
     /// The last heartbeat that the database being restored wrote to the object store. Released versions write none.
     pub heartbeat: Option<Heartbeat>,
+    /// After a dry run, the log store's last LSN if the archive lacks it. A restore goes on to that LSN.
+    pub unarchived: Option<Lsn>,
 }
 
 /// The reason that a restore failed.
@@ -127,6 +133,9 @@ pub enum RestoreError {
     /// Reading the archive failed.
     #[error("cannot read the archive: {0}")]
     Archive(String),
+    /// Reading the log in its bucket failed.
+    #[error("cannot read the log store: {0}")]
+    LogStore(String),
     /// The log in the data directory cannot be written.
     #[error("cannot write the log: {0}")]
     Store(String),
@@ -147,13 +156,20 @@ impl From<ObjectError> for RestoreError {
     }
 }
 
+impl From<LogStoreError> for RestoreError {
+    fn from(error: LogStoreError) -> RestoreError {
+        RestoreError::LogStore(error.to_string())
+    }
+}
+
 impl From<StoreFailure> for RestoreError {
     fn from(error: StoreFailure) -> RestoreError {
         RestoreError::Store(error.to_string())
     }
 }
 
-/// Restores a database into the data directory of one storage node. A failed restore changes nothing.
+/// Restores a database into the data directory of one storage node. A failed restore changes nothing, but for completing the archive from
+/// a log store.
 pub async fn restore(options: RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     restore_from(Objects::open_existing(&options.object_store)?, options).await
 }
@@ -164,12 +180,13 @@ pub async fn rehearse(options: RestoreOptions) -> Result<RestoreSummary, Restore
         .behind(WriteLock::closed(ObjectError::Denied { reason: "this is a dry run".into() }));
     let is_new = prepare(&options.data_dir)?;
     let result = async {
-        let archive = Archive::of(read_only, options.log).await?;
+        let unarchived = read_log_store(&read_only, &options, false).await?;
+        let archive = Archive::of(read_only, options.log.clone()).await?;
         let ReplayOutcome { view, at, writer, closed, heartbeat } = Box::pin(replay(&archive, &options.data_dir, options.target)).await?;
         let log = archive.log.clone();
         let view = task::blocking(move || writer.finish(view, &log, Timeline::default(), at)).await?;
         let _closed = closed.await;
-        Ok(summary(archive.log, String::new(), &view, at, heartbeat))
+        Ok(RestoreSummary { unarchived, ..summary(archive.log, String::new(), &view, at, heartbeat) })
     };
     let result = result.await;
     clean_up(&options.data_dir, is_new);
@@ -275,8 +292,21 @@ async fn replay(archive: &Archive, data_dir: &Path, asked: RestoreTarget) -> Res
     Ok(ReplayOutcome { view, at, writer, closed, heartbeat })
 }
 
+/// Reads the commits that only a log in a bucket has, and returns their last LSN. If `archives` is set, it adds them to the archive.
+async fn read_log_store(objects: &Objects, options: &RestoreOptions, archives: bool) -> Result<Option<Lsn>, RestoreError> {
+    let scratch = options.data_dir.join(UNFINISHED);
+    let reader =
+        UnarchivedReader { objects, log_store: options.log_store.as_deref(), log: options.log.as_deref(), scratch: &scratch, archives };
+    let Unarchived { view, damage } = Box::pin(reader.read()).await?;
+    if let Some(damage) = damage {
+        tracing::warn!(damage, "the log store cannot be read to its end: later commits are restored only if the archive has them");
+    }
+    Ok(view.map(|view| view.lsn))
+}
+
 async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<RestoreSummary, RestoreError> {
     let data_dir = options.data_dir.as_path();
+    read_log_store(&objects, options, true).await?;
     let archive = Archive::of(objects, options.log.clone()).await?;
     let stopped = async { if options.old_is_gone { check_stopped(&archive).await } else { Ok(()) } };
     // Side by side, since both take seconds. The replay is not cut short: its store must be closed before the directory is removed.
@@ -317,7 +347,7 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
 
 fn summary(parent: String, log: String, view: &View, at: LogTime, heartbeat: Option<Heartbeat>) -> RestoreSummary {
     let (tables, rows) = (view.tables.len(), view.tables.values().map(|rows| rows.row_count()).sum());
-    RestoreSummary { parent, log, lsn: view.lsn, at, tables, rows, heartbeat }
+    RestoreSummary { parent, log, lsn: view.lsn, at, tables, rows, heartbeat, unarchived: None }
 }
 
 /// A log's archived checkpoints and changes in the object store, opened for a restore.

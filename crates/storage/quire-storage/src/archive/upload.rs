@@ -312,16 +312,16 @@ fn age(at: LogTime) -> Duration {
 }
 
 /// An encoded archive object that is ready for upload, with its LSN range.
-struct PendingUpload {
-    first: Lsn,
-    last: Lsn,
-    bytes: Bytes,
+pub(crate) struct PendingUpload {
+    pub(crate) first: Lsn,
+    pub(crate) last: Lsn,
+    pub(crate) bytes: Bytes,
     /// Whether the archive object reached its size limit, so that more changes may be queued.
     is_full: bool,
 }
 
 /// Encodes the queued changes after `after` as the next archive object; `None` if everything is archived.
-fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<PendingUpload>, ArchiveError> {
+pub(crate) fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<PendingUpload>, ArchiveError> {
     let decided = queue::after(store, after, PART_BYTES)?;
     let (Some(first), Some(last)) = (decided.first().map(|d| Lsn(d.lsn)), decided.last().map(|d| Lsn(d.lsn))) else { return Ok(None) };
     let is_full = decided.iter().map(prost::Message::encoded_len).sum::<usize>() >= PART_BYTES;

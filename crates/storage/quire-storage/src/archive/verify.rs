@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt};
+use quire_kit::random;
 use quire_objects::{ObjectError, Objects};
 use quire_types::{LogTime, Lsn, PAGE_BYTES_MAX, SegmentMeta, View, page_checksum};
 
@@ -11,6 +12,7 @@ use super::names::{CheckpointName, Listing};
 use super::replay::{NoObserver, Replay, RestoreTarget};
 use super::restore::{Archive, RestoreError, key_of, missing_segments};
 use super::timelines;
+use crate::raft::bucket_log::unarchived::{Unarchived, UnarchivedReader};
 
 /// The number of segments verified concurrently.
 const SEGMENTS_AT_ONCE: usize = 4;
@@ -26,6 +28,8 @@ pub struct VerifyOptions {
     pub log: Option<String>,
     /// Whether to also read and checksum every page of the segments.
     pub reads_pages: bool,
+    /// URL of the bucket that has the log, if that is not the object store.
+    pub log_store: Option<String>,
 }
 
 /// The result of an archive verification: the restorable range, the newest state's size, and any problems.
@@ -53,6 +57,8 @@ pub struct VerifyReport {
     pub heartbeat: Option<Heartbeat>,
     /// A message for each missing or corrupt item.
     pub problems: Vec<String>,
+    /// The log store's last LSN, if the archive lacks it.
+    pub unarchived: Option<Lsn>,
 }
 
 /// Verifies a log's archive and segments. Damage is reported in the result; an error means that the verification could not run.
@@ -86,7 +92,21 @@ pub async fn verify(options: VerifyOptions) -> Result<VerifyReport, RestoreError
     let Some(VerifiedSpan { view, at, .. }) = reached else {
         return Err(RestoreError::Archive(problems.join("; ")));
     };
-    let (missing, segments) = missing_segments(&objects, &view).await?;
+    let scratch = std::env::temp_dir().join(format!("quire-verify-{:016x}", random::u64()));
+    let reader = UnarchivedReader {
+        objects: &objects,
+        log_store: options.log_store.as_deref(),
+        log: Some(&log),
+        scratch: &scratch,
+        archives: false,
+    };
+    let Unarchived { view: latest, damage } = Box::pin(reader.read()).await?;
+    problems.extend(damage);
+    let (mut missing, segments) = missing_segments(&objects, &view).await?;
+    if let Some(latest) = &latest {
+        let later = missing_segments(&objects, latest).await?.0;
+        missing.extend(later.into_iter().filter(|segment| !view.segments().any(|known| known.id == segment.id)));
+    }
     problems
         .extend(missing.iter().map(|segment| format!("{} is not there as it was written ({})", key_of(segment), table_of(&view, segment))));
     if options.reads_pages {
@@ -104,6 +124,7 @@ pub async fn verify(options: VerifyOptions) -> Result<VerifyReport, RestoreError
         bytes: view.segments().map(|segment| segment.bytes).sum(),
         heartbeat,
         problems,
+        unarchived: latest.map(|view| view.lsn),
     })
 }
 

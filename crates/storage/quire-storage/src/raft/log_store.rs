@@ -1,4 +1,4 @@
-//! Raft's log in the ordered store. Appends that arrive together share one fsync.
+//! Raft's log in the ordered store. Appends that arrive together share one fsync, or one put if the log is in a bucket.
 
 use std::fmt::Debug;
 use std::io;
@@ -11,9 +11,11 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use quire_kit::{BatchQueue, clock};
+use tokio::sync::mpsc;
 
 use super::Group;
 use super::agreed::SharedLogStatus;
+use super::bucket_log::writer::{Append, Ownership};
 use super::codec::{ProtobufCodec, decode, encode};
 use super::log_purge::EntrySizes;
 use super::log_tail::LogTail;
@@ -32,18 +34,24 @@ pub(crate) struct LogStore {
     sizes: Arc<Mutex<EntrySizes>>,
     /// The source of the current feature level, which decides the encoding of Raft's records.
     agreed: SharedLogStatus,
-    /// The queue to the thread that fsyncs the log.
-    flusher: BatchQueue<IOFlushed<Group>>,
+    flusher: Flusher,
+}
+
+/// The queue of the appends that are not durable yet.
+#[derive(Clone)]
+enum Flusher {
+    /// To the thread that fsyncs the log.
+    Disk(BatchQueue<IOFlushed<Group>>),
+    /// To the task that puts the log into its bucket.
+    Bucket(mpsc::UnboundedSender<Append>),
 }
 
 impl LogStore {
-    pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: SharedLogStatus) -> Result<LogStore, io::Error> {
-        let syncer = Syncer {
-            store: store.clone(),
-            seconds: metrics::histogram!("quire_storage_fsync_seconds"),
-            appends_per_fsync: metrics::histogram!("quire_storage_appends_per_fsync"),
+    pub(crate) fn new(store: Arc<dyn OrderedStore>, agreed: SharedLogStatus, ownership: Option<&Ownership>) -> Result<LogStore, io::Error> {
+        let flusher = match ownership {
+            Some(ownership) => Flusher::Bucket(ownership.appends.clone()),
+            None => Flusher::Disk(Syncer::start(store.clone())?),
         };
-        let flusher = BatchQueue::start("log fsync", move |appends| syncer.flush(appends))?;
         let mut sizes = EntrySizes::default();
         store.dump(&[Family::Log], &mut |_, key, entry| {
             if let Ok(index) = key.try_into() {
@@ -76,6 +84,15 @@ struct Syncer {
 }
 
 impl Syncer {
+    fn start(store: Arc<dyn OrderedStore>) -> Result<BatchQueue<IOFlushed<Group>>, io::Error> {
+        let syncer = Syncer {
+            store,
+            seconds: metrics::histogram!("quire_storage_fsync_seconds"),
+            appends_per_fsync: metrics::histogram!("quire_storage_appends_per_fsync"),
+        };
+        BatchQueue::start("log fsync", move |appends| syncer.flush(appends))
+    }
+
     /// Fsyncs the log once for a batch of appends, and completes them.
     fn flush(&self, appends: Vec<IOFlushed<Group>>) {
         let began = clock::now();
@@ -91,7 +108,7 @@ impl Syncer {
     }
 }
 
-fn index_key(index: u64) -> SmallBytes {
+pub(super) fn index_key(index: u64) -> SmallBytes {
     index.to_be_bytes().as_slice().into()
 }
 
@@ -171,17 +188,31 @@ impl RaftLogStorage<Group> for LogStore {
         for entry in entries {
             let bytes = encode(form, &entry)?;
             writes.push(Write::Put(Family::Log, index_key(entry.index()), bytes.clone().into()));
-            appended.push((entry, bytes.len()));
+            appended.push((entry, bytes));
         }
         self.store.write(writes)?;
+        let mut encoded = Vec::with_capacity(appended.len());
+        let mut last_index = 0;
         for (entry, bytes) in appended {
-            self.sizes.lock().push(entry.index(), bytes);
-            self.tail.lock().push(entry, bytes);
+            last_index = entry.index();
+            self.sizes.lock().push(last_index, bytes.len());
+            self.tail.lock().push(entry, bytes.len());
+            encoded.push(bytes);
         }
-        if self.flusher.give(callback) { Ok(()) } else { Err(io::Error::other("the fsync thread has ended")) }
+        match &self.flusher {
+            Flusher::Disk(queue) => queue.give(callback).then_some(()).ok_or_else(|| io::Error::other("the fsync thread has ended")),
+            Flusher::Bucket(queue) => {
+                // A writer that has met a fence completes no append, and the node stops Raft.
+                let _fenced = queue.send(Append { entries: encoded, last_index, flushed: callback });
+                Ok(())
+            }
+        }
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<Group>>) -> Result<(), io::Error> {
+        if matches!(self.flusher, Flusher::Bucket(_)) {
+            return Err(io::Error::other("a log in a bucket has no other leader that could take entries back"));
+        }
         let start = last_log_id.map_or(0, |id| id.index + 1);
         self.tail.lock().clear();
         self.sizes.lock().truncate(start);

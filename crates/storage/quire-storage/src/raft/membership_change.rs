@@ -179,6 +179,9 @@ impl MembershipChanger {
     pub(crate) async fn advance(&self, requested: &MembershipRequest) -> Result<BTreeMap<u64, LearnerLag>, ChangeError> {
         let Ok(_turn) = self.turn.try_lock() else { return Err(ChangeError::Busy("the members are being changed".into())) };
         self.replica.check_leads()?;
+        if self.replica.log_lease.is_some() {
+            return Err(ChangeError::Refused("a log in a bucket has one node: first start that node with --leave-log-store".into()));
+        }
         let in_force = self.replica.published().agreed().level();
         if in_force < Level::FOURTH {
             return Err(ProposeError::NotYet { needed: Level::FOURTH, in_force }.into());

@@ -10,6 +10,7 @@ use quire_proto::v1;
 use quire_types::{Incarnation, LogTime, Lsn, Outcome};
 use serde::{Deserialize, Serialize};
 
+pub(crate) mod bucket_log;
 pub(crate) mod elections;
 pub(crate) mod follower_lag;
 pub(crate) mod leadership_transfer;

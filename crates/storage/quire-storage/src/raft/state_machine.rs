@@ -117,6 +117,8 @@ impl Applied {
     fn take_members(&mut self, at: LogIdOf<Group>, members: Membership<u64, NodeAddress>) {
         let gone = self.membership.nodes().map(|(id, _)| *id).filter(|id| members.get_node(id).is_none());
         self.removed.extend(gone.collect::<Vec<_>>());
+        // Only the owners of a log in a bucket take turns.
+        self.removed.retain(|id| members.get_node(id).is_none());
         self.membership = StoredMembershipOf::<Group>::new(Some(at), members);
     }
 
@@ -141,7 +143,7 @@ impl Applied {
     }
 
     /// Checks that this version supports the stored state's feature level. The error names the version needed.
-    fn check_level(&self) -> Result<(), String> {
+    pub(super) fn check_level(&self) -> Result<(), String> {
         if self.level <= Level::NEWEST {
             return Ok(());
         }
@@ -470,7 +472,7 @@ impl StateMachine {
     ///
     /// Delta rows and the archive's queue can be far larger than memory, so they are written ahead in small batches. That is safe: a key of
     /// theirs means the same on every replica, and [`StateMachine::load`] removes those that the state does not reach.
-    async fn write_snapshot(store: Arc<dyn OrderedStore>, mut snapshot: Reader, applied: &Applied) -> Result<(), io::Error> {
+    pub(super) async fn write_snapshot(store: Arc<dyn OrderedStore>, mut snapshot: Reader, applied: &Applied) -> Result<(), io::Error> {
         let mut last = vec![Write::DeleteRange(Family::State, Bytes::new().into(), vec![0xff_u8; 64].into())];
         let (mut ahead, mut ahead_bytes) = (vec![], 0);
         while let Some((family, (key, value))) = snapshot.next_pair().await? {

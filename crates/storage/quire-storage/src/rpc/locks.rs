@@ -193,6 +193,10 @@ impl LockService {
         if state.phase == Phase::Stopped {
             return Err(Status::unavailable("this node stops"));
         }
+        // A successor counts on this: holders that get no answer to their heartbeats give their locks up.
+        if !self.replica.holds_log() {
+            return Err(Status::unavailable("the log store does not answer"));
+        }
         let leadership = self.replica.leadership();
         if leadership != state.leadership {
             state.end(&Status::unavailable("this node's lead has ended"));

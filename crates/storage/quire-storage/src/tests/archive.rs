@@ -108,12 +108,20 @@ impl History {
 
     async fn restore(&self, dir: &Path, target: RestoreTarget) -> Result<RestoreSummary, RestoreError> {
         let object_store = self.members[0].options.object_store.clone();
-        restore(RestoreOptions { object_store, data_dir: dir.to_path_buf(), log: Some(self.log.clone()), target, old_is_gone: false }).await
+        restore(RestoreOptions {
+            object_store,
+            data_dir: dir.to_path_buf(),
+            log: Some(self.log.clone()),
+            target,
+            old_is_gone: false,
+            log_store: None,
+        })
+        .await
     }
 
     async fn verify(&self) -> VerifyReport {
         let object_store = self.members[0].options.object_store.clone();
-        verify(VerifyOptions { object_store, log: Some(self.log.clone()), reads_pages: true }).await.unwrap()
+        verify(VerifyOptions { object_store, log: Some(self.log.clone()), reads_pages: true, log_store: None }).await.unwrap()
     }
 }
 
@@ -358,7 +366,14 @@ async fn a_wrong_object_store_is_said_and_left_as_it_is() {
     let into = dir.path().join("into");
     for (name, expected) in [("none", "no such directory"), ("empty", "has no archive")] {
         let object_store = format!("file://{}", dir.path().join(name).display());
-        let options = RestoreOptions { object_store, data_dir: into.clone(), log: None, target: RestoreTarget::Newest, old_is_gone: false };
+        let options = RestoreOptions {
+            object_store,
+            data_dir: into.clone(),
+            log: None,
+            target: RestoreTarget::Newest,
+            old_is_gone: false,
+            log_store: None,
+        };
         let error = restore(options).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }

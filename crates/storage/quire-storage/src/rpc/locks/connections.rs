@@ -249,7 +249,8 @@ impl LockService {
     pub(super) fn begin_grace(&self, state: &mut State, leadership: Leadership) {
         let awaited: BTreeSet<ClientId> = self.replica.published().lock_connections().into_iter().map(ClientId).collect();
         let now = clock::now();
-        let until = self.promise.last_heard().map_or(now, |heard| heard + GRACE_AFTER_SILENCE).max(now + GRACE_MIN);
+        let last_heard = self.replica.log_lease.as_ref().map(|lease| lease.earlier_until).or_else(|| self.promise.last_heard());
+        let until = last_heard.map_or(now, |heard| heard + GRACE_AFTER_SILENCE).max(now + GRACE_MIN);
         (state.leadership, state.leads_since) = (Some(leadership), Some(now));
         state.phase = if awaited.is_empty() { Phase::Open } else { Phase::Grace { awaited, until } };
     }
