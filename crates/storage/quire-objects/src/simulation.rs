@@ -27,10 +27,30 @@ const USUAL: Duration = Duration::from_millis(30);
 const SLOW: u64 = 100;
 /// One in this many requests fails while the simulated bucket is in trouble.
 const FAILS: u64 = 3;
+/// The interval at which a hanging request looks whether it may go on.
+const LOOK: Duration = Duration::from_millis(20);
 
 /// A simulated in-memory object store with latency and faults. Clones share the content.
 #[derive(Clone, Debug, Default)]
-pub struct Bucket(Arc<Shared>);
+pub struct Bucket(Arc<Shared>, Arc<Link>);
+
+/// The requests that hang on a link to the simulated bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hang {
+    /// All requests and answers.
+    Everything,
+    /// The answer to the next put, which takes effect, and everything from then on.
+    AfterNextPut,
+    /// The puts of keys with this prefix, before they take effect.
+    PutsUnder(&'static str),
+}
+
+/// A machine's connection to the simulated bucket.
+#[derive(Debug, Default)]
+struct Link {
+    hang: Mutex<Option<Hang>>,
+    has_held_put: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -51,6 +71,27 @@ impl Bucket {
         Objects::over(Arc::new(self.clone()))
     }
 
+    /// Returns the bucket as another machine reaches it: with the same content, over a link that hangs separately.
+    pub fn over_new_link(&self) -> Bucket {
+        Bucket(self.0.clone(), Arc::default())
+    }
+
+    /// Makes requests on this link hang, or lets them go on.
+    pub fn hang(&self, hang: Option<Hang>) {
+        *self.1.hang.lock() = hang;
+        self.1.has_held_put.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether a put has met the current [`Hang::PutsUnder`] on this link.
+    pub fn has_held_put(&self) -> bool {
+        self.1.has_held_put.load(Ordering::Relaxed)
+    }
+
+    /// Returns the highest key with a prefix that was ever put, even if its object is deleted.
+    pub fn last_key(&self, prefix: &str) -> Option<String> {
+        self.0.written.lock().keys().rfind(|path| path.as_ref().starts_with(prefix)).map(Path::to_string)
+    }
+
     /// Whether the bucket has an object at this moment. The question takes no time and never fails.
     pub fn has(&self, key: &str) -> bool {
         futures::FutureExt::now_or_never(object_store::ObjectStoreExt::head(&self.0.store, &Path::from(key)))
@@ -62,11 +103,18 @@ impl Bucket {
         self.0.is_in_trouble.store(is_in_trouble, Ordering::Relaxed);
     }
 
+    fn hanging(&self) -> Option<Hang> {
+        *self.1.hang.lock()
+    }
+
     /// Waits for a simulated bucket's request latency. While faults are switched on, fails at random.
     async fn pass(&self) -> Result<()> {
         let usual = USUAL.as_micros() as u64;
         let takes = random::below(if random::below(SLOW) == 0 { 100 * usual } else { usual });
         clock::sleep(Duration::from_micros(takes)).await;
+        while self.hanging() == Some(Hang::Everything) {
+            clock::sleep(LOOK).await;
+        }
         match self.0.is_in_trouble.load(Ordering::Relaxed) && random::below(FAILS) == 0 {
             true => Err(Error::Generic { store: "simulated", source: "connection reset".into() }),
             false => Ok(()),
@@ -91,8 +139,15 @@ impl fmt::Display for Bucket {
 impl ObjectStore for Bucket {
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         self.pass().await?;
+        while matches!(self.hanging(), Some(Hang::PutsUnder(prefix)) if path.as_ref().starts_with(prefix)) {
+            self.1.has_held_put.store(true, Ordering::Relaxed);
+            clock::sleep(LOOK).await;
+        }
         let put = self.0.store.put_opts(path, payload, options).await?;
         self.0.written.lock().insert(path.clone(), clock::wall());
+        if self.hanging() == Some(Hang::AfterNextPut) {
+            self.hang(Some(Hang::Everything));
+        }
         self.pass().await?;
         Ok(put)
     }

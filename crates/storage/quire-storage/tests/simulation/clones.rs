@@ -173,6 +173,7 @@ impl World {
             log,
             target: RestoreTarget::Newest,
             old_is_gone: false,
+            log_store: None,
         };
         simulation::restore(self.group.bucket.objects(), options).await.unwrap();
         self.check("the restored database", &State::open(&data_dir)).await;

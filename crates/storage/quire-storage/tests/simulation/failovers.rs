@@ -122,6 +122,17 @@ async fn hold(client: StorageClient, kind: Kind, holders: Arc<Mutex<Holders>>, i
     }
 }
 
+/// Starts sessions on two compute nodes that contend for each kind of lock until `is_over`. A session panics if a lock has two holders.
+pub(super) fn contend(network: &Network, is_over: &Arc<AtomicBool>) -> Vec<task::JoinHandle<()>> {
+    let holders = Arc::new(Mutex::new(Holders::default()));
+    let mut sessions = vec![];
+    for name in &NODES[..2] {
+        let client = compute::start(network, *name);
+        sessions.extend(KINDS.map(|kind| task::spawn("session", hold(client.clone(), kind, holders.clone(), is_over.clone()))));
+    }
+    sessions
+}
+
 /// A series of faults of one kind.
 #[derive(Clone, Copy)]
 pub(super) enum Faults {

@@ -153,7 +153,9 @@ fn replay(entries: &[FollowedEntry], history: &History) {
 /// Checks that the slots have kept the segments of an LSN, and that a database which is restored to it has no valid slot.
 async fn restore(group: &Group, log: String, lsn: Lsn, history: &History) {
     let (objects, data_dir, target) = (group.bucket.objects(), group.place("restored"), RestoreTarget::Lsn(lsn));
-    let options = RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log: Some(log), target, old_is_gone: false };
+    let log = Some(log);
+    let options =
+        RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log, target, old_is_gone: false, log_store: None };
     simulation::restore(objects.clone(), options).await.unwrap();
     let state = State::open(&data_dir);
     check("what the slots have kept", &history.rows(lsn), &ledger::read(&state, T, &objects).await);

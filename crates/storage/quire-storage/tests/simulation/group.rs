@@ -32,8 +32,8 @@ const HEALED_WITHIN: Duration = Duration::from_secs(30);
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
 /// The free bytes of a simulated disk that is not full. `ALL` is the size of every simulated disk.
-const FREE: u64 = 100 << 30;
-const ALL: u64 = 200 << 30;
+pub(super) const FREE: u64 = 100 << 30;
+pub(super) const ALL: u64 = 200 << 30;
 
 /// A storage node of the group, running or not.
 #[derive(Default)]
@@ -122,7 +122,7 @@ impl Group {
         self.disks.path().join(name)
     }
 
-    fn options(&self, name: Name) -> StorageOptions {
+    pub(super) fn options(&self, name: Name) -> StorageOptions {
         StorageOptions {
             node_id: NodeId(name.into()),
             listen: address(name),
@@ -137,6 +137,7 @@ impl Group {
             keep: KeepOptions { retention: RETENTION, orphan_age: ORPHAN_AGE, slot_age: SLOT_AGE, ..KeepOptions::default() },
             pressure: PressureOptions::default(),
             forget_locks_percent: self.forget_locks_percent,
+            log_store: None,
         }
     }
 
@@ -173,6 +174,7 @@ impl Group {
             objects: self.bucket.objects(),
             disk_bytes: Box::new(room),
             without: self.without,
+            log_objects: None,
         };
         let starting = process.spawn(simulation::start(options, machine, shutdown.clone()));
         let node = starting.await.unwrap().unwrap();

@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod archive_pace;
+mod bucket_log;
 mod clones;
 mod compute;
 mod cures;
@@ -25,6 +26,7 @@ mod restarted_voter;
 mod single_writer;
 mod story;
 mod successors;
+mod supervisor;
 #[path = "../../src/tests/two_columns.rs"]
 mod two_columns;
 mod workers;
@@ -60,6 +62,8 @@ const WORKERS_FROM: u64 = 300_000;
 const FEED_FROM: u64 = 400_000;
 /// The seed from which every sixteenth simulation pauses compute nodes.
 const PAUSES_FROM: u64 = 500_000;
+/// The seed from which every eighth simulation has its log in the bucket, in place of half of those with clones.
+const BUCKET_LOG_FROM: u64 = 600_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -86,7 +90,9 @@ impl Drop for Running {
 
 /// Runs the simulation that a seed determines, and returns its events.
 fn run(seed: u64) -> Vec<String> {
-    if seed >= CLONES_FROM && seed.is_multiple_of(4) {
+    if seed >= BUCKET_LOG_FROM && seed.is_multiple_of(8) {
+        run_story(seed, bucket_log::tell())
+    } else if seed >= CLONES_FROM && seed.is_multiple_of(4) {
         run_story(seed, clones::tell())
     } else if seed >= CLONES_FROM && seed % 4 == 1 {
         run_story(seed, failovers::tell(failovers::ALL, None))
@@ -251,6 +257,39 @@ fn the_feed_of_a_slot_gives_the_table_at_each_lsn() {
 #[test]
 fn the_archive_of_steady_commits_is_few_objects_and_quick_to_read() {
     run_story(1, archive_pace::tell());
+}
+
+#[test]
+fn a_log_in_the_bucket_outlives_its_owners() {
+    for seed in [BUCKET_LOG_FROM, BUCKET_LOG_FROM + 8] {
+        run(seed);
+    }
+}
+
+#[test]
+fn a_log_moves_to_the_bucket_and_back() {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..2, |seeds| range(&seeds)) {
+        run_story(seed, bucket_log::move_and_return());
+    }
+}
+
+#[test]
+fn a_lock_passes_from_an_owner_without_its_bucket_only_after_its_holder_is_told() {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..6, |seeds| range(&seeds)) {
+        run_story(seed, bucket_log::pass_lock());
+    }
+}
+
+#[test]
+fn a_deposed_owner_of_the_log_serves_nothing() {
+    for safeguard in [Safeguard::LogLease, Safeguard::KeptFences] {
+        is_needed(safeguard, "lacks what was acknowledged before", bucket_log::depose);
+    }
+}
+
+#[test]
+fn a_late_fence_wins_no_log() {
+    is_needed(Safeguard::CheckAfterFence, "lacks what was acknowledged before", bucket_log::fence_late);
 }
 
 #[test]

@@ -121,7 +121,8 @@ async fn restore(group: &Group, log: String, history: &History) {
     for (place, target) in [("restored", RestoreTarget::Newest), ("earlier", RestoreTarget::Lsn(earlier))] {
         let data_dir = group.place(place);
         let log = Some(log.clone());
-        let options = RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log, target, old_is_gone: false };
+        let options =
+            RestoreOptions { object_store: String::new(), data_dir: data_dir.clone(), log, target, old_is_gone: false, log_store: None };
         let restored = simulation::restore(objects.clone(), options).await.unwrap();
         assert!(restored.lsn >= lsn || target == RestoreTarget::Lsn(restored.lsn), "{restored:?}, and {lsn} was in the archive");
         let rows = ledger::read(&State::open(&data_dir), T, &objects).await;
