@@ -11,6 +11,8 @@ use quire_link::{Trust, TrustFiles};
 use quire_sql::PostgresVersion;
 use quire_types::NodeId;
 
+pub(crate) mod serve;
+
 /// A SQL database whose compute and storage scale apart
 #[derive(Debug, Parser)]
 #[command(name = "quire", version, propagate_version = true)]
@@ -28,6 +30,8 @@ pub(crate) enum Command {
     Demo(Demo),
     /// Run storage and compute nodes in one process
     Dev(Dev),
+    /// Run one storage node and one compute node in one process, for production
+    Serve(serve::Serve),
     /// Run one storage node
     Storage(Storage),
     /// Run a page server, which takes reads and background work off the storage nodes
@@ -135,6 +139,11 @@ pub(crate) struct Storage {
     /// Object store: file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, env = "QUIRE_OBJECT_STORE", value_name = "URL")]
     pub(crate) object_store: String,
+    #[command(flatten)]
+    pub(crate) log: LogStore,
+    /// Move the log out of --log-store into the data directory, for good
+    #[arg(long, env = "QUIRE_LEAVE_LOG_STORE")]
+    pub(crate) leave_log_store: bool,
     /// HTTP port: /metrics, /healthz, /readyz
     #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR")]
     pub(crate) http: Option<SocketAddr>,
@@ -156,6 +165,17 @@ pub(crate) struct Storage {
     /// For tests: the share of requests for locks after which the leader forgets the transaction's locks
     #[arg(long, hide = true, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) forget_locks: u8,
+}
+
+/// The flags that keep the log in a bucket instead of on disks.
+#[derive(Debug, Args)]
+pub(crate) struct LogStore {
+    /// Keep the log in this object store, and not on disk; for a group of one node. A second node with the same URL waits as a spare
+    #[arg(long, env = "QUIRE_LOG_STORE", value_name = "URL")]
+    pub(crate) log_store: Option<String>,
+    /// Least time between two puts of commits to --log-store, at most 1s; more makes fewer requests and slower commits
+    #[arg(long, env = "QUIRE_COMMIT_INTERVAL", value_name = "TIME", default_value = "0s", value_parser = commit_interval)]
+    pub(crate) commit_interval: Duration,
 }
 
 /// The flags that decide when rows of the log become segments.
@@ -439,6 +459,9 @@ pub(crate) struct Archive {
     /// Name of the log, if several databases use the store
     #[arg(long, env = "QUIRE_LOG_NAME", value_name = "NAME", value_parser = log_name)]
     pub(crate) log_name: Option<String>,
+    /// URL of the log store, if the database had one; by default the log is looked for in the object store
+    #[arg(long, env = "QUIRE_LOG_STORE", value_name = "URL")]
+    pub(crate) log_store: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -663,6 +686,14 @@ fn log_name(text: &str) -> Result<String, String> {
         true => Ok(text.to_string()),
         false => Err("it is made of hexadecimal digits".into()),
     }
+}
+
+/// The longest interval between two puts of commits. Each put renews the lease on the log, which even an idle owner does once a second.
+const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+fn commit_interval(text: &str) -> Result<Duration, String> {
+    let interval = duration(text).map_err(|error| error.to_string())?;
+    if interval <= COMMIT_INTERVAL_MAX { Ok(interval) } else { Err("at most 1s".into()) }
 }
 
 fn duration(text: &str) -> Result<Duration, humantime::DurationError> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use bytesize::ByteSize;
 use futures::future::OptionFuture;
 use quire_client::Peer;
 use quire_kit::{Shutdown, clock, random, task, telemetry};
@@ -26,6 +27,8 @@ pub(crate) mod access;
 const INTERRUPT_DRAIN: Duration = Duration::from_secs(5);
 /// The time within which a new connection must complete its startup and log in.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a node without storage has to close its page cache. Clients wait meanwhile for the process to be replaced.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a node runs statements itself or relays sessions as a proxy.
 pub(crate) enum Role {
@@ -62,29 +65,25 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
     let Member { listen, storage, peer, serving, .. } = args;
     let limit = memory.limit();
     let node = start(NodeOptions { listen, storage, trust, peer, role, memory, serving, access }, signals).await?;
-    let engine = Arc::downgrade(&node.engine);
-    allocator::report_overhead(limit, move |bytes| engine.upgrade().into_iter().for_each(|engine| engine.shrink_page_cache(bytes)));
+    node.fit_cache_to(limit);
     if let Some(address) = args.http {
-        // The first queries would compete with the thread that touches memory.
-        let has_memory = http::ready(move || {
-            let touched = touched.clone();
-            async move {
-                touched.triggered().await;
-                Ok(())
-            }
-        });
+        let checks = certificate.into_iter().chain([has_memory(touched), node.readiness()]).collect();
         // The HTTP port stays open until the process ends, so that a draining node can be monitored.
-        http::serve(
-            address,
-            metrics,
-            certificate.into_iter().chain([has_memory, node.readiness()]).collect(),
-            node.console(),
-            Shutdown::new(),
-        )
-        .await?;
+        http::serve(address, metrics, checks, node.console(), Shutdown::new()).await?;
     }
     node.stopped().await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns a readiness check that waits until memory is `touched`, since the first queries would compete with the thread that touches it.
+pub(crate) fn has_memory(touched: Shutdown) -> http::ReadinessCheck {
+    http::ready(move || {
+        let touched = touched.clone();
+        async move {
+            touched.triggered().await;
+            Ok(())
+        }
+    })
 }
 
 /// The settings with which a compute node or a proxy starts.
@@ -205,7 +204,7 @@ async fn listen_for_peers(given: Option<SocketAddr>, storage: &[String]) -> anyh
 }
 
 /// Returns an address at which this machine reaches its own listener. A listener on all IPv6 addresses also accepts IPv4.
-fn reachable(listener: SocketAddr) -> SocketAddr {
+pub(crate) fn reachable(listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() { SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.port()) } else { listener }
 }
 
@@ -264,6 +263,26 @@ impl ComputeNode {
     /// Whether any client that reaches the Postgres port can log in as the superuser without a password.
     pub(crate) async fn is_open(&self, access: &Access) -> bool {
         access::is_open(access, &self.engine).await
+    }
+
+    /// Makes the node's page cache shrink while the process is larger than `limit`. Call it for one node of a process.
+    pub(crate) fn fit_cache_to(&self, limit: ByteSize) {
+        let engine = Arc::downgrade(&self.engine);
+        allocator::report_overhead(limit, move |bytes| engine.upgrade().into_iter().for_each(|engine| engine.shrink_page_cache(bytes)));
+    }
+
+    /// Returns a future that ends all sessions at once and closes the engine, for a node whose storage has ended for good.
+    pub(crate) fn cut_off(&self) -> impl Future<Output = ()> + use<> {
+        let engine = self.engine.clone();
+        let stop = self.stop.clone();
+        async move {
+            stop.close.trigger();
+            stop.drain.trigger();
+            stop.abandon.trigger();
+            if clock::timeout(CUT_OFF_TIMEOUT, engine.close()).await.is_err() {
+                tracing::debug!("the page cache is not closed in time");
+            }
+        }
     }
 
     /// Waits until the node has stopped after a signal, then sends its last traces and closes its engine.

@@ -92,10 +92,10 @@ fn find_flag<'a>(command: &'a clap::Command, flag: &str) -> Option<&'a clap::Arg
     command.get_arguments().find(|arg| arg.get_long() == Some(flag))
 }
 
-/// Returns the environment variable of a flag of `quire storage`, `quire compute`, `quire proxy` or `quire pages`.
+/// Returns the environment variable of a flag of `quire storage`, `quire compute`, `quire proxy`, `quire pages` or `quire serve`.
 fn variable_of_node_flag(flag: &str) -> Option<OsString> {
     let quire = Cli::command();
-    ["storage", "compute", "proxy", "pages"]
+    ["storage", "compute", "proxy", "pages", "serve"]
         .into_iter()
         .find_map(|node| Some(find_flag(quire.find_subcommand(node)?, flag)?.get_env()?.to_owned()))
 }
@@ -169,6 +169,17 @@ mod tests {
             panic!("another command")
         };
         assert!(args.wake_command.is_some_and(|command| command.ends_with("start quire-compute.service")));
+    }
+
+    #[test]
+    fn the_file_of_quire_serve_names_the_log_store_for_operators_too() {
+        let file = "object-store = \"file:///o\"\nlog-store = \"file:///log\"\ndata-dir = \"d\"\nstorage-listen = \"127.0.0.1:7101\"";
+        for words in [&["serve"][..], &["restore"], &["admin", "verify"]] {
+            let parsed = format!("{:?}", parse(words, file));
+            assert!(parsed.contains(r#"log_store: Some("file:///log")"#), "{parsed}");
+        }
+        assert!(parse(&["serve", "--commit-interval", "1s"], file).is_ok());
+        assert!(parse(&["serve", "--commit-interval", "1001ms"], file).is_err());
     }
 
     #[test]

@@ -234,6 +234,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
         keep: storage::keep_options(args.upkeep),
         pressure: storage::pressure_options(args.upkeep),
         forget_locks_percent: 0,
+        log_store: None,
     });
     Ok(options.collect())
 }

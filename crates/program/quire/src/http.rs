@@ -4,16 +4,17 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
-use axum::extract::State;
 use axum::extract::connect_info::Connected;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, any_service, get};
 use axum::serve::{IncomingStream, Listener};
 use metrics_exporter_prometheus::PrometheusHandle;
 use quire_kit::{Shutdown, clock, task, telemetry};
@@ -94,6 +95,51 @@ pub(crate) async fn serve(
 pub(crate) struct Console {
     pub(crate) routes: Router,
     pub(crate) access: Arc<Access>,
+}
+
+/// The readiness checks and the routes of nodes that start after the HTTP port has opened. A spare may wait for days.
+#[derive(Clone, Default)]
+pub(crate) struct Pending(Arc<OnceLock<Started>>);
+
+struct Started {
+    parts: Vec<ReadinessCheck>,
+    routes: MethodRouter,
+}
+
+impl Pending {
+    /// Returns a readiness check that fails with `reason` until the nodes have started, and then asks them.
+    pub(crate) fn readiness(&self, reason: &'static str) -> ReadinessCheck {
+        let pending = self.clone();
+        ready(move || {
+            let parts = pending.0.get().map(|started| started.parts.clone());
+            async move {
+                let Some(parts) = parts else { return Err(reason.to_string()) };
+                for part in parts {
+                    part().await?;
+                }
+                Ok(())
+            }
+        })
+    }
+
+    /// Returns routes that answer 503 until the nodes have started, and then pass requests on to the compute node's console.
+    pub(crate) fn console(&self, access: Arc<Access>) -> Console {
+        Console { routes: Router::new().fallback(pass_on).with_state(self.clone()), access }
+    }
+
+    /// Hands over the readiness checks and the console of the nodes that have started.
+    pub(crate) fn fill(&self, parts: Vec<ReadinessCheck>, console: Option<Console>) {
+        let routes: Router = console.map(|console| console.routes).unwrap_or_default();
+        let is_first = self.0.set(Started { parts, routes: any_service(routes) }).is_ok();
+        assert!(is_first, "the nodes of a process start once");
+    }
+}
+
+async fn pass_on(State(pending): State<Pending>, request: Request) -> Response {
+    let Some(routes) = pending.0.get().map(|started| started.routes.clone()) else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the node has not started yet: /readyz says why\n").into_response();
+    };
+    <MethodRouter as Handler<(), ()>>::call(routes, request, ()).await
 }
 
 /// The client of an HTTP connection: its addresses, and whether it uses TLS.

@@ -1,9 +1,9 @@
 //! `quire`: one program for every role.
 //!
 //! `cli` defines the command line, and `config` adds the environment and the configuration file. Each command has a module: `storage`, `pages`,
-//! `compute` and `proxy` run one node each, `dev` runs several in one process, and `demo` runs TPC-H on such a cluster. `admin` and
-//! `members` inspect and change a running storage group, `certs` creates certificates, `restore` needs only the object store, and
-//! `generate` prints completions and pages of the manual.
+//! `compute` and `proxy` run one node each, `serve` runs a storage node and a compute node for production, `dev` runs several nodes in one
+//! process, and `demo` runs TPC-H on such a cluster. `admin` and `members` inspect and change a running storage group, `certs` creates
+//! certificates, `restore` needs only the object store, and `generate` prints completions and pages of the manual.
 //!
 //! Runtimes, signals and shutdown are in `life`; the HTTP port is in `http`, `console` and `iceberg_catalog`. The database itself is in the
 //! other crates.
@@ -31,6 +31,7 @@ mod iceberg_catalog;
 mod members;
 mod proxy;
 mod restore;
+mod serve;
 mod storage;
 
 mod container;
@@ -60,7 +61,10 @@ fn main() -> ExitCode {
         }
         Err(config::Failure::File(error)) => return failed(&error),
     };
-    if matches!(cli.command, Command::Dev(_) | Command::Storage(_) | Command::Pages(_) | Command::Compute(_) | Command::Proxy(_)) {
+    if matches!(
+        cli.command,
+        Command::Dev(_) | Command::Serve(_) | Command::Storage(_) | Command::Pages(_) | Command::Compute(_) | Command::Proxy(_)
+    ) {
         open_files::raise_limit();
         allocator::restart_with_options();
     }
@@ -68,6 +72,7 @@ fn main() -> ExitCode {
     let result = match cli.command {
         Command::Demo(args) => life::run_command(demo::run(args)),
         Command::Dev(args) => dev::run(args),
+        Command::Serve(args) => serve::run(args),
         Command::Storage(args) => storage::run(args),
         Command::Pages(args) => pages::run(args),
         Command::Compute(args) => compute::run(args),

@@ -31,6 +31,7 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         log: args.archive.log_name,
         target,
         old_is_gone: args.old_is_gone,
+        log_store: args.archive.log_store,
     };
     let restored = match args.dry_run {
         true => rehearse(options).await?,
@@ -46,6 +47,7 @@ pub(crate) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         began.elapsed().as_secs_f64(),
     );
     say_last_seen(&restored.parent, restored.heartbeat);
+    say_unarchived(restored.unarchived);
     if args.dry_run {
         quire_kit::say!("this was a dry run: nothing was changed");
     } else {
@@ -79,17 +81,30 @@ fn say_last_seen(log: &str, heartbeat: Option<Heartbeat>) {
     }
 }
 
+/// Prints how far the log store goes beyond the archive, which is all that a dry run or a verification has checked.
+fn say_unarchived(unarchived: Option<Lsn>) {
+    if let Some(lsn) = unarchived {
+        quire_kit::say!("the log store has commits up to LSN {lsn} that are not archived yet: a restore adds them to the archive first");
+    }
+}
+
 /// Runs `quire admin verify`: checks that the object store has all that a restore needs. The exit code is a failure if it finds a problem.
 pub(crate) async fn verify(args: Verify) -> anyhow::Result<ExitCode> {
-    let options = VerifyOptions { object_store: args.archive.from, log: args.archive.log_name, reads_pages: args.read_pages };
+    let options = VerifyOptions {
+        object_store: args.archive.from,
+        log: args.archive.log_name,
+        reads_pages: args.read_pages,
+        log_store: args.archive.log_store,
+    };
     let verified = Box::pin(quire_storage::verify(options)).await?;
-    let VerifyReport { log, first, first_at, last, last_at, tables, rows, segments, bytes, heartbeat, problems } = verified;
+    let VerifyReport { log, first, first_at, last, last_at, tables, rows, segments, bytes, heartbeat, problems, unarchived } = verified;
     quire_kit::say!("log {log}: {tables} tables with {rows} rows in {segments} segments of {}", ByteSize(bytes));
     match first {
         Lsn(0) => quire_kit::say!("a restore leads to any LSN up to {last} ({})", shown(last_at)),
         first => quire_kit::say!("a restore leads to any LSN from {first} ({}) to {last} ({})", shown(first_at), shown(last_at)),
     }
     say_last_seen(&log, heartbeat);
+    say_unarchived(unarchived);
     for problem in &problems {
         quire_kit::say!("problem: {problem}");
     }

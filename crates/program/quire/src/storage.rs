@@ -1,4 +1,4 @@
-//! `quire storage`: runs one storage node and restarts it if its log fails. `quire dev` runs several in the same way.
+//! `quire storage`: runs one storage node and restarts it if its log fails. `quire dev` and `quire serve` run theirs in the same way.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,9 +9,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytesize::ByteSize;
 use quire_kit::{Backoff, Shutdown, telemetry};
-use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
+use quire_storage::{
+    CompactOptions, KeepOptions, LogStoreOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions,
+};
 
-use crate::cli::{Seal, Storage, StorageLimits};
+use crate::cli::{LogStore, Seal, Storage, StorageLimits};
 use crate::{allocator, certs, http, life};
 
 /// The first delay before a storage node whose log has failed is restarted.
@@ -37,17 +39,32 @@ async fn serve(args: Storage) -> anyhow::Result<ExitCode> {
     let http_address = args.http;
     let options = options(args)?;
     let certificate = options.trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
-    let node = SupervisedNode::start(options, shutdown.clone()).await?;
-    tracing::info!(address = %node.address, "storage node is listening");
+    // The HTTP port opens first, because a spare does not start until it owns the log.
+    let pending = http::Pending::default();
     if let Some(address) = http_address {
-        http::serve(address, metrics, certificate.into_iter().chain([node.readiness()]).collect(), None, shutdown).await?;
+        let checks = certificate.into_iter().chain([pending.readiness(why_not_started(&options))]).collect();
+        http::serve(address, metrics, checks, None, shutdown.clone()).await?;
     }
+    let node = match SupervisedNode::start(options, shutdown).await {
+        Err(StorageError::StoppedWaiting) => return Ok(ExitCode::SUCCESS),
+        started => started?,
+    };
+    tracing::info!(address = %node.address, "storage node is listening");
+    pending.fill(vec![node.readiness()], None);
     match node.run().await {
         Err(error @ StorageError::Removed(_)) => {
             quire_kit::note!("quire: {error}");
             Ok(ExitCode::from(EXIT_REMOVED))
         }
         ended => Ok(ended.map(|()| ExitCode::SUCCESS)?),
+    }
+}
+
+/// Returns the reason that `/readyz` gives until a storage node with these options has started.
+pub(crate) fn why_not_started(options: &StorageOptions) -> &'static str {
+    match options.log_store {
+        Some(_) => "this node is starting, or waits as a spare while another node owns the log",
+        None => "this node is starting",
     }
 }
 
@@ -64,9 +81,11 @@ pub(crate) struct SupervisedNode {
 }
 
 impl SupervisedNode {
-    /// Starts the storage node, which listens when this function returns.
+    /// Starts the storage node, which listens when this function returns. With a log store it first waits until it owns the log.
     pub(crate) async fn start(options: StorageOptions, shutdown: Shutdown) -> Result<SupervisedNode, StorageError> {
         let node = StorageNode::start(options.clone(), shutdown.clone()).await?;
+        // A node that has taken a free port listens there again after a restart, since its clients know no other.
+        let options = StorageOptions { listen: node.local_addr(), ..options };
         let ready: Readiness = Box::new(node.readiness());
         Ok(SupervisedNode { address: node.local_addr(), options, shutdown, node, ready: Arc::new(Mutex::new(ready)) })
     }
@@ -103,6 +122,7 @@ impl SupervisedNode {
                 }
                 match StorageNode::start(options.clone(), shutdown.clone()).await {
                     Ok(node) => break node,
+                    Err(StorageError::StoppedWaiting) => return Ok(()),
                     Err(error) => {
                         tracing::error!(%error, page = "docs/operating/disk-full.md", "the storage node does not start again yet")
                     }
@@ -137,7 +157,16 @@ pub(crate) fn pressure_options(upkeep: StorageLimits) -> PressureOptions {
     }
 }
 
+/// Returns the options of the log store, or `None` for a log on disk.
+pub(crate) fn log_store_options(flags: &LogStore) -> anyhow::Result<Option<LogStoreOptions>> {
+    // Checked here and not by clap, which does not count the values of a configuration file as given.
+    ensure!(flags.log_store.is_some() || flags.commit_interval.is_zero(), "--commit-interval needs --log-store");
+    Ok(flags.log_store.clone().map(|url| LogStoreOptions { url, commit_interval: flags.commit_interval, leaves: false }))
+}
+
 fn options(args: Storage) -> anyhow::Result<StorageOptions> {
+    let log_store = log_store_options(&args.log)?.map(|options| LogStoreOptions { leaves: args.leave_log_store, ..options });
+    ensure!(log_store.is_some() || !args.leave_log_store, "--leave-log-store needs --log-store");
     let count = args.peers.len();
     let peers: BTreeMap<_, _> = args.peers.into_iter().collect();
     ensure!(peers.len() == count, "--peers names a node twice");
@@ -159,5 +188,6 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
         keep: keep_options(args.upkeep),
         pressure: pressure_options(args.upkeep),
         forget_locks_percent: args.forget_locks,
+        log_store,
     })
 }
