@@ -8,6 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: admin
+    app.kubernetes.io/instance: "quire"
 spec:
   replicas: 1
   selector:
@@ -19,6 +20,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: admin
+        "app.kubernetes.io/instance": "quire"
     spec:
       # As the first process, `sleep` ignores SIGTERM.
       terminationGracePeriodSeconds: 1

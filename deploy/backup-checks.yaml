@@ -8,6 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: drill
+    app.kubernetes.io/instance: "quire"
 spec:
   # A CronJob needs a schedule even while it is suspended.
   schedule: "@yearly"
@@ -22,6 +23,7 @@ spec:
           labels:
             app.kubernetes.io/name: quire
             app.kubernetes.io/component: drill
+            "app.kubernetes.io/instance": "quire"
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
@@ -76,6 +78,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: verify
+    app.kubernetes.io/instance: "quire"
 spec:
   # A CronJob needs a schedule even while it is suspended.
   schedule: "@yearly"
@@ -90,6 +93,7 @@ spec:
           labels:
             app.kubernetes.io/name: quire
             app.kubernetes.io/component: verify
+            "app.kubernetes.io/instance": "quire"
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false

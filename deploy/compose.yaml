@@ -5,6 +5,11 @@
 #   psql -h 127.0.0.1 -p 5433 -U quire quire      compute 1; compute 2 is on 5434
 #   docker compose -f deploy/compose.yaml run --rm admin
 #
+# Or one container that keeps nothing but caches, with its log in the object store. It is a database of its own.
+#
+#   docker compose -f deploy/compose.yaml up --build --wait serve
+#   psql -h 127.0.0.1 -p 5436 -U quire quire
+#
 # Ports are published on loopback only, since no password is asked for. Before you publish others: docs/operating/passwords.md.
 
 name: quire
@@ -60,7 +65,7 @@ services:
   storage-1:
     <<: *storage
     # one build for all: the other services use its image
-    build:
+    build: &build
       context: ..
       dockerfile: deploy/Dockerfile
     environment:
@@ -108,6 +113,24 @@ services:
       QUIRE_NODE_KEY: /certs/compute.key
     ports: ["127.0.0.1:5435:5433", "127.0.0.1:8083:8080"]
     volumes: [certs:/certs:ro]
+
+  # The console is at http://127.0.0.1:8084/console/.
+  serve:
+    <<: *quire
+    profiles: [serve]
+    build: *build
+    command: [serve]
+    environment:
+      <<: *s3
+      QUIRE_LISTEN: 0.0.0.0:5433
+      QUIRE_OBJECT_STORE: s3://quire/serve
+      QUIRE_LOG_STORE: s3://quire/serve
+      QUIRE_MEMORY_LIMIT: 3GiB
+    ports: ["127.0.0.1:5436:5433", "127.0.0.1:8084:8080"]
+    depends_on:
+      s3:
+        condition: service_healthy
+    healthcheck: *ready
 
   admin:
     <<: *quire

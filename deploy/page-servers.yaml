@@ -7,6 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: pages
+    app.kubernetes.io/instance: "quire"
 spec:
   podSelector:
     matchLabels:
@@ -34,6 +35,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: pages
+    app.kubernetes.io/instance: "quire"
 spec:
   maxUnavailable: 1
   selector:
@@ -49,6 +51,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: pages
+    app.kubernetes.io/instance: "quire"
 spec:
   clusterIP: None
   selector:
@@ -67,6 +70,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: pages
+    app.kubernetes.io/instance: "quire"
 spec:
   scaleTargetRef:
     apiVersion: apps/v1
@@ -93,6 +97,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: pages
+    app.kubernetes.io/instance: "quire"
 spec:
   # The number of replicas is the autoscaler's: an upgrade must not undo it.
   serviceName: quire-pages
@@ -109,6 +114,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: pages
+        "app.kubernetes.io/instance": "quire"
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"

@@ -8,6 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
+    app.kubernetes.io/instance: "quire"
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -23,6 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: restore
+    app.kubernetes.io/instance: "quire"
 spec:
   backoffLimit: 0
   template:
@@ -30,6 +32,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: restore
+        "app.kubernetes.io/instance": "quire"
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false

@@ -185,9 +185,54 @@ check_admin() {
     done
 }
 
+check_serve() {
+    local text on=(--set serve.enabled=true)
+    for text in StatefulSet persistentVolumeClaim PodDisruptionBudget /certs quire://main quire-proxy quire-compute; do
+        if has "$text" "${on[@]}" --set certManager.enabled=true; then fail "quire serve comes with $text"; fi
+    done
+    for text in 'replicas: 2' 'maxUnavailable: 100%' progressDeadlineSeconds; do
+        has "$text" "${on[@]}" --set serve.spare=true || fail "a release with a spare lacks $text"
+    done
+    for text in serve backup-checks; do
+        has 'value: "s3://fast/log"' "${on[@]}" --set serve.logStore=s3://fast/log --show-only "templates/$text.yaml" ||
+            fail "$text ignores logStore"
+    done
+    refused "pages.enabled needs storage pods" "${on[@]}" --set pages.enabled=true
+    refused "'/serve/logStore'" "${on[@]}" --set serve.logStore=file:///tmp
+    refused "needs objectStore.claim" "${on[@]}" --set serve.logStore=file:///objects/log
+    refused "has no setting peers" "${on[@]}" --set serve.settings.peers=1=a:1
+    refused "serve: cache-disk" "${on[@]}" --set strictSizes=true,serve.cacheVolumeSize=30Gi
+}
+
+check_production() {
+    local text profile=(--values "$chart/values-production.yaml")
+    for text in 'minReplicas: 2' topology.kubernetes.io/zone 'value: "sampled"'; do
+        has "$text" "${profile[@]}" --show-only templates/compute.yaml || fail "compute pods in production lack $text"
+    done
+    if has QUIRE_SLEEP_AFTER "${profile[@]}"; then fail "a group sleeps in production"; fi
+    for text in storage pages backup-checks; do
+        has 'serviceAccountName: "quire-objects"' "${profile[@]}" --set pages.enabled=true --show-only "templates/$text.yaml" ||
+            fail "$text lacks the service account"
+    done
+}
+
+# What `helm upgrade` from a released chart needs.
+check_upgrade() {
+    render "${required[@]}" --values tests/kubernetes/every-option.yaml >"$scratch/upgrade.yaml"
+    if grep -A3 -E '^ *(selector|matchLabels):' "$scratch/upgrade.yaml" | grep -F app.kubernetes.io/instance; then
+        fail "a selector has changed"
+    fi
+    has '"app.kubernetes.io/instance": "own"' --set-json 'proxy.podLabels={"app.kubernetes.io/instance": "own"}' ||
+        fail "podLabels cannot set the instance"
+    # With --reuse-values, the values that a released chart lacks have no defaults.
+    render "${required[@]}" --set serve=null,serviceAccount=null,spreadByZone=null >/dev/null
+}
+
 check_manifests() {
     mkdir "$scratch/rendered"
     render "${required[@]}" >"$scratch/rendered/default.yaml"
+    render "${required[@]}" --values "$chart/values-production.yaml" >"$scratch/rendered/production.yaml"
+    render "${required[@]}" --set serve.enabled=true,serve.spare=true,objectStore.claim=objects >"$scratch/rendered/serve.yaml"
     render --values tests/kubernetes/values.yaml >"$scratch/rendered/test.yaml"
     render "${required[@]}" --values tests/kubernetes/every-option.yaml >"$scratch/every-option.yaml"
     # An empty list of names, or of peers, would mean all of them.
@@ -220,6 +265,9 @@ check)
     check_sizes
     check_pods
     check_admin
+    check_serve
+    check_production
+    check_upgrade
     write "$scratch"
     for written in kubernetes {page-servers,restore-job,backup-checks,admin-pod}.yaml; do
         diff -ru "deploy/$written" "$scratch/$written" || fail "the plain manifests are not current: make manifests"

@@ -1,5 +1,6 @@
 # For a tag such as v0.4.0: builds the tarball, the .deb, the wheel and the image, tries each, and attaches them to a draft release
-# once `make test` and `make nightly` have passed. A maintainer publishes the draft. Nothing goes to a package index or an image registry.
+# once `make test` and `make nightly` have passed. A maintainer publishes the draft. The image and the chart also go to the repository's
+# own container registry, whose host is the repository's variable REGISTRY. Nothing goes to a package index.
 name: release
 
 on:
@@ -62,7 +63,8 @@ jobs:
       - name: Build the image, run its demo, and save it for docker load
         run: |
           version=${GITHUB_REF_NAME#v}
-          docker build -f deploy/Dockerfile -t "quire:$version" .
+          # The label ties the image in the registry to this repository.
+          docker build -f deploy/Dockerfile --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" -t "quire:$version" .
           docker run --rm "quire:$version" demo --scale 0.01
           docker save "quire:$version" | gzip >"quire-$version-image-amd64.tar.gz"
       - uses: actions/upload-artifact@v4
@@ -88,3 +90,36 @@ jobs:
         run: |
           sha256sum quire* >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Quire ${GITHUB_REF_NAME#v}" --notes "" quire* SHA256SUMS
+
+  publish:
+    needs: draft
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          name: image
+      - name: Log in to the registry
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          : "${REGISTRY:?set this variable of the repository to the host of its container registry, and run the job again}"
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+      - name: Push the image that was tried, and a chart that has it as its default
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          # Names in a registry are lower case.
+          repository=$REGISTRY/${GITHUB_REPOSITORY,,}
+          docker load --input "quire-$version-image-amd64.tar.gz"
+          docker tag "quire:$version" "$repository:$version"
+          docker push "$repository:$version"
+          sed -i "s|^image: \"\"$|image: $repository:$version|" deploy/helm/quire/values.yaml
+          helm lint --strict deploy/helm/quire --set objectStore.url=s3://bucket/prefix
+          helm package deploy/helm/quire
+          helm push "quire-$version.tgz" "oci://$repository/charts"

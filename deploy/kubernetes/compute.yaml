@@ -7,6 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: compute
+    app.kubernetes.io/instance: "quire"
 spec:
   podSelector:
     matchLabels:
@@ -35,6 +36,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: compute
+    app.kubernetes.io/instance: "quire"
 spec:
   maxUnavailable: 1
   selector:
@@ -49,6 +51,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: compute
+    app.kubernetes.io/instance: "quire"
 spec:
   # The number of replicas is the autoscaler's and the proxies': an upgrade must not undo it.
   selector:
@@ -66,6 +69,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: compute
+        "app.kubernetes.io/instance": "quire"
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"
@@ -217,6 +221,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: compute
+    app.kubernetes.io/instance: "quire"
 spec:
   scaleTargetRef:
     apiVersion: apps/v1

@@ -7,6 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: proxy
+    app.kubernetes.io/instance: "quire"
 spec:
   podSelector:
     matchLabels:
@@ -40,6 +41,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: proxy
+    app.kubernetes.io/instance: "quire"
 spec:
   maxUnavailable: 1
   selector:
@@ -47,7 +49,7 @@ spec:
       app.kubernetes.io/name: quire
       app.kubernetes.io/component: proxy
 ---
-# Who may connect, for proxies and compute nodes. They read it again without a restart.
+# Who may connect. The pods read it again without a restart.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -55,6 +57,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: hba
+    app.kubernetes.io/instance: "quire"
 data:
   hba.conf: |
     host all all all scram-sha-256
@@ -66,6 +69,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: proxy
+    app.kubernetes.io/instance: "quire"
 spec:
   type: ClusterIP
   selector:
@@ -83,6 +87,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: proxy
+    app.kubernetes.io/instance: "quire"
 spec:
   replicas: 2
   selector:
@@ -98,6 +103,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: proxy
+        "app.kubernetes.io/instance": "quire"
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"
@@ -182,13 +188,14 @@ spec:
               containerPort: 7201
             - name: http
               containerPort: 8080
+          # A new proxy gets clients once it has reached storage. It keeps them while storage is down, and tells them so.
           startupProbe:
             httpGet:
-              path: /healthz
+              path: /readyz
               port: http
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 3600
           livenessProbe:
             httpGet:
               path: /healthz
@@ -198,7 +205,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /healthz
               port: http
             periodSeconds: 2
             timeoutSeconds: 5

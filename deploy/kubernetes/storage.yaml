@@ -7,6 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
+    app.kubernetes.io/instance: "quire"
 spec:
   podSelector:
     matchLabels:
@@ -34,6 +35,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
+    app.kubernetes.io/instance: "quire"
 spec:
   # Commits go on while one machine is drained.
   minAvailable: 2
@@ -49,6 +51,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
+    app.kubernetes.io/instance: "quire"
 spec:
   # A name for each pod: nodes are told apart, never balanced over.
   clusterIP: None
@@ -70,6 +73,7 @@ metadata:
   labels:
     app.kubernetes.io/name: quire
     app.kubernetes.io/component: storage
+    app.kubernetes.io/instance: "quire"
 spec:
   serviceName: quire-storage
   # QUIRE_PEERS below names exactly these.
@@ -87,6 +91,7 @@ spec:
       labels:
         app.kubernetes.io/name: quire
         app.kubernetes.io/component: storage
+        "app.kubernetes.io/instance": "quire"
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"

@@ -11,6 +11,8 @@
 #       static_configs: [{ targets: ["pages-1:8080", "pages-2:8080"] }]
 #
 # Page servers need a job of their own: every target of quire-storage counts as a voter.
+# The job quire-serve takes the place of quire-storage and quire-compute for `quire serve`. It is also the job of storage nodes with
+# --log-store: an owner and its spare are no voters, and one of them is enough.
 # While a proxy answers, a compute node that does not answer counts as asleep, unless its target has the label always_on="true".
 # Several clusters in one Prometheus need a label `namespace` each.
 #
@@ -61,7 +63,7 @@ groups:
           summary: "Only {{ $value }} storage nodes answer: no majority, so no commits and no snapshots"
           page: docs/operating/running.md#a-lost-storage-node
       - alert: QuireStorageNotScraped
-        expr: absent(up{job="quire-storage"})
+        expr: absent(up{job="quire-storage"}) unless on () up{job="quire-serve"}
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -74,6 +76,21 @@ groups:
         annotations:
           summary: "Storage node {{ $labels.instance }} is down: of three, the next failure stops commits"
           page: docs/operating/running.md#after-a-crash
+      - alert: QuireServeDown
+        # a spare answers too, but does not lead
+        expr: group by (namespace) (up{job="quire-serve"}) unless on (namespace) quire_storage_leader{job="quire-serve"} == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "No node owns the log: no commits and no snapshots"
+          page: docs/operating/log-store.md
+      - alert: QuireSpareDown
+        expr: up{job="quire-serve"} == 0 and on (namespace) quire_storage_leader{job="quire-serve"} == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is down, and cannot take over from the owner of the log"
+          page: docs/operating/log-store.md
       - alert: QuireCommitsFail
         # commits that ended with neither success, conflict nor refusal / commits, on the node that led them
         expr: |
@@ -155,7 +172,7 @@ groups:
           summary: "Storage node {{ $labels.follower }} is {{ $value }} log entries behind the leader"
           page: docs/operating/members.md
       - alert: QuireLeaderUnknown
-        expr: max by (namespace) (quire_storage_leader) == 0
+        expr: max by (namespace) (quire_storage_leader{job!="quire-serve"}) == 0
         for: 30s
         labels: { severity: page }
         annotations:

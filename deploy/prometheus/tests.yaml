@@ -31,6 +31,28 @@ tests:
     alert_rule_test:
       - { alertname: QuireStorageNotScraped, eval_time: 10m, exp_alerts: [] }
 
+  - name: a spare takes over from the owner of the log, and then loses it
+    interval: 1m
+    input_series:
+      - { series: 'up{job="quire-serve", instance="first"}', values: 1+0x9 0+0x20 }
+      - { series: 'quire_storage_leader{job="quire-serve", instance="first"}', values: 1+0x9 stale }
+      - { series: 'up{job="quire-serve", instance="second"}', values: 1+0x30 }
+      - { series: 'quire_storage_leader{job="quire-serve", instance="second"}', values: _x10 1+0x9 0+0x10 }
+    alert_rule_test:
+      - { alertname: QuireStorageNotScraped, eval_time: 9m, exp_alerts: [] }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="QuireSpareDown", instance="first"}', value: 1 }
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="QuireServeDown"}', value: 1 }
+
   - name: storage nodes stop one after the other
     interval: 1m
     input_series:

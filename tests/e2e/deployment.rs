@@ -70,7 +70,7 @@ async fn the_chart_knows_the_settings_of_each_role() -> Result<()> {
     let file = "deploy/helm/quire/files/settings.json";
     let text = std::fs::read_to_string(paths::package().join("..").join(file))?;
     let listed: BTreeMap<String, BTreeSet<String>> = serde_json::from_str(&text)?;
-    for role in ["storage", "pages", "compute", "proxy"] {
+    for role in ["storage", "pages", "compute", "proxy", "serve"] {
         let help = program::run(&[role, "--help"]).await?.ok()?.out;
         let variables = help.split_whitespace().filter_map(|word| word.strip_prefix("QUIRE_")?.strip_suffix("=]"));
         let settings: BTreeSet<String> = variables.chain(["LOG"]).map(|name| name.to_lowercase().replace('_', "-")).collect();

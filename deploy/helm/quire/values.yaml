@@ -1,7 +1,9 @@
 # The steps are in docs/operating/kubernetes.md. Every object is named after the release: NAME below.
 #
-# storage, pages, compute and proxy end with the same values for pods, which have Kubernetes' meaning. topologySpreadConstraints replaces
-# the chart's own constraint; the others add to what the chart sets.
+# values-production.yaml has a profile for production.
+#
+# serve, storage, pages, compute and proxy end with the same values for pods, which have Kubernetes' meaning. topologySpreadConstraints
+# replaces the chart's own constraint; the others add to what the chart sets.
 
 # Required: your build of deploy/Dockerfile, with its tag or digest.
 image: ""
@@ -13,10 +15,19 @@ imagePullSecrets: []
 # Otherwise Helm prints a warning.
 strictSizes: false
 
+# Spread each component's pods over zones as well as machines. Storage pods are always spread over zones.
+spreadByZone: false
+
+# The service account NAME-objects, for a cloud's workload identity. The pods that reach the object store use it unless they name another.
+serviceAccount:
+  create: false
+  # Such as eks.amazonaws.com/role-arn or iam.gke.io/gcp-service-account.
+  annotations: {}
+
 objectStore:
   # Required: s3://BUCKET/PREFIX, gs://…, az://…, or file:///objects with a claim.
   url: ""
-  # A secret whose keys become the environment of storage pods and page servers: the credentials. None if they come with storage.serviceAccount.
+  # A secret whose keys become the environment of storage pods and page servers: the credentials. None if they come with a service account.
   secret: ""
   # A ReadWriteMany claim, which is mounted at /objects.
   claim: ""
@@ -60,12 +71,49 @@ service:
 # Lists of NetworkPolicy peers. The default is every pod of the release's namespace; an empty list is nobody.
 networkPolicy:
   enabled: true
-  # Who may connect to the proxies' Postgres port.
+  # Who may connect to the service's Postgres port.
   clients:
     - podSelector: {}
   # Who may reach the HTTP ports: metrics, and the console's login.
   monitoring:
     - podSelector: {}
+
+# One pod of `quire serve` with its log in a bucket, in the place of storage, groups and proxy. It needs no volume and no certificates of nodes.
+serve:
+  enabled: false
+  # The bucket for the log, with the credentials of objectStore. Default: objectStore.url.
+  logStore: ""
+  # A second pod, which takes over when the first fails. It is never ready, so `helm --wait` cannot succeed: use `helm test`.
+  spare: false
+  # An existing service account, for a cloud's workload identity.
+  serviceAccount: ""
+  # How long a pod that is told to stop waits for open transactions. New connections fail meanwhile.
+  drainSeconds: 10
+  # Twice cache-disk, which storage and compute take each, and room for the log and what is not sealed.
+  cacheVolumeSize: 50Gi
+  # Where large sorts and joins spill. The chart sets spill-limit to about 90% of it.
+  spillVolumeSize: 50Gi
+  settings:
+    cache-disk: 15GiB
+    # Half of resources.limits.memory: compute may use a third more than this, and storage needs the rest.
+    memory-limit: 8GiB
+    log-statements: sampled
+  resources:
+    requests:
+      cpu: "2"
+      memory: 16Gi
+    limits:
+      memory: 16Gi
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  env: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 storage:
   # Chosen at the first installation. Later: docs/operating/members.md.
@@ -210,7 +258,8 @@ proxy:
   extraVolumeMounts: []
 
 # Jobs and a pod for the operator's commands. They reach the object store as storage pods do, and take these values of `storage`: image,
-# serviceAccount, podAnnotations, podLabels, nodeSelector, tolerations, env, extraVolumes and extraVolumeMounts.
+# serviceAccount, podAnnotations, podLabels, nodeSelector, tolerations, env, extraVolumes and extraVolumeMounts. With serve.enabled they
+# take those of `serve`.
 admin:
   # The CronJob NAME-drill runs `quire restore --dry-run`. Without a schedule, such as "0 3 * * 0", it runs only when you start it.
   drill:

@@ -30,7 +30,7 @@ groups:
           summary: "Only {{ $value }} storage nodes answer: no majority, so no commits and no snapshots"
           page: docs/operating/running.md#a-lost-storage-node
       - alert: QuireStorageNotScraped
-        expr: absent(up{job="quire-storage"})
+        expr: absent(up{job="quire-storage"}) unless on () up{job="quire-serve"}
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -43,6 +43,20 @@ groups:
         annotations:
           summary: "Storage node {{ $labels.instance }} is down: of three, the next failure stops commits"
           page: docs/operating/running.md#after-a-crash
+      - alert: QuireServeDown
+        expr: group by (namespace) (up{job="quire-serve"}) unless on (namespace) quire_storage_leader{job="quire-serve"} == 1
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "No node owns the log: no commits and no snapshots"
+          page: docs/operating/log-store.md
+      - alert: QuireSpareDown
+        expr: up{job="quire-serve"} == 0 and on (namespace) quire_storage_leader{job="quire-serve"} == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is down, and cannot take over from the owner of the log"
+          page: docs/operating/log-store.md
       - alert: QuireCommitsFail
         expr: |
           sum by (namespace, instance) (rate(quire_storage_commits_total{outcome="error"}[5m]))
@@ -118,7 +132,7 @@ groups:
           summary: "Storage node {{ $labels.follower }} is {{ $value }} log entries behind the leader"
           page: docs/operating/members.md
       - alert: QuireLeaderUnknown
-        expr: max by (namespace) (quire_storage_leader) == 0
+        expr: max by (namespace) (quire_storage_leader{job!="quire-serve"}) == 0
         for: 30s
         labels: { severity: page }
         annotations:

@@ -7,6 +7,7 @@ Only the component `admin` gets the admin certificate, and may write to a claim 
 {{- $isJob := ne (index . 1) "admin" }}
 {{- $store := $root.Values.objectStore }}
 {{- $storage := $root.Values.storage }}
+{{- if include "quire.serves" $root }}{{ $storage = $root.Values.serve }}{{ end }}
 {{- /* Not `affinity`: it may keep pods off the machines that have a storage pod. */}}
 {{- $values := set (pick $storage "image" "podLabels" "nodeSelector" "tolerations") "resources" $root.Values.admin.resources -}}
 metadata:
@@ -22,7 +23,7 @@ spec:
   # As the first process, `sleep` ignores SIGTERM.
   terminationGracePeriodSeconds: 1
   {{- end }}
-  {{- with $storage.serviceAccount }}
+  {{- with include "quire.serviceAccount" $root }}
   serviceAccountName: {{ quote . }}
   {{- end }}
   automountServiceAccountToken: false
@@ -34,6 +35,10 @@ spec:
       env:
         - name: QUIRE_OBJECT_STORE
           value: {{ quote $store.url }}
+        {{- with include "quire.logStore" $root }}
+        - name: QUIRE_LOG_STORE
+          value: {{ quote . }}
+        {{- end }}
         # A dry run restores into this directory. The one that the image names is read-only here.
         - name: QUIRE_DATA_DIR
           value: /tmp/dry-run

@@ -7,11 +7,39 @@ app.kubernetes.io/name: {{ (index . 0).Release.Name }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
+{{/* The labels of a component's objects, which no selector may use. Takes (list $ COMPONENT). */}}
+{{- define "quire.objectLabels" -}}
+{{ include "quire.labels" . }}
+app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
+{{- end }}
+
+{{/* Not empty if the release runs `quire serve`. With --reuse-values, the values of an older chart have no `serve`. */}}
+{{- define "quire.serves" -}}
+{{ if (.Values.serve).enabled }}true{{ end }}
+{{- end }}
+
+{{/* The component to which clients connect. */}}
+{{- define "quire.entry" -}}
+{{ if include "quire.serves" . }}serve{{ else }}proxy{{ end }}
+{{- end }}
+
+{{/* The service account of the pods that reach the object store, or nothing. */}}
+{{- define "quire.serviceAccount" -}}
+{{- $named := (ternary .Values.serve .Values.storage (not (empty (include "quire.serves" .)))).serviceAccount }}
+{{- if $named }}{{ $named }}{{ else if (.Values.serviceAccount).create }}{{ .Release.Name }}-objects{{ end }}
+{{- end }}
+
+{{/* The URL of the log store, or nothing if the log is on disks. */}}
+{{- define "quire.logStore" -}}
+{{- if include "quire.serves" . }}{{ .Values.serve.logStore | default .Values.objectStore.url }}
+{{- else }}{{ get .Values.storage.settings "log-store" }}{{ end }}
+{{- end }}
+
 {{/* Name and labels of a component's object. Takes (list $ COMPONENT). */}}
 {{- define "quire.metadata" -}}
 name: {{ (index . 0).Release.Name }}-{{ index . 1 }}
 labels:
-  {{- include "quire.labels" . | nindent 2 }}
+  {{- include "quire.objectLabels" . | nindent 2 }}
 {{- end }}
 
 {{/* The component of a group of compute nodes. Takes the group's name. */}}
@@ -51,7 +79,7 @@ compute{{ if ne . "default" }}-{{ . }}{{ end }}
 {{- define "quire.podLabels" -}}
 labels:
   {{- include "quire.labels" . | nindent 2 }}
-  {{- range $label, $value := (index . 2).podLabels }}
+  {{- range $label, $value := merge (dict) ((index . 2).podLabels | default dict) (dict "app.kubernetes.io/instance" (index . 0).Release.Name) }}
   {{- if has $label (list "app.kubernetes.io/name" "app.kubernetes.io/component") }}
   {{- fail (printf "podLabels: the chart sets %s itself" $label) }}
   {{- end }}
@@ -112,12 +140,18 @@ topologySpreadConstraints:
   {{- with (index . 3).topologySpreadConstraints }}
   {{- toYaml . | nindent 2 }}
   {{- else }}
+  {{- $keys := list (index . 2) }}
+  {{- if (index . 0).Values.spreadByZone }}
+  {{- $keys = append $keys "topology.kubernetes.io/zone" | uniq }}
+  {{- end }}
+  {{- range $keys }}
   - maxSkew: 1
-    topologyKey: {{ index . 2 }}
+    topologyKey: {{ . }}
     whenUnsatisfiable: ScheduleAnyway
     labelSelector:
       matchLabels:
-        {{- include "quire.labels" . | nindent 8 }}
+        {{- include "quire.labels" $ | nindent 8 }}
+  {{- end }}
   {{- end }}
 {{- end }}
 
@@ -136,13 +170,18 @@ securityContext:
 
 {{/* Takes the seconds that a start may last. */}}
 {{- define "quire.probes" -}}
+{{ include "quire.probesAt" (list . "/healthz" "/readyz") }}
+{{- end }}
+
+{{/* Takes (list SECONDS_OF_A_START STARTUP_PATH READINESS_PATH). */}}
+{{- define "quire.probesAt" -}}
 startupProbe:
   httpGet:
-    path: /healthz
+    path: {{ index . 1 }}
     port: http
   periodSeconds: 1
   timeoutSeconds: 5
-  failureThreshold: {{ . }}
+  failureThreshold: {{ index . 0 }}
 livenessProbe:
   httpGet:
     path: /healthz
@@ -152,7 +191,7 @@ livenessProbe:
   failureThreshold: 6
 readinessProbe:
   httpGet:
-    path: /readyz
+    path: {{ index . 2 }}
     port: http
   periodSeconds: 2
   timeoutSeconds: 5
@@ -204,14 +243,19 @@ readinessProbe:
 {{/* What follows is for the pods that take sessions: compute nodes and proxies. Their common flags, as YAML. */}}
 {{- define "quire.sessionFlags" -}}
 storage: {{ include "quire.storageHosts" . }}
-listen: 0.0.0.0:5433
-http: 0.0.0.0:8080
 peer-listen: 0.0.0.0:7201
 peer-advertise: $(POD_IP):7201
-node-name: $(POD_NAME)
 node-ca: /certs/ca.crt
 node-cert: /certs/compute.crt
 node-key: /certs/compute.key
+{{ include "quire.clientFlags" . }}
+{{- end }}
+
+{{/* The flags of the ports for clients, as YAML. */}}
+{{- define "quire.clientFlags" -}}
+listen: 0.0.0.0:5433
+http: 0.0.0.0:8080
+node-name: $(POD_NAME)
 admin-password-file: /etc/quire/password
 hba-file: /etc/quire/hba.conf
 {{- if .Values.tls.enabled }}
@@ -240,6 +284,11 @@ tls-key: /etc/quire/tls.key
 {{- end }}
 
 {{- define "quire.sessionVolumes" -}}
+{{ include "quire.loginVolume" . }}
+{{ include "quire.certificateVolume" (list . "compute") }}
+{{- end }}
+
+{{- define "quire.loginVolume" -}}
 - name: logins
   projected:
     defaultMode: 288 # 0440
@@ -257,7 +306,6 @@ tls-key: /etc/quire/tls.key
             - {key: tls.crt, path: tls.crt}
             - {key: tls.key, path: tls.key}
       {{- end }}
-{{ include "quire.certificateVolume" (list . "compute") }}
 {{- end }}
 
 {{/* The volume with ca.crt, ROLE.crt and ROLE.key, for a role whose nodes share one certificate. Takes (list $ ROLE). */}}
@@ -290,7 +338,7 @@ resources:
 
 {{/*
 A component's network policy, as a document of its own. Takes (list $ COMPONENT PORTS_FOR_OTHER_NODES).
-A rule without peers would admit everybody, so it is left out.
+A rule without peers would admit everybody, and one without ports would open all ports, so such a rule is left out.
 */}}
 {{- define "quire.networkPolicy" -}}
 {{- $root := index . 0 }}
@@ -307,15 +355,17 @@ spec:
       {{- include "quire.labels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    {{- with index . 2 }}
     - from:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: {{ $root.Release.Name }}
       ports:
-        {{- range index . 2 }}
+        {{- range . }}
         - port: {{ . }}
         {{- end }}
-    {{- if and (eq (index . 1) "proxy") $policy.clients }}
+    {{- end }}
+    {{- if and (eq (index . 1) (include "quire.entry" $root)) $policy.clients }}
     - from:
         {{- toYaml $policy.clients | nindent 8 }}
       ports:
@@ -341,4 +391,37 @@ spec:
   selector:
     matchLabels:
       {{- include "quire.labels" . | nindent 6 }}
+{{- end }}
+
+{{/* The service for clients, and the list of who may connect. */}}
+{{- define "quire.clientService" -}}
+{{- $self := list . (include "quire.entry" .) -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "quire.objectLabels" $self | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "quire.labels" $self | nindent 4 }}
+  ports:
+    - name: postgres
+      port: {{ .Values.service.port }}
+      targetPort: postgres
+---
+# Who may connect. The pods read it again without a restart.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "quire.metadata" (list . "hba") | nindent 2 }}
+data:
+  hba.conf: |
+    {{- $default := printf "%s all all all scram-sha-256" (ternary "hostssl" "host" .Values.tls.enabled) }}
+    {{- .Values.hba | default (list $default) | join "\n" | nindent 4 }}
 {{- end }}

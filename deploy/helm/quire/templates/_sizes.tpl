@@ -34,6 +34,15 @@ The request is capped, because the pod must still fit on a machine with a small 
 {{- define "quire.oversized" -}}
 {{- $storage := .Values.storage }}
 {{- $memory := "resources.limits.memory" }}
+{{- if include "quire.serves" . }}
+{{- $serve := .Values.serve }}
+{{- /* Storage and compute have a cache each. */}}
+{{- $half := div (include "quire.bytes" $serve.cacheVolumeSize | int64) 0x200000 | printf "%dMi" }}
+{{- include "quire.misfit" (list "serve" $serve.settings "cache-disk" "half of cacheVolumeSize" $half) }}
+{{- range list "memory-limit" "job-memory" }}
+{{- include "quire.misfit" (list "serve" $serve.settings . $memory (dig "limits" "memory" "" $serve.resources)) }}
+{{- end }}
+{{- else }}
 {{- include "quire.misfit" (list "storage" $storage.settings "cache-disk" "volume.size" $storage.volume.size) }}
 {{- include "quire.misfit" (list "storage" $storage.settings "job-memory" $memory (dig "limits" "memory" "" $storage.resources)) }}
 {{- if .Values.pages.enabled }}
@@ -45,5 +54,6 @@ The request is capped, because the pod must still fit on a machine with a small 
 {{- $owner := printf "group %s" $name }}
 {{- include "quire.misfit" (list $owner $group.settings "cache-disk" "cacheVolumeSize" $group.cacheVolumeSize) }}
 {{- include "quire.misfit" (list $owner $group.settings "memory-limit" $memory (dig "limits" "memory" "" $group.resources)) }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -2,7 +2,8 @@
 {{- $name := .Release.Name }}
 {{- $forClients := and .Values.tls.enabled (not .Values.tls.secret) }}
 {{- /* The nodes' authority signs nothing else, so clients get another. */}}
-{{- $authorities := list "node-ca" }}
+{{- $hasNodes := not (include "quire.serves" .) }}
+{{- $authorities := ternary (list "node-ca") (list) $hasNodes }}
 {{- if and $forClients (not .Values.certManager.issuerRef) }}
 {{- $authorities = append $authorities "tls-ca" }}
 {{- end }}
@@ -45,7 +46,7 @@ spec:
   ca:
     secretName: {{ $name }}-{{ . }}
 {{- end }}
-{{- range $roles }}
+{{- range ternary $roles (list) $hasNodes }}
 {{- $component := printf "node-%s" (replace "/" "-" .) }}
 ---
 apiVersion: cert-manager.io/v1

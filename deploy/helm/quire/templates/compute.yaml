@@ -1,3 +1,4 @@
+{{- if not (include "quire.serves" .) }}
 {{- range $name, $group := include "quire.groups" . | fromYaml }}
 {{- $self := list $ (include "quire.component" $name) }}
 {{- $targets := $group.targets }}
@@ -105,4 +106,5 @@ spec:
   behavior:
     scaleDown:
       stabilizationWindowSeconds: {{ $group.scaleDownSeconds }}
+{{- end }}
 {{- end }}

@@ -43,7 +43,7 @@ spec:
       {{- include "quire.podMetadata" (append $self $pages) | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 30
-      {{- with $pages.serviceAccount | default .Values.storage.serviceAccount }}
+      {{- with $pages.serviceAccount | default (include "quire.serviceAccount" .) }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false

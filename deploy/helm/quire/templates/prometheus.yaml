@@ -5,13 +5,16 @@
 {{- range keys .Values.groups | sortAlpha }}
 {{- $components = append $components (include "quire.component" .) }}
 {{- end }}
+{{- if include "quire.serves" . }}
+{{- $components = list "serve" }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ .Release.Name }}
   labels:
-    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $monitor.labels | toYaml | nindent 4 }}
+    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $monitor.labels (dict "app.kubernetes.io/instance" .Release.Name) | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -26,7 +29,7 @@ spec:
       relabelings:
         # The jobs that the rules expect. All groups are in quire-compute.
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component]
-          regex: (storage|pages|proxy|compute).*
+          regex: (storage|pages|proxy|compute|serve).*
           targetLabel: job
           replacement: quire-$1
         # A group that sleeps has no pods, so every target should answer.
@@ -42,7 +45,7 @@ kind: PrometheusRule
 metadata:
   name: {{ .Release.Name }}
   labels:
-    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $rules.labels | toYaml | nindent 4 }}
+    {{- merge (dict "app.kubernetes.io/name" .Release.Name) $rules.labels (dict "app.kubernetes.io/instance" .Release.Name) | toYaml | nindent 4 }}
 spec:
   {{- .Files.Get "files/rules.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if not (include "quire.serves" .) }}
 {{- $proxy := .Values.proxy }}
 {{- $self := list . "proxy" }}
 {{- /* The deployments of the groups that sleep: their names, GROUP=NAME and GROUP=MAX_REPLICAS. */}}
@@ -11,34 +12,7 @@
 {{- $maxima = append $maxima (printf "%s=%d" $name (int $group.maxReplicas)) }}
 {{- end }}
 {{- end -}}
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "quire.labels" $self | nindent 4 }}
-  {{- with .Values.service.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-spec:
-  type: {{ .Values.service.type }}
-  selector:
-    {{- include "quire.labels" $self | nindent 4 }}
-  ports:
-    - name: postgres
-      port: {{ .Values.service.port }}
-      targetPort: postgres
----
-# Who may connect, for proxies and compute nodes. They read it again without a restart.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "quire.metadata" (list . "hba") | nindent 2 }}
-data:
-  hba.conf: |
-    {{- $default := printf "%s all all all scram-sha-256" (ternary "hostssl" "host" .Values.tls.enabled) }}
-    {{- .Values.hba | default (list $default) | join "\n" | nindent 4 }}
+{{ include "quire.clientService" . }}
 {{- if $names }}
 ---
 apiVersion: v1
@@ -110,7 +84,8 @@ spec:
             {{- include "quire.settings" (list . "proxy" $flags $proxy) | nindent 12 }}
           ports:
             {{- include "quire.sessionPorts" . | nindent 12 }}
-          {{- include "quire.probes" 60 | nindent 10 }}
+          # A new proxy gets clients once it has reached storage. It keeps them while storage is down, and tells them so.
+          {{- include "quire.probesAt" (list 3600 "/readyz" "/healthz") | nindent 10 }}
           lifecycle:
             preStop:
               exec:
@@ -122,3 +97,4 @@ spec:
       volumes:
         {{- include "quire.sessionVolumes" . | nindent 8 }}
         {{- include "quire.more" (list $proxy.extraVolumes 8) }}
+{{- end }}

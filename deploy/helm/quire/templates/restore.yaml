@@ -10,7 +10,7 @@ metadata:
   # The name under which the StatefulSet looks for the volume of its first pod.
   name: data-{{ .Release.Name }}-storage-0
   labels:
-    {{- include "quire.labels" (list . "storage") | nindent 4 }}
+    {{- include "quire.objectLabels" (list . "storage") | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -27,7 +27,7 @@ spec:
       {{- include "quire.podLabels" (list . "restore" $storage) | nindent 6 }}
     spec:
       restartPolicy: Never
-      {{- with $storage.serviceAccount }}
+      {{- with include "quire.serviceAccount" . }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false
@@ -41,6 +41,10 @@ spec:
               value: /var/lib/quire/data
             - name: QUIRE_OBJECT_STORE
               value: {{ quote $store.url }}
+            {{- with include "quire.logStore" . }}
+            - name: QUIRE_LOG_STORE
+              value: {{ quote . }}
+            {{- end }}
             {{- include "quire.more" (list $storage.env 12) }}
           {{- with $store.secret }}
           envFrom:

@@ -1,3 +1,4 @@
+{{- if not (include "quire.serves" .) }}
 {{- $storage := deepCopy .Values.storage }}
 {{- $store := .Values.objectStore }}
 {{- $self := list . "storage" }}
@@ -70,7 +71,7 @@ spec:
       {{- include "quire.podMetadata" (append $self $storage) | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 60
-      {{- with $storage.serviceAccount }}
+      {{- with include "quire.serviceAccount" . }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false
@@ -148,3 +149,4 @@ spec:
         name: data
       spec:
         {{- include "quire.storageClaim" . | nindent 8 }}
+{{- end }}
