@@ -303,7 +303,7 @@ upgrade: setup build #: do a rolling upgrade under load, from the program FROM=p
 clients: setup-tests release #: run the test suites of PostgreSQL's clients; POSTGRES_VERSION=18
 	@$(SUITE) clients --postgres-version $(or $(POSTGRES_VERSION),15) $(ARGS) $(SUITES)
 
-applications: setup-tests $(if $(filter postgres,$(ON)),,release) #: run whole applications over two compute nodes; POSTGRES_VERSION=18
+applications: setup-tests $(if $(filter postgres,$(ON)),,release) #: run whole applications over two compute nodes, or with ON=serve on a log store; POSTGRES_VERSION=18
 	@$(SUITE) applications --on $(or $(ON),quire) --postgres-version $(or $(POSTGRES_VERSION),15) $(APPS)
 
 # procrastinate calls no other host, so it needs no network namespace, which containers may refuse.
@@ -330,11 +330,12 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick commits clicks joins keys kinds links load memory planning ssb start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs cold mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions writers
+BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
+BENCH_log-store := log_store
 BENCH_replication := streaming
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))

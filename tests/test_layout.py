@@ -8,7 +8,7 @@ import unittest
 ROOT = pathlib.Path(__file__).parents[1]
 SOURCES = {str(file.relative_to(ROOT)): file.read_text() for top in ("tests", "benches") for file in (ROOT / top).rglob("*.py")}
 # The program initdb, a subcommand that starts a node, and the flags with which a node listens.
-SERVER_COMMAND = r'["/]initdb"|pg_ctl|\bquire\)?, "(dev|storage|compute|proxy|pages)"|"--(listen|storage-listen|http)"'
+SERVER_COMMAND = r'["/]initdb"|pg_ctl|\bquire\)?, "(dev|serve|storage|compute|proxy|pages)"|"--(listen|storage-listen|http)"'
 
 
 def modules(top: str) -> set[str]:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import harness
 from clients import isolation, versions
-from harness import Cluster, Failed, Postgres, Relay, Shelf, expect, in_thread, logged_errors, parts, psql
+from harness import Cluster, Failed, Postgres, Relay, Serve, Shelf, expect, in_thread, logged_errors, parts, psql
 
 from . import gitea, mediawiki, pg_boss, pgadmin, postgraphile, postgrest, prefect, procrastinate, redmine, synapse
 from .deployment import DATABASE, Application, Deployment, Scenario
@@ -34,7 +34,7 @@ PROBLEMS_SHOWN_MAX = 10
 
 def arguments() -> argparse.Namespace:
     parser = parts.parser("applications", __doc__)
-    parser.add_argument("--on", choices=["quire", "postgres"], default="quire", help="the database")
+    parser.add_argument("--on", choices=["quire", "serve", "postgres"], default="quire", help="the database; serve has --log-store")
     versions.add_option(parser)
     parser.add_argument("--host-network", action="store_true", help="run without a network namespace that has only loopback")
     parts.add_names(parser, "application", APPLICATIONS)
@@ -47,6 +47,12 @@ def database(args: argparse.Namespace, work: pathlib.Path, logs: pathlib.Path) -
     if args.on == "postgres":
         with Postgres(work, logs) as server:
             yield [server.url]
+    elif args.on == "serve":
+        store = (work / "objects").as_uri()
+        with Serve(args.quire, work / "serve", store, logs / "serve.log", "--postgres-version", args.postgres_version) as node:
+            yield [node.url]
+            # What the application has written must be enough to start from an empty directory.
+            node.restart()
     else:
         with Cluster(args.quire, work, logs, compute_nodes=2, compute_flags=("--postgres-version", str(args.postgres_version))) as cluster:
             for url in cluster.urls:
@@ -77,12 +83,12 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
         relay = Relay([node.port for node in nodes if node.port])
         try:
             with in_thread(relay) as port, contextlib.ExitStack() as cleanup:
-                scenario(Deployment(args.on == "quire", str(nodes[0].username), port, work, logs, cleanup))
+                scenario(Deployment(args.on != "postgres", str(nodes[0].username), port, work, logs, cleanup))
         except Failed as error:
             found.append(str(error))
         found += database_errors(application, relay, out / "errors.sql") + logged_errors(logs, application.harmless_log)
         # PostgreSQL logs each error of a client as ERROR; Quire only its own. A logged statement may contain that word.
-        return found + (logged_errors(server_logs, '"level":"INFO"') if args.on == "quire" else [])
+        return found + (logged_errors(server_logs, '"level":"INFO"') if args.on != "postgres" else [])
 
 
 def run(args: argparse.Namespace) -> None:

@@ -19,6 +19,7 @@ from .servers import (
     Postgres,
     Proxy,
     Replicated,
+    Serve,
     Voter,
     start_together,
     with_pgvector,

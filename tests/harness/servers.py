@@ -93,6 +93,18 @@ class Dev(Node, Served):
         return self.metrics()
 
 
+class Serve(Node):
+    """`quire serve` with its segments and its log in the store at a URL. Each start deletes the data directory first."""
+
+    def __init__(self, quire: pathlib.Path, data: pathlib.Path, store: str, log: pathlib.Path, *flags: object) -> None:
+        self.data = data
+        super().__init__(quire, "serve", log, "--data-dir", data, "--object-store", store, "--log-store", store, *flags)
+
+    def launch(self) -> None:
+        shutil.rmtree(self.data, ignore_errors=True)
+        super().launch()
+
+
 class Cluster(Service, Served):
     """Storage nodes, usually three, and compute nodes, usually one. `work` holds their data, by default also the object store.
 
