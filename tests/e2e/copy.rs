@@ -35,7 +35,7 @@ fn said(error: &Error) -> Result<Said> {
 }
 
 /// Runs COPY FROM STDIN, sending `data` in several messages.
-async fn copy_in(client: &Client, sql: &str, data: impl Into<Bytes>) -> Result<u64, Error> {
+pub(super) async fn copy_in(client: &Client, sql: &str, data: impl Into<Bytes>) -> Result<u64, Error> {
     let mut data = data.into();
     let sink = client.copy_in(sql).await?;
     pin_mut!(sink);

@@ -18,7 +18,7 @@ async fn pages_of_the_manual_are_as_the_program_prints_them() -> Result<()> {
 async fn man_pages_and_completions_have_each_command_but_the_hidden_one() -> Result<()> {
     let directory = tempfile::tempdir()?;
     program::run(&["generate", "man", &directory.path().to_string_lossy()]).await?.ok()?;
-    for page in ["quire", "quire-dev", "quire-tpch-run", "quire-admin-status"] {
+    for page in ["quire", "quire-dev", "quire-serve", "quire-tpch-run", "quire-admin-status"] {
         ensure!(directory.path().join(format!("{page}.1")).is_file(), "{page}.1 is missing");
     }
     ensure!(!directory.path().join("quire-generate.1").exists(), "a page for the hidden command");

@@ -57,6 +57,7 @@ mod large_arrays;
 mod large_writes;
 mod load;
 mod locking_clauses;
+mod log_store;
 mod long_statements;
 mod lost_locks;
 mod manual;

@@ -40,8 +40,18 @@ async fn the_sql_of_the_readme_and_the_guide_runs() -> Result<()> {
 
 #[tokio::test]
 async fn the_tour_runs() -> Result<()> {
-    let steps = page::parse_steps(&std::fs::read_to_string(repository().join("docs/tour.md"))?, &[Language::Shell])?;
-    ensure!(steps.iter().any(|step| step.answer.is_some()), "the tour shows no answer");
+    run_shell("docs/tour.md").await
+}
+
+#[tokio::test]
+async fn the_page_of_the_log_store_runs() -> Result<()> {
+    run_shell("docs/operating/log-store.md").await
+}
+
+/// Runs a page's shell commands as one script. The page may name the tour's ports.
+async fn run_shell(path: &str) -> Result<()> {
+    let steps = page::parse_steps(&std::fs::read_to_string(repository().join(path))?, &[Language::Shell])?;
+    ensure!(steps.iter().any(|step| step.answer.is_some()), "{path} shows no answer");
     // A stopped server keeps its ports reserved against other tests.
     let mut reservation = Quire::builder().compute_nodes(TOUR_PORTS.len().try_into()?).start().await?;
     reservation.kill9()?;

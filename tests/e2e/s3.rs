@@ -171,7 +171,7 @@ async fn a_read_works_at_once_when_the_bucket_is_back_from_a_silence() -> Result
 }
 
 /// Answers every HTTP request with success, like an object store that ignores conditional writes.
-async fn accept_everything(connection: TcpStream) -> Result<()> {
+pub(super) async fn accept_everything(connection: TcpStream) -> Result<()> {
     let mut connection = BufReader::new(connection);
     loop {
         let (mut line, mut length) = (String::new(), 0);

@@ -1,6 +1,7 @@
 //! Storage and compute as processes of their own, over one object store.
 
 use std::collections::VecDeque;
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -258,7 +259,7 @@ fn numbered(flags: &[String], node: u16) -> Vec<String> {
     flags.iter().map(|flag| flag.replace("{node}", &(node + 1).to_string())).collect()
 }
 
-fn arguments<const N: usize>(command: &str, ours: [(&str, String); N], given: &[String]) -> Vec<std::ffi::OsString> {
+pub(crate) fn arguments(command: &str, ours: impl IntoIterator<Item = (&'static str, String)>, given: &[String]) -> Vec<OsString> {
     let mut arguments = vec![command.to_string()];
     // A flag that the test gives replaces ours.
     for (name, value) in ours.into_iter().filter(|(n, _)| !given.iter().any(|f| f == n)) {

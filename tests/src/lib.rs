@@ -18,6 +18,9 @@ pub use dev::{Quire, QuireBuilder, connect, connect_with};
 mod cluster;
 pub use cluster::{Cluster, ClusterBuilder};
 
+mod site;
+pub use site::{Node, Site};
+
 mod packaged;
 pub use packaged::Machine;
 

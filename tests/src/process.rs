@@ -84,6 +84,11 @@ impl Process {
         self.program = program;
     }
 
+    /// Replaces the command line for the process's next starts.
+    pub(crate) fn set_arguments(&mut self, arguments: Vec<OsString>) {
+        self.arguments = arguments;
+    }
+
     /// Changes the value of an existing command-line flag for the process's next starts.
     pub fn set_flag(&mut self, name: &str, value: &str) -> Result<()> {
         let at = self.arguments.iter().position(|argument| argument == name).with_context(|| format!("{} has no {name}", self.name))?;
