@@ -25,6 +25,8 @@ const OTHER_CREDENTIALS: [&str; 5] = [
 /// Each variable with an encryption key, and the values of `AWS_SERVER_SIDE_ENCRYPTION` with which the S3 client uses that key.
 const ENCRYPTION_KEYS: [(&str, &[&str]); 2] =
     [("AWS_SSE_KMS_KEY_ID", &["aws:kms", "aws:kms:dsse"]), ("AWS_SSE_CUSTOMER_KEY_BASE64", &["sse-c"])];
+/// How the names of the variables that configure a bucket begin.
+const BUCKET_VARIABLES: [&str; 5] = ["AWS_", "GOOGLE_", "AZURE_", "SERVICE_ACCOUNT", "IDENTITY_ENDPOINT"];
 
 /// The process's non-empty environment variables. A template may leave `AWS_ACCESS_KEY_ID=` empty, which is not a key.
 pub(crate) struct Environment(pub(crate) BTreeMap<String, String>);
@@ -33,6 +35,20 @@ impl Environment {
     pub(crate) fn of_process() -> Environment {
         let variables = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         Environment(variables.filter(|(_, value)| !value.is_empty()).collect())
+    }
+
+    /// Returns the environment for the bucket of a standby's primary: the bucket's variables with the prefix `PRIMARY_`, or these variables
+    /// if there is none. The two are never mixed, so that the keys of one store are not sent to another.
+    pub(crate) fn for_primary(self) -> Environment {
+        let mut primary = BTreeMap::new();
+        for (name, value) in &self.0 {
+            if let Some(name) = name.strip_prefix("PRIMARY_")
+                && BUCKET_VARIABLES.into_iter().any(|start| name.starts_with(start))
+            {
+                primary.insert(name.to_string(), value.clone());
+            }
+        }
+        if primary.is_empty() { self } else { Environment(primary) }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
@@ -163,6 +179,19 @@ mod tests {
         assert_eq!(unused(&[(kind, "aws:kms"), (kms, "key"), (customer, "key")]), [customer]);
         assert!(unused(&[(kind, "sse-c"), (customer, "key")]).is_empty());
         assert!(unused(&[(kind, "AES256")]).is_empty());
+    }
+
+    #[test]
+    fn a_primarys_variables_replace_all_others() {
+        let mut variables = BTreeMap::new();
+        for (name, value) in [("AWS_ACCESS_KEY_ID", "own"), ("AWS_ENDPOINT", "here"), ("PRIMARY_SERVICE_HOST", "of no bucket")] {
+            variables.insert(name.to_string(), value.to_string());
+        }
+        assert_eq!(Environment(variables.clone()).for_primary().0, variables);
+        variables.insert("PRIMARY_AWS_ENDPOINT".to_string(), "there".to_string());
+        let primary = Environment(variables).for_primary();
+        assert_eq!(primary.get("AWS_ENDPOINT"), Some("there"));
+        assert_eq!(primary.get("AWS_ACCESS_KEY_ID"), None);
     }
 
     #[test]

@@ -24,6 +24,16 @@ const TICKS_OF_OUTAGE: u32 = 10;
 /// The time after which a probe is given up, which bounds the probes in flight.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(8);
 
+/// The number of this process's counted stores that are down. A node with a log store has two stores.
+static STORES_DOWN: Mutex<isize> = Mutex::new(0);
+
+/// Changes the number of stores that are down, and sets the gauge to whether there is any.
+fn add_stores_down(change: isize) {
+    let mut count = STORES_DOWN.lock();
+    *count += change;
+    metrics::gauge!("quire_objects_down").set(f64::from(u8::from(*count > 0)));
+}
+
 /// An outage of the object store, as one process sees it.
 #[derive(Clone, Debug)]
 pub struct Outage {
@@ -41,6 +51,8 @@ pub(crate) struct Health {
     /// Notified when an outage begins or ends.
     changed: Notify,
     probe: Probe,
+    /// Whether the store shows in the metrics, and its outages in the log.
+    pub(crate) is_counted: bool,
 }
 
 #[derive(Default)]
@@ -68,9 +80,11 @@ impl State {
 pub(crate) struct Asked<'a>(&'a Health);
 
 impl Health {
-    pub(crate) fn new(probe: Probe) -> Arc<Health> {
-        metrics::gauge!("quire_objects_down").set(0.0);
-        Arc::new(Health { state: Mutex::default(), changed: Notify::new(), probe })
+    pub(crate) fn new(probe: Probe, is_counted: bool) -> Arc<Health> {
+        if is_counted {
+            add_stores_down(0);
+        }
+        Arc::new(Health { state: Mutex::default(), changed: Notify::new(), probe, is_counted })
     }
 
     pub(crate) fn outage(&self) -> Option<Outage> {
@@ -109,8 +123,10 @@ impl Health {
             return;
         }
         if let Some(outage) = state.outage() {
-            tracing::info!(seconds = outage.lasted.as_secs(), "the object store answers again");
-            metrics::gauge!("quire_objects_down").set(0.0);
+            if self.is_counted {
+                tracing::info!(seconds = outage.lasted.as_secs(), "the object store answers again");
+                add_stores_down(-1);
+            }
             self.changed.notify_waiters();
         }
         state.owed_since = (state.requests_in_flight > 0).then(clock::now);
@@ -126,11 +142,21 @@ impl Health {
         if state.silent_ticks == TICKS_OF_OUTAGE
             && let Some(Outage { reason, .. }) = state.outage()
         {
-            tracing::warn!(reason, page = "docs/operating/store-down.md", "the object store is down");
-            metrics::gauge!("quire_objects_down").set(1.0);
+            if self.is_counted {
+                tracing::warn!(reason, page = "docs/operating/store-down.md", "the object store is down");
+                add_stores_down(1);
+            }
             self.changed.notify_waiters();
         }
         Some(state.silent_ticks)
+    }
+}
+
+impl Drop for Health {
+    fn drop(&mut self) {
+        if self.is_counted && self.state.get_mut().is_down() {
+            add_stores_down(-1);
+        }
     }
 }
 
@@ -209,10 +235,11 @@ mod tests {
 
     fn health_of(store: &Arc<Store>) -> Arc<Health> {
         let store = store.clone();
-        Health::new(Box::new(move || {
+        let probe: Probe = Box::new(move || {
             store.probes.fetch_add(1, Ordering::Relaxed);
             if store.is_up.load(Ordering::Relaxed) { async { Ok(()) }.boxed() } else { std::future::pending().boxed() }
-        }))
+        });
+        Health::new(probe, true)
     }
 
     #[test]

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use tokio::sync::Semaphore;
 
+use crate::credentials::Environment;
 use crate::error::ObjectError;
 use crate::health::{Health, Outage};
 use crate::local::Local;
@@ -65,6 +66,20 @@ enum Backend {
 }
 
 impl Backend {
+    fn open(url: &str, open_local: fn(&str) -> Result<Local, ObjectError>, environment: &Environment) -> Result<Backend, ObjectError> {
+        let shown = without_secrets(url);
+        match url.split_once("://") {
+            Some(("file", path)) => open_local(path).map(Backend::Local),
+            Some(("s3" | "s3a" | "gs" | "az" | "azure" | "abfs" | "abfss", _)) => {
+                Remote::open(url, &shown, environment).map(Backend::Remote)
+            }
+            _ => {
+                let reason = "expected file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix".to_string();
+                Err(ObjectError::BadUrl { url: shown, reason })
+            }
+        }
+    }
+
     /// Asks the store for anything, to see whether it answers.
     async fn probe(self) -> Result<(), ObjectError> {
         match self {
@@ -93,30 +108,33 @@ impl Objects {
         Objects::with(url, Local::open_unchecked)
     }
 
+    /// Opens the store of a standby's primary without accessing it. Puts and deletes fail, and its requests and outages are neither counted
+    /// nor logged. If any variable of a bucket is set with the prefix `PRIMARY_`, only those with the prefix count.
+    pub fn open_primary(url: &str) -> Result<Objects, ObjectError> {
+        let backend = Backend::open(url, Local::open_unchecked, &Environment::of_process().for_primary())?;
+        if let Backend::Remote(remote) = &backend {
+            remote.leave_uncounted();
+        }
+        let read_only = WriteLock::closed(ObjectError::Denied { reason: "a standby only reads its primary's store".to_string() });
+        Ok(Objects::of(backend, &without_secrets(url), false).behind(read_only))
+    }
+
     fn with(url: &str, open_local: fn(&str) -> Result<Local, ObjectError>) -> Result<Objects, ObjectError> {
-        let shown = without_secrets(url);
-        let backend = match url.split_once("://") {
-            Some(("file", path)) => Backend::Local(open_local(path)?),
-            Some(("s3" | "s3a" | "gs" | "az" | "azure" | "abfs" | "abfss", _)) => Backend::Remote(Remote::open(url, &shown)?),
-            _ => {
-                let reason = "expected file:///directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix".to_string();
-                return Err(ObjectError::BadUrl { url: shown, reason });
-            }
-        };
-        Ok(Objects::of(backend, &shown))
+        let backend = Backend::open(url, open_local, &Environment::of_process())?;
+        Ok(Objects::of(backend, &without_secrets(url), true))
     }
 
     /// Wraps a bucket that a test or a simulation has created.
     pub(crate) fn over(store: Arc<dyn object_store::ObjectStore>) -> Objects {
-        Objects::of(Backend::Remote(Remote::over(store)), "test")
+        Objects::of(Backend::Remote(Remote::over(store)), "test", true)
     }
 
-    fn of(backend: Backend, url: &str) -> Objects {
+    fn of(backend: Backend, url: &str, is_counted: bool) -> Objects {
         let probed = backend.clone();
         Objects {
             backend,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            health: Health::new(Box::new(move || probed.clone().probe().boxed())),
+            health: Health::new(Box::new(move || probed.clone().probe().boxed()), is_counted),
             url: Arc::from(url),
             write_lock: WriteLock::default(),
             delete_warned: Arc::default(),
@@ -172,7 +190,7 @@ impl Objects {
             })
             .await?;
         if outcome == PutOutcome::Written {
-            metrics::counter!("quire_objects_bytes_total", "direction" => "out").increment(length);
+            self.count_bytes("out", length);
         }
         Ok(outcome)
     }
@@ -245,7 +263,7 @@ impl Objects {
             Backend::Local(_) => read.iter().map(|bytes| bytes.len() as u64).sum(),
             Backend::Remote(_) => request.range.end - request.range.start,
         };
-        metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(moved);
+        self.count_bytes("in", moved);
         Ok(read)
     }
 
@@ -258,7 +276,7 @@ impl Objects {
         check_key(key)?;
         let Backend::Local(local) = &self.backend else { return Ok(None) };
         let (result, bytes) = self.request("get", local.read_with(key, work)).await?;
-        metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
+        self.count_bytes("in", bytes);
         Ok(Some(result))
     }
 
@@ -268,8 +286,10 @@ impl Objects {
         check_key(key).ok()?;
         let Backend::Local(local) = &self.backend else { return None };
         let (result, bytes) = local.read_cached(key, work)?;
-        metrics::counter!("quire_objects_requests_total", "operation" => "get", "outcome" => "ok").increment(1);
-        metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
+        if self.health.is_counted {
+            metrics::counter!("quire_objects_requests_total", "operation" => "get", "outcome" => "ok").increment(1);
+            metrics::counter!("quire_objects_bytes_total", "direction" => "in").increment(bytes);
+        }
         Some(result)
     }
 
@@ -334,12 +354,21 @@ impl Objects {
         Ok(found)
     }
 
+    fn count_bytes(&self, direction: &'static str, bytes: u64) {
+        if self.health.is_counted {
+            metrics::counter!("quire_objects_bytes_total", "direction" => direction).increment(bytes);
+        }
+    }
+
     async fn request<T>(&self, operation: &'static str, work: impl Future<Output = Result<T, ObjectError>>) -> Result<T, ObjectError> {
         let _permit = self.requests.acquire().await.expect("the semaphore is never closed");
         let start = clock::now();
         let asked = self.health.ask();
         let result = work.await;
         asked.end(result.as_ref().err());
+        if !self.health.is_counted {
+            return result;
+        }
         let outcome = match &result {
             Ok(_) => "ok",
             Err(ObjectError::NotFound { .. }) => "not_found",

@@ -45,7 +45,7 @@ pub(crate) struct Remote {
 
 impl Remote {
     /// Opens a bucket by URL. `shown` is the URL without secrets, for error messages.
-    pub(crate) fn open(url: &str, shown: &str) -> Result<Remote, ObjectError> {
+    pub(crate) fn open(url: &str, shown: &str, environment: &Environment) -> Result<Remote, ObjectError> {
         let bad = |reason: String| ObjectError::BadUrl { url: shown.to_string(), reason };
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let rest = rest.split_once('?').map_or(rest, |(rest, _)| rest);
@@ -55,7 +55,7 @@ impl Remote {
         }
         let prefix = Path::parse(prefix.trim_matches('/')).map_err(|e| bad(e.to_string()))?;
         let url = format!("{scheme}://{bucket}");
-        Remote::connect(scheme, url, prefix, &Environment::of_process(), POOLED_REQUEST_TIMEOUT).map_err(|error| bad(error.to_string()))
+        Remote::connect(scheme, url, prefix, environment, POOLED_REQUEST_TIMEOUT).map_err(|error| bad(error.to_string()))
     }
 
     /// Builds the S3, GCS or Azure clients for a bucket. `timeout` limits each request over a pooled connection.
@@ -113,6 +113,11 @@ impl Remote {
 
     fn of(store: Arc<dyn ObjectStore>, over_new_connections: Arc<dyn ObjectStore>, prefix: Path) -> Remote {
         Remote { store, over_new_connections, s3_delete: None, prefix, stragglers: Arc::default() }
+    }
+
+    /// Keeps the reads that are sent again out of the metrics.
+    pub(crate) fn leave_uncounted(&self) {
+        self.stragglers.leave_uncounted();
     }
 
     fn store(&self, way: ConnectionKind) -> Arc<dyn ObjectStore> {

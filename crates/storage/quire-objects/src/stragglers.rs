@@ -34,6 +34,8 @@ struct State {
     last_answered: Option<Instant>,
     /// The median of `recent`, and the time after which a read is late.
     times: Option<(Duration, Duration)>,
+    /// Whether repeated reads stay out of the metrics.
+    is_uncounted: bool,
 }
 
 impl State {
@@ -69,6 +71,11 @@ impl Drop for Silent<'_> {
 }
 
 impl Stragglers {
+    /// Keeps repeated reads out of the metrics.
+    pub(crate) fn leave_uncounted(&self) {
+        self.0.lock().is_uncounted = true;
+    }
+
     /// Runs a request, repeats it while it is late, and returns the first good answer or the last error. The other requests are dropped.
     pub(crate) async fn repeat_while_late<T, E, F: Future<Output = Result<T, E>>>(&self, ask: impl Fn() -> F) -> Result<T, E> {
         let attempt = |began: Instant| {
@@ -95,7 +102,9 @@ impl Stragglers {
                 }
                 () = clock::sleep(wait), if count < ATTEMPTS_MAX => {
                     if self.0.lock().is_straggler(last_began, clock::now()) {
-                        metrics::counter!("quire_objects_hedged_requests_total").increment(1);
+                        if !self.0.lock().is_uncounted {
+                            metrics::counter!("quire_objects_hedged_requests_total").increment(1);
+                        }
                         last_began = clock::now();
                         attempts.push(attempt(last_began));
                         count += 1;

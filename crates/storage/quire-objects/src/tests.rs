@@ -22,6 +22,18 @@ async fn an_object_is_written_once() {
 }
 
 #[tokio::test]
+async fn a_primarys_store_is_only_read() {
+    let (dir, objects) = open();
+    objects.put_if_absent("a", Bytes::from_static(b"first")).await.unwrap();
+    let primary = Objects::open_primary(objects.url()).unwrap();
+    assert!(matches!(primary.put_if_absent("b", Bytes::new()).await, Err(ObjectError::Denied { .. })));
+    assert!(matches!(primary.delete("a").await, Err(ObjectError::Denied { .. })));
+    assert_eq!(primary.get_range("a", 0..5).await.unwrap(), "first");
+    Objects::open_primary(&format!("file://{}/absent", dir.path().display())).unwrap();
+    assert!(!dir.path().join("absent").exists());
+}
+
+#[tokio::test]
 async fn of_many_writers_one_wins() {
     let (dir, objects) = open();
     let puts = (0..20u8).map(|i| {
