@@ -355,8 +355,9 @@ fn sqlparser_is_not_reached_through_datafusion() -> Result<()> {
 
 #[test]
 fn protobuf_types_stop_in_client_and_in_the_edges_of_storage() -> Result<()> {
-    // Beside the rpc module: Raft's transport and its snapshots, what the state machine and the archive write down, and the wiring of the services.
-    let edges = ["rpc/", "rpc.rs", "raft/", "persist", "archive/", "node.rs", "replica.rs", "tests"]
+    // Beside the rpc module: Raft's transport and its snapshots, what the state machine and the archive write down,
+    // a standby's copy of the archive, and the wiring of the services.
+    let edges = ["rpc/", "rpc.rs", "raft/", "persist", "archive/", "standby/", "node.rs", "replica.rs", "tests"]
         .map(|edge| format!("crates/storage/quire-storage/src/{edge}"));
     let mut breaches = Vec::new();
     for (path, text) in files()?.iter().filter(|(path, _)| path.starts_with("crates/") && path.ends_with(".rs")) {

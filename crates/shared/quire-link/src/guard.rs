@@ -75,6 +75,8 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Admin/Status", ALL),
     ("Admin/Holds", ALL),
     ("Admin/ChangeMembers", ADMIN),
+    ("Admin/Demote", ADMIN),
+    ("Admin/Promote", ADMIN),
 ];
 
 fn may_call(role: Role, path: &str) -> bool {

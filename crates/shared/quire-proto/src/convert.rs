@@ -937,6 +937,7 @@ impl From<&t::Outcome> for p::Outcome {
             t::Outcome::LacksLocks => Outcome::LacksLocks(true),
             t::Outcome::Expelled => Outcome::Expelled(true),
             t::Outcome::Abandoned => Outcome::Abandoned(true),
+            t::Outcome::ReadOnly => Outcome::ReadOnly(true),
         };
         p::Outcome { outcome: Some(outcome) }
     }
@@ -962,6 +963,7 @@ impl TryFrom<p::Outcome> for t::Outcome {
             Outcome::LacksLocks(_) => t::Outcome::LacksLocks,
             Outcome::Expelled(_) => t::Outcome::Expelled,
             Outcome::Abandoned(_) => t::Outcome::Abandoned,
+            Outcome::ReadOnly(_) => t::Outcome::ReadOnly,
         })
     }
 }

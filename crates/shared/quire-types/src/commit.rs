@@ -276,6 +276,8 @@ pub enum Outcome {
     Expelled,
     /// A client was told that the transaction has not committed. SQLSTATE 40001, but only the client may retry.
     Abandoned,
+    /// The database is a standby, or has been demoted. SQLSTATE 25006.
+    ReadOnly,
 }
 
 impl Outcome {

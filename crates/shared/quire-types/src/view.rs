@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use crate::{
-    Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, Lsn, PublicationChange, RowId, RowSet, SegmentId,
+    Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, LogTime, Lsn, PublicationChange, RowId, RowSet, SegmentId,
     SegmentMeta, Slot, Stream, StreamPosition, StreamedCommit, TableId, TriggerChange, TypeChange,
 };
 
@@ -136,6 +136,8 @@ pub struct View<M = Segments> {
     pub tables: OrdMap<TableId, Arc<TableView<M>>>,
     /// The replication slots, and the position of the stream of changes.
     pub stream: Stream,
+    /// In a compute node's snapshot of a standby or a demoted database, which takes no commits: the time of its last commit.
+    pub standby_at: Option<LogTime>,
 }
 
 /// One table's rows in a snapshot: its segments and the committed batches not yet in segments, less the deleted rows. Cheap to clone, and
@@ -154,7 +156,7 @@ pub struct TableView<M = Segments> {
 
 impl<M> Default for View<M> {
     fn default() -> Self {
-        View { lsn: Lsn(0), catalog: Arc::new(Catalog::initial()), tables: OrdMap::new(), stream: Stream::default() }
+        View { lsn: Lsn(0), catalog: Arc::new(Catalog::initial()), tables: OrdMap::new(), stream: Stream::default(), standby_at: None }
     }
 }
 
@@ -162,7 +164,7 @@ impl<M> View<M> {
     /// Returns this snapshot with another catalog.
     #[inline]
     pub fn with_catalog(&self, catalog: Arc<Catalog>) -> View<M> {
-        View { lsn: self.lsn, catalog, tables: self.tables.clone(), stream: self.stream.clone() }
+        View { lsn: self.lsn, catalog, tables: self.tables.clone(), stream: self.stream.clone(), standby_at: self.standby_at }
     }
 }
 

@@ -53,7 +53,7 @@ impl Level {
     pub const TENTH: Level = Level(10);
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
     /// Adds the type `bpchar`, owners of extensions, privileges on built-in functions, and the settings that a materialized view keeps. A
-    /// commit moves the stream's position by at least the bytes of its messages.
+    /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;

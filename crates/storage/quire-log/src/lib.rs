@@ -32,6 +32,8 @@ mod rewrite;
 
 mod share;
 
+mod standby;
+
 mod publications;
 
 mod stream;

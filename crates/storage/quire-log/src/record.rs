@@ -99,6 +99,11 @@ pub struct TableLsns {
 }
 
 impl TableLsns {
+    /// Returns the LSNs of a table of which nothing before `lsn` is known, so that every earlier snapshot conflicts.
+    pub fn all_at(lsn: Lsn) -> TableLsns {
+        TableLsns { insert: lsn, write: lsn, all_keys: lsn, purged: lsn, locks: lsn, key_read: lsn, all_key_reads: lsn }
+    }
+
     /// Returns the highest of the LSNs.
     pub(crate) fn newest(&self) -> Lsn {
         let TableLsns { insert, write, all_keys, purged, locks, key_read, all_key_reads } = *self;

@@ -28,8 +28,10 @@ pub struct State {
     pub(crate) at: LogTime,
     /// The incarnations of compute nodes that may commit. The owner of the log persists them.
     pub(crate) incarnations: BTreeSet<Incarnation>,
+    /// Whether the log is a standby or demoted. The owner of the log persists that.
+    pub(crate) is_read_only: bool,
     pub(crate) view: View,
-    lsns: BTreeMap<TableId, TableLsns>,
+    pub(crate) lsns: BTreeMap<TableId, TableLsns>,
     pub(crate) window: Window<Key>,
     pub(crate) locks: Window<Lock>,
     pub(crate) purged: PurgedRows,
@@ -186,6 +188,8 @@ impl State {
     /// Checks the next log entry for conflicts and applies it.
     pub fn apply(&mut self, entry: LogEntry) -> ApplyResult {
         match entry {
+            LogEntry::Commit(commit) if self.is_read_only => self.decide_once(commit.txn_id, |_| without_effect(Outcome::ReadOnly)),
+            LogEntry::Seal(_) | LogEntry::Compact(_) if self.is_read_only => without_effect(Outcome::Stale),
             LogEntry::Commit(commit) => self.apply_commit(commit),
             LogEntry::Seal(seal) => self.apply_seal(seal),
             LogEntry::Compact(compact) => self.apply_compact(compact),

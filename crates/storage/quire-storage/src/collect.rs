@@ -24,6 +24,7 @@ use crate::archive::names::ArchiveKeys;
 use crate::archive::past::HistoricalViews;
 use crate::archive::timelines::{RemovalScope, Timelines};
 use crate::archive::upload::ArchiveStatus;
+use crate::raft::Duty;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
 use crate::{publish, slots};
@@ -151,6 +152,8 @@ impl Collector {
         if due.is_empty() || !self.replica.is_leader() {
             return;
         }
+        // A standby does not certify its primary's clones against its own horizon, so one may bring back a segment that is due here.
+        let _nothing_replayed = if self.replica.duty() == Duty::Standby { Some(self.uploads.write().await) } else { None };
         let removal_scope = self.removal_scope(now).await.inspect_err(|error| tracing::info!(%error, "cannot remove segments yet")).ok();
         let removal_scope = match self.replica.linearize().await {
             Ok(()) => removal_scope,

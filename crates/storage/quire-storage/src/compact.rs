@@ -193,7 +193,7 @@ impl Compactor {
     /// Begins the jobs that are due for one table, or for all tables, as far as the workers can soon take them. No job begins while
     /// the object store is known to be down.
     fn plan(&self, only: Option<TableId>) -> Vec<Begun<'_>> {
-        if !self.replica.is_leader() {
+        if !self.replica.leads_primary() {
             return vec![];
         }
         if self.objects.outage().is_some() {
@@ -295,7 +295,7 @@ impl Compactor {
     /// Returns the definition and the deleted rows of a job's table, if this node leads and the table still has the job's inputs. What is
     /// deleted from here on is in the outputs and in the delete set.
     fn current(&self, Begun { table, job, .. }: &Begun<'_>) -> Result<(Arc<TableDef>, RowSet), CompactError> {
-        if !self.replica.is_leader() {
+        if !self.replica.leads_primary() {
             return Err(CompactError::NotLeader);
         }
         let view = self.replica.view();

@@ -28,6 +28,8 @@ pub(crate) struct NodeEnvironment {
     pub(crate) space: Arc<DiskMonitor>,
     /// The ownership of the log, if the log is in a bucket.
     pub(crate) ownership: Option<Ownership>,
+    /// The primary's object store, if the options name one.
+    pub(crate) primary_objects: Option<Objects>,
     /// The safeguard that a simulation has turned off.
     pub(crate) without: Option<Safeguard>,
 }
@@ -55,6 +57,8 @@ impl NodeEnvironment {
         let open_port = || Port::open(options.listen, options.trust.clone(), options.insecure);
         let mut port = open_port().await?;
         let objects = objects(options).map_err(|error| StorageError::ObjectStore(error.to_string()))?;
+        let primary_objects = options.standby.as_ref().map(|standby| Objects::open_primary(&standby.primary_store)).transpose();
+        let primary_objects = primary_objects.map_err(|error| StorageError::Standby(error.to_string()))?;
         let mut ownership = None;
         if let Some(log_options) = &options.log_store {
             // A spare refuses connections, so that its callers go on to the owner at once.
@@ -66,6 +70,7 @@ impl NodeEnvironment {
         Ok(NodeEnvironment {
             port,
             ownership,
+            primary_objects,
             connector: Connector::over_network(options.trust.clone()),
             to_page_servers: Connector::to_page_servers(options.trust.clone()),
             objects,

@@ -26,6 +26,9 @@ pub enum StorageError {
     /// The bucket that has the log cannot be used.
     #[error("cannot use the log store: {0}")]
     LogStore(String),
+    /// The node cannot be the standby that its options describe.
+    #[error("cannot follow the primary: {0}")]
+    Standby(String),
     /// The node was told to stop while it waited for a log in a bucket. This is no failure.
     #[error("this storage node was stopped before it owned the log")]
     StoppedWaiting,

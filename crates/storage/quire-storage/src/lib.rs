@@ -7,6 +7,7 @@
 //! majority; `raft::state_machine` applies it and publishes the new view. In the background `seal` turns old delta rows into segments,
 //! `compact` merges segments and drops deleted rows, `collect` removes unreferenced objects, and `archive` uploads committed changes for
 //! restores. `pages` serves pages of segments from disk or the object store. `publish` exposes tables to Iceberg readers.
+//! A `standby` proposes the archive of another database in place of commits.
 //! With `raft::bucket_log`, the log is durable in a bucket instead, and the node's disk is a cache.
 //! A `page_server` has no log: it serves pages in place of the group's members, and runs the `jobs` that the leader plans.
 #![forbid(unsafe_code)]
@@ -62,6 +63,9 @@ pub use archive::heartbeats::Heartbeat;
 pub use archive::replay::RestoreTarget;
 pub use archive::restore::{RestoreError, RestoreOptions, RestoreSummary, forget, rehearse, restore};
 pub use archive::verify::{VerifyOptions, VerifyReport, verify};
+
+mod standby;
+pub use standby::StandbyOptions;
 
 mod pressure;
 pub use pressure::PressureOptions;

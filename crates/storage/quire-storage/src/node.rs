@@ -62,6 +62,9 @@ use crate::rpc::storage::{Guards, StorageService};
 use crate::rpc::tables::TablesService;
 use crate::seal::{Sealer, run_sealer};
 use crate::space::DiskMonitor;
+use crate::standby::Primary;
+use crate::standby::follower::Follower;
+use crate::standby::switch::Switch;
 use crate::store::OrderedStore;
 use crate::store_watch::{self, StoreCheck, StoreWatch};
 use crate::{StorageError, StorageOptions, format, known_group, overwrite_check};
@@ -107,7 +110,12 @@ impl StorageNode {
         shutdown: Shutdown,
     ) -> Result<StorageNode, StorageError> {
         let shutdown = shutdown.child();
-        let NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, without } = environment;
+        let mut options = options;
+        if let Some(standby) = &options.standby {
+            // A standby measures the age of its history by the primary's times.
+            options.keep.history = options.keep.objects() + standby.apply_delay;
+        }
+        let NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, primary_objects, without } = environment;
         let ownership = ownership.map(Arc::new);
         let address = port.address;
         let dir_error = |reason: String| StorageError::DataDir { dir: options.data_dir.display().to_string(), reason };
@@ -124,6 +132,10 @@ impl StorageNode {
         restored::begin(store.as_ref(), &objects, &options.peers).await?;
         let machine = StateMachine::load(store.clone(), published.clone(), options.keep.retention, retired.clone());
         let machine = machine.map_err(|e| dir_error(e.to_string()))?;
+        let primary = options.standby.clone().zip(primary_objects).map(|(options, objects)| Primary { objects, options });
+        if let Some(primary) = &primary {
+            Box::pin(primary.check_at_start(&objects, &published)).await.map_err(StorageError::Standby)?;
+        }
         let identity = Identity::new(objects.clone(), store.clone(), published.clone());
         let store_check = Arc::new(StoreCheck::new(identity, published.clone(), shutdown.clone()));
         store_check.at_start().await?;
@@ -208,6 +220,7 @@ impl StorageNode {
         let compactor = Arc::new(Compactor::new(replica.clone(), objects.clone(), workers, uploads.clone(), options.compact.tick));
         let changes = MembershipChanger::new(replica.clone(), connector.clone());
         let sealer = Arc::new(Sealer::new(replica.clone(), pages.clone(), options.seal.clone()));
+        let follower = Arc::new(Follower::new(replica.clone(), primary, objects.clone(), pages.clone(), uploads.clone()));
         let services = Routes::new(sized_storage(StorageService::new(replica.clone(), guards, locks.clone(), shutdown.clone())))
             .add_service(page_service.into_server())
             .add_service(
@@ -239,6 +252,7 @@ impl StorageNode {
                 holds: holds.clone(),
                 sealer: sealer.clone(),
                 page_servers: announced,
+                switch: Arc::new(Switch { follower: follower.clone(), objects: objects.clone(), archived: archived.clone() }),
             }));
         task::spawn("raft watch", stop_when_raft_fails(raft.clone(), replica.log_lease.clone(), published.clone(), shutdown.clone()));
         let leaving = leadership_transfer::leave(replica.clone(), connector.clone(), shutdown.clone());
@@ -294,11 +308,12 @@ impl StorageNode {
                 leadership_transfer::run_room_watch(replica.clone(), connector.clone(), space.clone(), shutdown.clone()),
             ),
         ];
+        background.push(task::spawn("follow the primary", follower.clone().run(shutdown.clone())));
         background.extend(states.clone().map(|states| task::spawn("store states of the log", states.run())));
         let membership = Arc::new(gate.membership());
         let joining =
             JoinContext { node: options.node_id, peers: options.peers, connector, cluster, had_log: replaces.is_some(), store_check };
-        task::spawn("set up the group", set_up(replica.clone(), gate, joining, replaces, shutdown.clone()));
+        task::spawn("set up the group", set_up(replica.clone(), follower, gate, joining, replaces, shutdown.clone()));
         let stopping = shutdown.clone();
         let server = task::spawn("storage server", async move {
             let drained = async {
@@ -474,7 +489,14 @@ fn raft_config(cluster: &str) -> Result<Arc<Config>, String> {
 
 /// Makes this node a member of the group. The node with the lowest number forms a new group. The leader gives an unnamed log the name that
 /// it records in the object store.
-async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: JoinContext, damaged: Option<PathBuf>, shutdown: Shutdown) {
+async fn set_up(
+    replica: Arc<Replica>,
+    follower: Arc<Follower>,
+    gate: RejoinGate,
+    joining: JoinContext,
+    damaged: Option<PathBuf>,
+    shutdown: Shutdown,
+) {
     let joined = rejoin_guard::join(&gate, replica.raft(), &joining, &shutdown).await;
     let may_form = match joined.and_then(|()| gate.may_form()) {
         Ok(may_form) => may_form,
@@ -505,6 +527,7 @@ async fn set_up(replica: Arc<Replica>, gate: RejoinGate, joining: JoinContext, d
             // An earlier leader's name may be in the log and not applied yet.
             let is_unnamed = replica.linearize().await.is_ok() && replica.published().log_name().is_none();
             if is_unnamed
+                && Box::pin(follower.begin(&shutdown)).await
                 && let Some(name) = store_check.claim().await
                 && let Err(error) = replica.propose_name(name).await
             {

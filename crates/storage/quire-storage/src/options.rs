@@ -13,6 +13,7 @@ use crate::compact::CompactOptions;
 use crate::pressure::PressureOptions;
 use crate::raft::bucket_log::LogStoreOptions;
 use crate::seal::SealOptions;
+use crate::standby::StandbyOptions;
 
 /// The configuration of a storage node.
 #[derive(Clone, Debug)]
@@ -45,4 +46,6 @@ pub struct StorageOptions {
     pub forget_locks_percent: u8,
     /// The bucket that has the log, if the data directories of the group do not.
     pub log_store: Option<LogStoreOptions>,
+    /// The primary, if the group is or was its standby.
+    pub standby: Option<StandbyOptions>,
 }

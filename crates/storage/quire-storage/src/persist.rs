@@ -14,6 +14,7 @@
 //!   → locked rows, `F` LSN and first table → footprints.
 //! - Replication: `U` database and oid → publication, `P` the stream's position, `Q` name → slot.
 //! - History: `R` LSN, table and segment → a retired segment, `L` LSN and table → a drop or a large delete.
+//! - A standby: `Z` number → a record of the primary's checkpoint.
 //!
 //! In the family `delta`: table and first row id → encoded rows.
 //!
@@ -44,6 +45,7 @@ mod latest;
 pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod removed_segments;
+pub(crate) mod staged;
 pub(crate) use latest::LatestRecords;
 use manifest::{ManifestLoader, Manifests};
 
@@ -99,6 +101,11 @@ fn clear(prefix: u8, parts: &[u64]) -> Write {
         }
     }
     Write::DeleteRange(Family::State, start, end.into())
+}
+
+/// Returns the write that deletes the whole state.
+pub(crate) fn clear_state() -> Write {
+    Write::DeleteRange(Family::State, Bytes::new().into(), vec![0xff_u8; 64].into())
 }
 
 /// Returns the key under which a batch of delta rows is stored in the `delta` column family.
@@ -338,7 +345,7 @@ pub(crate) fn change_writes(index: &mut StoreIndex, view: &View, before: u64, ch
 /// Returns the records for commit conflict checks in a restored database, which treat every snapshot older than `view` as too old.
 pub(crate) fn settled(view: &View) -> Vec<Write> {
     let lsn = view.lsn;
-    let lsns = TableLsns { insert: lsn, write: lsn, all_keys: lsn, purged: lsn, locks: lsn, key_read: lsn, all_key_reads: lsn };
+    let lsns = TableLsns::all_at(lsn);
     let tables = view.tables.keys().map(|table| Record::Table { table: *table, lsns });
     let position = Record::Position { lsn, next_outcome: 0, window_floor: lsn, locks_floor: lsn };
     tables.chain([position]).map(record_write).collect()
@@ -568,7 +575,7 @@ pub(crate) fn load(store: &dyn OrderedStore) -> Result<(State, StoreIndex), Load
             r::Record::Named(segment) => changes.push(loading.named(&key, SegmentId(segment))?),
             r::Record::Retired(retired) => loading.left(&retired),
             r::Record::Footprint(stored) => footprints::load(stored, &mut records).map_err(damaged)?,
-            r::Record::Loss(_) => {}
+            r::Record::Loss(_) | r::Record::Staged(_) => {}
             other => records.push(load_record(other)?),
         }
     }
@@ -612,7 +619,8 @@ fn load_record(record: r::Record) -> Result<Record, LoadError> {
         | r::Record::Segment(_)
         | r::Record::Named(_)
         | r::Record::Footprint(_)
-        | r::Record::Loss(_) => {
+        | r::Record::Loss(_)
+        | r::Record::Staged(_) => {
             return Err(LoadError::Damaged("a change among records"));
         }
     })

@@ -21,7 +21,7 @@ use crate::raft::agreed::SharedLogStatus;
 use crate::raft::bucket_log::lease::Lease;
 use crate::raft::elections::LEASED_ANSWER_AGE_MAX;
 use crate::raft::large_entries::LargeEntrySender;
-use crate::raft::{Group, Horizon, Leadership, Proposal, Raft};
+use crate::raft::{Duty, Group, Horizon, Leadership, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{CommitNotifications, NotificationBuffer};
 use crate::store::{Family, OrderedStore, StoreFailure};
@@ -49,6 +49,8 @@ pub(crate) struct PublishedState {
     members: Mutex<Members>,
     lock_connections: Mutex<BTreeSet<u64>>,
     incarnations: Mutex<BTreeSet<Incarnation>>,
+    /// The name of the log whose standby this log is or was.
+    primary_log: Mutex<String>,
     /// Whether this node has been removed from the group.
     left: AtomicBool,
     /// The reason that the node has stopped for good, if a restart would not help.
@@ -181,6 +183,15 @@ impl PublishedState {
     /// Returns the incarnations of compute nodes that the log lists, as far as this node has applied the log.
     pub(crate) fn incarnations(&self) -> BTreeSet<Incarnation> {
         self.incarnations.lock().clone()
+    }
+
+    pub(crate) fn set_primary_log(&self, log: &str) {
+        log.clone_into(&mut self.primary_log.lock());
+    }
+
+    /// Returns the name of the log whose standby this log is or was; empty if it began as a primary.
+    pub(crate) fn primary_log(&self) -> String {
+        self.primary_log.lock().clone()
     }
 
     /// Returns the ids of the voting members.
@@ -359,6 +370,15 @@ impl Replica {
         self.raft.is_leader()
     }
 
+    pub(crate) fn duty(&self) -> Duty {
+        self.published.agreed().terms().duty
+    }
+
+    /// Whether this node leads a log that takes commits, as far as it knows.
+    pub(crate) fn leads_primary(&self) -> bool {
+        self.is_leader() && self.duty() == Duty::Primary
+    }
+
     /// Returns this node's leadership, if the node believes that it leads and has applied all entries of earlier leaders.
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         let applied = self.published.agreed().terms();
@@ -477,6 +497,18 @@ impl Replica {
     /// Removes incarnations of compute nodes from the log's list. Needs feature level 11.
     pub(crate) async fn propose_fence(&self, incarnations: Vec<Incarnation>) -> Result<(), ProposeError> {
         self.write(Proposal::Fence(incarnations)).await.map(|_| ())
+    }
+
+    /// Proposes an entry of a standby, a demotion or a promotion.
+    pub(crate) async fn propose_for_standby(&self, proposal: Proposal) -> Result<(), ProposeError> {
+        let in_force = self.published.agreed().level();
+        if in_force < Level::ELEVENTH {
+            return Err(ProposeError::NotYet { needed: Level::ELEVENTH, in_force });
+        }
+        // A compute node must not go on with a snapshot that says otherwise about writes.
+        let is_switch = matches!(proposal, Proposal::Demote | Proposal::Promote);
+        let _no_lease = if is_switch { Some(self.writer_lease.end().await) } else { None };
+        self.write(proposal).await.map(|_| ())
     }
 
     async fn write(&self, proposal: Proposal) -> Result<Vec<Outcome>, ProposeError> {

@@ -194,7 +194,7 @@ impl Sealer {
         let view = self.replica.view();
         watch.notice(view.tables.iter().map(|(id, rows)| (*id, rows.as_ref())), clock::now());
         self.failing_tables.store(watch.tables.values().filter(|seen| seen.retry.is_some()).count() as u64, Ordering::Relaxed);
-        if !self.replica.is_leader() {
+        if !self.replica.leads_primary() {
             return;
         }
         if self.pages.objects().outage().is_some() {
@@ -226,7 +226,7 @@ impl Sealer {
 
     /// Moves a table's oldest committed rows that are not yet in segments into a new segment, as many batches as fill one.
     async fn seal(&self, table: TableId) -> Result<SealCounts, SealError> {
-        if !self.replica.is_leader() {
+        if !self.replica.leads_primary() {
             return Err(SealError::NotLeader);
         }
         let start = clock::now();

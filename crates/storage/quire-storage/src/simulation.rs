@@ -46,11 +46,13 @@ pub struct Machine {
     pub without: Option<Safeguard>,
     /// The log store, if the options name one.
     pub log_objects: Option<Objects>,
+    /// The primary's object store, if the options name one.
+    pub primary_objects: Option<Objects>,
 }
 
 /// Starts a storage node on a simulated machine. The future is boxed here, so that the caller does not compile it again.
 pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> BoxFuture<'static, Result<StorageNode, StorageError>> {
-    let Machine { port, connector, objects, disk_bytes, without, log_objects } = machine;
+    let Machine { port, connector, objects, disk_bytes, without, log_objects, primary_objects } = machine;
     let to_page_servers = connector.clone();
     let space = Arc::new(DiskMonitor::by(options.data_dir.clone(), disk_bytes));
     Box::pin(async move {
@@ -58,7 +60,7 @@ pub fn start(options: StorageOptions, machine: Machine, shutdown: Shutdown) -> B
         if let Some((log_options, log_store)) = options.log_store.as_ref().zip(log_objects) {
             ownership = Candidate { options: &options, log_options, log_store, objects: objects.clone(), without }.take(&shutdown).await?;
         }
-        let environment = NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, without };
+        let environment = NodeEnvironment { port, connector, to_page_servers, objects, space, ownership, primary_objects, without };
         Box::pin(StorageNode::open(options, environment, shutdown)).await
     })
 }

@@ -25,7 +25,7 @@ pub(crate) fn age(slot: &Slot, now: Duration) -> Duration {
 
 /// Invalidates the slots that are further behind than `age_max`, or that need entries in a gap of the archive. Acts only on the leader.
 pub(crate) async fn invalidate_overdue(replica: &Replica, age_max: Duration) {
-    if !replica.is_leader() {
+    if !replica.leads_primary() {
         return;
     }
     let (view, gap) = (replica.view(), replica.published().agreed().terms().gap);
@@ -71,7 +71,15 @@ fn entry(snapshot: Lsn, change: SlotChange) -> LogEntry {
 
 /// Returns the changes that end the slots of a restored database. A consumer may have received commits that the database now lacks.
 pub(crate) fn after_restore(view: &View) -> Vec<Change> {
-    let detail = format!("The database was restored to LSN {}, and the slot's consumer may have received later changes.", view.lsn);
+    end_all(view, format!("The database was restored to LSN {}, and the slot's consumer may have received later changes.", view.lsn))
+}
+
+/// Returns the changes that end the slots of a promoted standby, which may lack commits and history that their consumers need.
+pub(crate) fn after_promotion(view: &View) -> Vec<Change> {
+    end_all(view, format!("The database was a standby, and was promoted at LSN {}.", view.lsn))
+}
+
+fn end_all(view: &View, detail: String) -> Vec<Change> {
     let loss = SlotLoss { is_removed: true, detail };
     let end = |slot: &Arc<Slot>| match slot.is_temporary {
         true => Change::SlotDropped(slot.name.clone()),

@@ -88,6 +88,7 @@ fn members(dir: &Path, size: u64) -> Vec<Member> {
             pressure: PressureOptions::default(),
             forget_locks_percent: 0,
             log_store: None,
+            standby: None,
         };
         members.push(Member { node: None, shutdown: Shutdown::new(), options });
     }

@@ -466,6 +466,7 @@ fn outcomes_and_changes_round_trip() {
         Outcome::LacksLocks,
         Outcome::Expelled,
         Outcome::Abandoned,
+        Outcome::ReadOnly,
         Outcome::Denied("why".into()),
     ];
     for outcome in outcomes {

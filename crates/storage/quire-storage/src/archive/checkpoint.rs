@@ -133,7 +133,7 @@ impl Checkpointer {
         }
         let began = clock::now();
         let described = (agreed.level() >= Level::FIFTH).then_some(&mut known.described);
-        let bytes = write(&self.objects, self.store.clone(), &log, &view, at, described).await?;
+        let bytes = write(&self.objects, self.store.clone(), &log, &view, at, agreed.level(), described).await?;
         let lsn = view.lsn;
         self.archived.checkpointed(lsn);
         (known.lsn, known.bytes, known.queued_bytes, known.made) = (lsn, bytes, queued_bytes, Some(clock::now()));
@@ -217,11 +217,12 @@ pub(crate) async fn write(
     log: &str,
     view: &View,
     at: LogTime,
+    level: Level,
     described: Option<&mut SegmentDescriptions>,
 ) -> Result<u64, ArchiveError> {
     let prefix = ArchiveKeys::of(log).checkpoint(view.lsn, random::u64());
     let mut parts = Parts { objects, store, log, lsn: view.lsn, at, prefix: &prefix, count: 0, bytes: 0 };
-    let mut done = v1::ArchiveCheckpoint { log: log.to_string(), lsn: view.lsn.0, at_us: at.0, ..Default::default() };
+    let mut done = v1::ArchiveCheckpoint { log: log.to_string(), lsn: view.lsn.0, at_us: at.0, level: level.0, ..Default::default() };
     match described {
         None => parts.write(view.dump(), |_, _, _| {}).await?,
         Some(_) => parts.write(view.outline(), |_, _, _| {}).await?,
@@ -287,7 +288,7 @@ fn next_part(store: &dyn OrderedStore, log: String, lsn: Lsn, at: LogTime, left:
         }
     }
     let count = decided.changes.len();
-    Ok((encoding::encode(&v1::ArchivePart { log, decided: vec![decided] }), count))
+    Ok((encoding::encode(&v1::ArchivePart { log, decided: vec![decided], level: 0 }), count))
 }
 
 /// Reads a checkpoint's `done` object, which describes the checkpoint and marks it complete.

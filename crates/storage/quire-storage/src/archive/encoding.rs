@@ -94,7 +94,8 @@ mod tests {
     #[test]
     fn a_damaged_part_is_noticed() {
         let rows = v1::DecidedRows { table: 1, first: 2, rows: Bytes::from(vec![7; 1000]) };
-        let part = v1::ArchivePart { log: "log".into(), decided: vec![v1::Decided { lsn: 9, rows: vec![rows], ..Default::default() }] };
+        let part =
+            v1::ArchivePart { log: "log".into(), decided: vec![v1::Decided { lsn: 9, rows: vec![rows], ..Default::default() }], level: 11 };
         let bytes = encode(&part);
         assert!(bytes.len() < 200);
         assert_eq!(decode::<v1::ArchivePart>(bytes.clone()).unwrap(), part);

@@ -82,14 +82,19 @@ impl ArchiveKeys {
     /// for a day of changes.
     pub(crate) async fn with_changes(&self, objects: &Objects, listing: Listing, lsn: Lsn) -> Result<Listing, ObjectError> {
         if let Some(earlier) = listing.checkpoints.iter().rfind(|checkpoint| checkpoint.lsn < lsn) {
-            let folder = format!("{}/changes", self.root);
-            let found = self.sort(objects.list_after(&folder, Some(&format!("{folder}/{:016x}", earlier.lsn.0))).await?);
+            let changes = self.changes_from(objects, earlier.lsn).await?;
             // Otherwise one object may span both checkpoints.
-            if found.first_change().is_some_and(|first| first.0 <= lsn.0 + 1) {
-                return Ok(Listing { changes: found.changes, ..listing });
+            if changes.first().is_some_and(|changes| changes.first.0 <= lsn.0 + 1) {
+                return Ok(Listing { changes, ..listing });
             }
         }
         self.list(objects).await
+    }
+
+    /// Lists the change objects that begin at `first` or later.
+    pub(crate) async fn changes_from(&self, objects: &Objects, first: Lsn) -> Result<Vec<ChangesName>, ObjectError> {
+        let folder = format!("{}/changes", self.root);
+        Ok(self.sort(objects.list_after(&folder, Some(&format!("{folder}/{:016x}", first.0))).await?).changes)
     }
 
     /// The lengths of all objects of the log's checkpoints, by key.

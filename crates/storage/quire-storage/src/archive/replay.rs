@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message;
 use quire_kit::task;
+use quire_log::Level;
 use quire_objects::{ObjectError, Objects};
 use quire_proto::v1;
 use quire_types::{Change, LogTime, Lsn, View};
@@ -38,7 +39,7 @@ pub enum RestoreTarget {
 }
 
 impl RestoreTarget {
-    fn includes(self, lsn: u64, at_us: u64) -> bool {
+    pub(crate) fn includes(self, lsn: u64, at_us: u64) -> bool {
         match self {
             RestoreTarget::Newest => true,
             RestoreTarget::Lsn(to) => lsn <= to.0,
@@ -78,6 +79,7 @@ impl<F: ReplayObserver> Replay<F> {
     pub(crate) async fn begin(mut self, objects: &Objects, log: &str, from: Option<&CheckpointName>) -> Result<Replay<F>, RestoreError> {
         let Some(from) = from else { return Ok(self) };
         let done = checkpoint::read_done(objects, from).await?;
+        check_level(&from.prefix, done.level, Level::NEWEST)?;
         let lengths = ArchiveKeys::of(log).checkpoint_lengths(objects).await?;
         let keys = (0..done.parts as usize).map(|number| names::part(&from.prefix, number)).chain(done.described_in.iter().cloned());
         let listed = keys.map(|key| match lengths.get(&key) {
@@ -180,6 +182,8 @@ pub(crate) fn unbroken_run(all: &[ChangesName], mut reached: Lsn, target: Restor
 pub(crate) struct ReadAhead<'a> {
     objects: &'a Objects,
     log: &'a str,
+    /// The highest level of the objects that are read.
+    level: Level,
     /// The keys and lengths of the archive objects that are not fetched yet.
     unread: VecDeque<(String, u64)>,
     fetched: VecDeque<(String, Result<Bytes, ObjectError>)>,
@@ -187,14 +191,20 @@ pub(crate) struct ReadAhead<'a> {
 
 impl<'a> ReadAhead<'a> {
     pub(crate) fn new(objects: &'a Objects, log: &'a str, unread: VecDeque<(String, u64)>) -> ReadAhead<'a> {
-        ReadAhead { objects, log, unread, fetched: VecDeque::new() }
+        ReadAhead { objects, log, level: Level::NEWEST, unread, fetched: VecDeque::new() }
+    }
+
+    /// Makes the reader refuse objects of a higher level.
+    pub(crate) fn up_to(self, level: Level) -> ReadAhead<'a> {
+        ReadAhead { level, ..self }
     }
 
     /// Returns the records of the next archive object; `None` after the last object.
-    pub(super) async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
+    pub(crate) async fn read_next(&mut self) -> Result<Option<Vec<v1::Decided>>, RestoreError> {
         let Some((key, bytes)) = self.next_object().await else { return Ok(None) };
         let part: v1::ArchivePart = encoding::open(&key, bytes?).await?;
         self.check_log(&key, &part.log)?;
+        check_level(&key, part.level, self.level)?;
         Ok(Some(part.decided))
     }
 
@@ -231,6 +241,14 @@ impl<'a> ReadAhead<'a> {
         }
         self.fetched = join_all(reads).await.into();
     }
+}
+
+/// Refuses an archive object of a later level than `known`, whose new fields would be dropped without a word.
+pub(crate) fn check_level(key: &str, level: u32, known: Level) -> Result<(), RestoreError> {
+    if Level(level) <= known {
+        return Ok(());
+    }
+    Err(RestoreError::Archive(format!("{key} is of level {level} of the log, and only levels up to {known} are known here: upgrade Quire")))
 }
 
 /// Finds the newest checkpoint at or before the target. Returns `None` if there is none but the changes start at the log's beginning;

@@ -133,6 +133,9 @@ pub enum RestoreError {
     /// Reading the archive failed.
     #[error("cannot read the archive: {0}")]
     Archive(String),
+    /// The object store does not answer, or denies access.
+    #[error("cannot read the archive: {0}")]
+    Unanswered(String),
     /// Reading the log in its bucket failed.
     #[error("cannot read the log store: {0}")]
     LogStore(String),
@@ -146,13 +149,19 @@ pub enum RestoreError {
 
 impl From<ArchiveError> for RestoreError {
     fn from(error: ArchiveError) -> RestoreError {
-        RestoreError::Archive(error.to_string())
+        match error {
+            ArchiveError::Objects(error) => error.into(),
+            other => RestoreError::Archive(other.to_string()),
+        }
     }
 }
 
 impl From<ObjectError> for RestoreError {
     fn from(error: ObjectError) -> RestoreError {
-        RestoreError::Archive(error.to_string())
+        match error {
+            ObjectError::Unavailable { .. } | ObjectError::Denied { .. } => RestoreError::Unanswered(error.to_string()),
+            _ => RestoreError::Archive(error.to_string()),
+        }
     }
 }
 
@@ -326,7 +335,7 @@ async fn restore_into(objects: Objects, options: &RestoreOptions) -> Result<Rest
         });
         let view = view.await?;
         // The new log's archive starts with a full checkpoint.
-        checkpoint::write(&objects, store, &log, &view, at, Some(&mut SegmentDescriptions::default())).await?;
+        checkpoint::write(&objects, store, &log, &view, at, Level::NEWEST, Some(&mut SegmentDescriptions::default())).await?;
         // The store signals that it is closed by dropping the sender.
         let _closed = closed.await;
         format::check(data_dir).map_err(|reason| unwritable(data_dir, reason))?;

@@ -117,6 +117,12 @@ impl Timelines {
         Ok(())
     }
 
+    /// Returns the names of the logs that no operator has declared gone.
+    pub(crate) fn live_logs(&self) -> Vec<&str> {
+        let restored = self.restored.values().map(|restored| restored.log.as_str());
+        self.first.as_deref().into_iter().chain(restored).filter(|log| !self.is_gone(log)).collect()
+    }
+
     pub(crate) fn is_restored(&self, log: &str) -> bool {
         self.restored.values().any(|restored| restored.log == log)
     }

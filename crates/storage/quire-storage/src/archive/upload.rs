@@ -16,6 +16,8 @@ use quire_types::{LogTime, Lsn, Term};
 
 use super::names::ArchiveKeys;
 use super::{ArchiveError, encoding, queue};
+use crate::raft::Duty;
+use crate::raft::agreed::SharedLogStatus;
 use crate::replica::Replica;
 use crate::space::DiskMonitor;
 use crate::store::OrderedStore;
@@ -182,7 +184,9 @@ impl Uploader {
                 return Err(unavailable(&outage.reason));
             }
             let (store, after, log) = (self.store.clone(), leading.through, leading.log.clone());
-            let Some(PendingUpload { first, last, bytes, is_full }) = task::blocking(move || gather(store.as_ref(), log, after)).await?
+            let agreed = self.replica.published().agreed().clone();
+            let Some(PendingUpload { first, last, bytes, is_full }) =
+                task::blocking(move || gather(store.as_ref(), log, after, &agreed)).await?
             else {
                 return Ok(());
             };
@@ -263,7 +267,11 @@ impl Uploader {
         let Some(position) = position.as_mut().filter(|position| position.through == after) else { return };
         let (lag, queued_bytes) = match queued {
             // A decision's time is ahead of this node's clock if an earlier leader's clock was.
-            Some((at, bytes)) => (age(at).max(clock::since(*position.waiting_since.get_or_insert_with(clock::now))), bytes),
+            // That of a standby is older than the standby's copy.
+            Some((at, bytes)) => {
+                let waited = clock::since(*position.waiting_since.get_or_insert_with(clock::now));
+                (if self.replica.duty() == Duty::Standby { waited } else { age(at).max(waited) }, bytes)
+            }
             None => (Duration::ZERO, 0),
         };
         let (through, lag) = match position.stuck {
@@ -321,9 +329,16 @@ pub(crate) struct PendingUpload {
 }
 
 /// Encodes the queued changes after `after` as the next archive object; `None` if everything is archived.
-pub(crate) fn gather(store: &dyn OrderedStore, log: String, after: Lsn) -> Result<Option<PendingUpload>, ArchiveError> {
+pub(crate) fn gather(
+    store: &dyn OrderedStore,
+    log: String,
+    after: Lsn,
+    agreed: &SharedLogStatus,
+) -> Result<Option<PendingUpload>, ArchiveError> {
     let decided = queue::after(store, after, PART_BYTES)?;
     let (Some(first), Some(last)) = (decided.first().map(|d| Lsn(d.lsn)), decided.last().map(|d| Lsn(d.lsn))) else { return Ok(None) };
     let is_full = decided.iter().map(prost::Message::encoded_len).sum::<usize>() >= PART_BYTES;
-    Ok(Some(PendingUpload { first, last, bytes: encoding::encode(&v1::ArchivePart { log, decided }), is_full }))
+    // The level is read after the records, so that it is not below theirs.
+    let level = agreed.level().0;
+    Ok(Some(PendingUpload { first, last, bytes: encoding::encode(&v1::ArchivePart { log, decided, level }), is_full }))
 }

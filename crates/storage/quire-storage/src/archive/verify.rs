@@ -85,7 +85,7 @@ pub async fn verify(options: VerifyOptions) -> Result<VerifyReport, RestoreError
                 }
                 problems.extend(stretch.hole);
             }
-            Err(RestoreError::Archive(reason)) => problems.push(reason),
+            Err(RestoreError::Archive(reason) | RestoreError::Unanswered(reason)) => problems.push(reason),
             Err(error) => return Err(error),
         }
     }

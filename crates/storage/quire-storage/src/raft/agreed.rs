@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use quire_log::Level;
 use quire_types::{LogTime, Lsn, Term};
 
-use super::Horizon;
 use super::codec::RaftEncoding;
+use super::{Duty, Horizon};
 
 /// A shared handle to the log's feature level, time, oldest readable point and archive position, which the state machine updates.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +33,14 @@ pub(crate) struct LogStatus {
     pub(crate) horizon: Horizon,
     /// The total bytes ever added to this node's archive queue. Only differences are meaningful.
     pub(crate) queued_bytes: u64,
+    pub(crate) duty: Duty,
+}
+
+impl LogStatus {
+    /// Returns the time of the last commit if the log takes none, as a snapshot carries it.
+    pub(crate) fn standby_at_us(&self) -> Option<u64> {
+        (self.duty != Duty::Primary).then_some(self.at.0)
+    }
 }
 
 impl SharedLogStatus {

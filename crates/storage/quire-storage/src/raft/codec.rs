@@ -138,6 +138,12 @@ mod tests {
             normal(6, Proposal::Archived { through: Lsn(77), gap: true }),
             normal(7, Proposal::Horizon(Horizon { lsn: Lsn(70), at: LogTime(5) })),
             normal(8, Proposal::SetTime(LogTime(4))),
+            normal(9, Proposal::Follow("name".into())),
+            normal(10, Proposal::Replayed(parts())),
+            normal(11, Proposal::Staged { first: 3, records: parts() }),
+            normal(12, Proposal::Rebase(crate::raft::Rebase { lsn: Lsn(9), at: LogTime(5), records: 4 })),
+            normal(13, Proposal::Demote),
+            normal(14, Proposal::Promote),
         ];
         entries.iter().cloned().for_each(check::<EntryOf<Group>>);
         check(vote);

@@ -15,7 +15,7 @@ use quire_types::{Incarnation, LogTime, Lsn};
 use super::codec::ProtobufCodec;
 use super::messages::{AppendAnswer, Candidacy};
 use super::node_address::NodeAddress;
-use super::{Group, Proposal};
+use super::{Group, Proposal, Rebase};
 
 type Members = Membership<u64, NodeAddress>;
 type Result<T> = std::result::Result<T, Malformed>;
@@ -108,6 +108,16 @@ impl ProtobufCodec for EntryOf<Group> {
             EntryPayload::Normal(Proposal::Fence(fenced)) => {
                 Payload::Fence(v1::Fence { incarnations: fenced.iter().map(|incarnation| incarnation.0).collect() })
             }
+            EntryPayload::Normal(Proposal::Follow(log)) => Payload::Follow(log.clone()),
+            EntryPayload::Normal(Proposal::Replayed(records)) => Payload::Replayed(v1::Replayed { decided: records.clone(), first: 0 }),
+            EntryPayload::Normal(Proposal::Staged { first, records }) => {
+                Payload::Staged(v1::Replayed { decided: records.clone(), first: *first })
+            }
+            EntryPayload::Normal(Proposal::Rebase(Rebase { lsn, at, records })) => {
+                Payload::Rebase(v1::Rebase { lsn: lsn.0, at_us: at.0, records: *records })
+            }
+            EntryPayload::Normal(Proposal::Demote) => Payload::Demote(true),
+            EntryPayload::Normal(Proposal::Promote) => Payload::Promote(true),
         };
         let v1::RaftLogId { term, node, index } = self.log_id.to_message();
         v1::RaftEntry { term, node, index, payload: Some(payload) }
@@ -131,6 +141,14 @@ impl ProtobufCodec for EntryOf<Group> {
             Payload::Expel(v1::Expel { connections }) => EntryPayload::Normal(Proposal::Expel(connections)),
             Payload::Admit(incarnation) => EntryPayload::Normal(Proposal::Admit(Incarnation(incarnation))),
             Payload::Fence(fence) => EntryPayload::Normal(Proposal::Fence(fence.incarnations.into_iter().map(Incarnation).collect())),
+            Payload::Follow(log) => EntryPayload::Normal(Proposal::Follow(log)),
+            Payload::Replayed(replayed) => EntryPayload::Normal(Proposal::Replayed(replayed.decided)),
+            Payload::Staged(v1::Replayed { decided, first }) => EntryPayload::Normal(Proposal::Staged { first, records: decided }),
+            Payload::Rebase(v1::Rebase { lsn, at_us, records }) => {
+                EntryPayload::Normal(Proposal::Rebase(Rebase { lsn: Lsn(lsn), at: LogTime(at_us), records }))
+            }
+            Payload::Demote(_) => EntryPayload::Normal(Proposal::Demote),
+            Payload::Promote(_) => EntryPayload::Normal(Proposal::Promote),
         };
         let log_id = LogIdOf::<Group>::from_message(v1::RaftLogId { term: entry.term, node: entry.node, index: entry.index })?;
         Ok(openraft::Entry { log_id, payload })

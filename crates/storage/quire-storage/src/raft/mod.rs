@@ -77,7 +77,31 @@ pub(crate) enum Proposal {
     Admit(Incarnation),
     /// Removes incarnations from the list, so that their commits are refused.
     Fence(Vec<Incarnation>),
+    /// Makes a log without a name the standby of the log with this name.
+    Follow(String),
+    /// Commits of a standby's primary, as encoded records of its archive.
+    Replayed(Vec<Bytes>),
+    /// Records of a checkpoint of a standby's primary, from the number `first` on.
+    Staged { first: u64, records: Vec<Bytes> },
+    /// Replaces a standby's database by the staged checkpoint.
+    Rebase(Rebase),
+    /// Makes a primary refuse commits.
+    Demote,
+    /// Makes a standby or a demoted primary take commits.
+    Promote,
 }
+
+/// The end of a staged checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Rebase {
+    pub(crate) lsn: Lsn,
+    pub(crate) at: LogTime,
+    /// The number of the checkpoint's records.
+    pub(crate) records: u64,
+}
+
+/// Whether a log takes commits.
+pub(crate) use v1::raft_applied::Duty;
 
 /// One node's time as the leader. openraft allows several leaders in turn within a term, in the order of their ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,6 +142,7 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_ref(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
+            Proposal::Replayed(records) | Proposal::Staged { records, .. } => records,
             Proposal::Name(_)
             | Proposal::Raise { .. }
             | Proposal::Archived { .. }
@@ -126,7 +151,11 @@ impl Proposal {
             | Proposal::Attach(_)
             | Proposal::Expel(_)
             | Proposal::Admit(_)
-            | Proposal::Fence(_) => &[],
+            | Proposal::Fence(_)
+            | Proposal::Follow(_)
+            | Proposal::Rebase(_)
+            | Proposal::Demote
+            | Proposal::Promote => &[],
         }
     }
 
@@ -135,6 +164,7 @@ impl Proposal {
         match self {
             Proposal::Entry(bytes) => std::slice::from_mut(bytes),
             Proposal::Entries(entries) | Proposal::Timed { entries, .. } => entries,
+            Proposal::Replayed(records) | Proposal::Staged { records, .. } => records,
             Proposal::Name(_)
             | Proposal::Raise { .. }
             | Proposal::Archived { .. }
@@ -143,7 +173,11 @@ impl Proposal {
             | Proposal::Attach(_)
             | Proposal::Expel(_)
             | Proposal::Admit(_)
-            | Proposal::Fence(_) => &mut [],
+            | Proposal::Fence(_)
+            | Proposal::Follow(_)
+            | Proposal::Rebase(_)
+            | Proposal::Demote
+            | Proposal::Promote => &mut [],
         }
     }
 }
@@ -160,7 +194,11 @@ impl fmt::Display for Proposal {
             Proposal::Expel(connections) => write!(f, "expel {connections:?}"),
             Proposal::Admit(incarnation) => write!(f, "admit {incarnation}"),
             Proposal::Fence(incarnations) => write!(f, "fence {incarnations:?}"),
-            Proposal::Entry(_) | Proposal::Entries(_) | Proposal::Timed { .. } => {
+            Proposal::Follow(log) => write!(f, "follow {log}"),
+            Proposal::Rebase(rebase) => write!(f, "rebase on {}", rebase.lsn),
+            Proposal::Demote => f.write_str("demote"),
+            Proposal::Promote => f.write_str("promote"),
+            Proposal::Entry(_) | Proposal::Entries(_) | Proposal::Timed { .. } | Proposal::Replayed(_) | Proposal::Staged { .. } => {
                 let entries = self.parts();
                 write!(f, "{} entries of {} bytes", entries.len(), entries.iter().map(Bytes::len).sum::<usize>())
             }

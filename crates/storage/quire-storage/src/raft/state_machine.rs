@@ -13,9 +13,9 @@ use openraft::type_config::alias::{EntryPayloadOf, LogIdOf, SnapshotMetaOf, Snap
 use openraft::{Membership, OptionalSend, RaftSnapshotBuilder};
 use quire_kit::clock::{self, Instant};
 use quire_kit::task;
-use quire_log::{Level, State};
+use quire_log::{ApplyResult, Level, State};
 use quire_proto::{Malformed, decode_entry, v1};
-use quire_types::{Incarnation, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId};
+use quire_types::{Incarnation, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId, View};
 use serde::{Deserialize, Serialize};
 
 use super::agreed::LogStatus;
@@ -23,7 +23,7 @@ use super::codec::{ProtobufCodec, RaftEncoding, decode, encode};
 use super::envelope::{stored_members, to_stored_members};
 use super::node_address::NodeAddress;
 use super::snapshot::{Builder, Reader, SnapshotBytes};
-use super::{Group, Horizon, Proposal, Reply};
+use super::{Duty, Group, Horizon, Proposal, Reply};
 use crate::archive::queue;
 use crate::known_members::KnownGroup;
 use crate::persist;
@@ -31,6 +31,8 @@ use crate::recent_notifications::CommitNotifications;
 use crate::replica::{AppliedEntry, Members, PublishedState, RECENT_ENTRY_BYTES_MAX};
 use crate::retired::{RetiredSegment, RetiredSegments};
 use crate::store::{self, Family, OrderedStore, Write};
+
+mod standby;
 
 pub(crate) const APPLIED: &[u8] = b"applied";
 /// The maximum number of Raft entries applied and persisted in one batch.
@@ -71,6 +73,11 @@ pub(crate) struct Applied {
     /// The incarnations of compute nodes whose commits the log accepts.
     #[serde(skip)]
     pub(super) incarnations: BTreeSet<Incarnation>,
+    #[serde(skip)]
+    pub(super) duty: Duty,
+    /// The name of the log whose standby this log is or was; empty if it began as a primary.
+    #[serde(skip)]
+    pub(super) primary_log: String,
 }
 
 impl ProtobufCodec for Applied {
@@ -92,6 +99,8 @@ impl ProtobufCodec for Applied {
             horizon: (self.horizon != Horizon::default()).then(|| self.horizon.into()),
             lock_connections: self.lock_connections.iter().copied().collect(),
             incarnations: self.incarnations.iter().map(|incarnation| incarnation.0).collect(),
+            duty: self.duty.into(),
+            primary_log: self.primary_log.clone(),
         }
     }
 
@@ -109,6 +118,8 @@ impl ProtobufCodec for Applied {
             horizon: applied.horizon.map(Into::into).unwrap_or_default(),
             lock_connections: applied.lock_connections.into_iter().collect(),
             incarnations: applied.incarnations.into_iter().map(Incarnation).collect(),
+            duty: Duty::try_from(applied.duty).map_err(|_| Malformed("duty"))?,
+            primary_log: applied.primary_log,
         })
     }
 }
@@ -172,6 +183,8 @@ pub(crate) struct StateMachine {
     retention: Duration,
     /// The replaced or dropped segments that are retained for older snapshots.
     retired_segments: Arc<RetiredSegments>,
+    /// The last LSN whose effects are in a batch or recorded.
+    effective: Lsn,
     /// The total bytes ever added to the archive queue.
     queued_bytes: u64,
 }
@@ -206,7 +219,9 @@ impl StateMachine {
         state.raise(applied.level);
         state.move_horizon(applied.horizon.lsn);
         state.list_incarnations(&applied.incarnations);
+        state.set_read_only(applied.duty != Duty::Primary);
         index.raise(applied.level);
+        published.set_primary_log(&applied.primary_log);
         published.reset(state.view().clone(), applied.log_name.clone());
         // A node that ended while it installed a snapshot has a part of that snapshot's queue.
         queue::truncate(store.as_ref(), state.view().lsn)?;
@@ -215,7 +230,8 @@ impl StateMachine {
         let (since, lsn) = (clock::now(), state.view().lsn);
         retired_segments.begin_again(lsn, persist::removed_segments::load(store.as_ref())?);
         let retired = kept.into_iter().map(|(table, row)| RetiredRows { since, lsn, table, below: RowId(row.0 + 1) }).collect();
-        let machine = StateMachine { store, state, index, applied, published, retired, retention, retired_segments, queued_bytes };
+        let machine =
+            StateMachine { store, state, index, applied, published, retired, retention, retired_segments, effective: lsn, queued_bytes };
         machine.agree();
         machine.published.set_members(machine.applied.members());
         Ok(machine)
@@ -223,7 +239,7 @@ impl StateMachine {
 
     /// Publishes the applied feature level, time, oldest readable point and archive position to the rest of the node.
     fn agree(&self) {
-        let Applied { level, at, archived, gap, horizon, .. } = self.applied;
+        let Applied { level, at, archived, gap, horizon, duty, .. } = self.applied;
         let (term, leader) = self.applied.last.map_or((Term(0), 0), |last| (Term(last.leader_id.term), last.leader_id.node_id));
         // The connections come first: a leader reads them as soon as its own first entry is published.
         self.published.set_lock_connections(&self.applied.lock_connections);
@@ -239,6 +255,7 @@ impl StateMachine {
             gap,
             horizon,
             queued_bytes: self.queued_bytes,
+            duty,
         });
     }
 
@@ -298,6 +315,28 @@ impl StateMachine {
             EntryPayload::Normal(Proposal::Fence(fenced)) => {
                 self.applied.incarnations.retain(|incarnation| !fenced.contains(incarnation));
                 self.state.list_incarnations(&self.applied.incarnations);
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Follow(primary_log)) => {
+                self.follow(primary_log);
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Replayed(records)) => {
+                self.replay(records, batch)?;
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Staged { first, records }) => {
+                self.stage(first, records, batch);
+                vec![]
+            }
+            // `apply` has done that, since it needs the store.
+            EntryPayload::Normal(Proposal::Rebase(_)) => vec![],
+            EntryPayload::Normal(Proposal::Demote) => {
+                self.demote();
+                vec![]
+            }
+            EntryPayload::Normal(Proposal::Promote) => {
+                self.promote(batch);
                 vec![]
             }
             EntryPayload::Normal(Proposal::Entry(bytes)) => self.decide_all(vec![bytes], LogTime(0), batch)?,
@@ -373,7 +412,10 @@ impl StateMachine {
             decode_entry(bytes).map(|entry| (length, entry)).map_err(|malformed| UnreadableEntry(malformed.to_string()))
         };
         let entries = entries.into_iter().map(decode).collect::<Result<Vec<_>, UnreadableEntry>>()?;
-        self.applied.at = self.applied.at.max(at);
+        // A standby's time is its primary's.
+        if self.applied.duty != Duty::Standby {
+            self.applied.at = self.applied.at.max(at);
+        }
         self.state.set_time(self.applied.at);
         Ok(entries.into_iter().map(|(bytes, entry)| self.decide_entry(bytes, entry, batch)).collect())
     }
@@ -383,55 +425,64 @@ impl StateMachine {
             LogEntry::Commit(commit) => std::mem::take(&mut commit.notifications),
             LogEntry::Seal(_) | LogEntry::Compact(_) | LogEntry::Abandon(_) => vec![],
         };
-        let is_small = bytes <= RECENT_ENTRY_BYTES_MAX;
-        let lsn_before = self.state.view().lsn;
         // A retained view forces copies of whatever it shares with the state, so retain it only when needed.
         let before = persist::may_retire_segments(&entry).then(|| self.state.view().clone());
-        batch.is_urgent |= before.is_some();
         let applied = self.state.apply(entry);
         let outcome = applied.outcome.clone();
+        if let Some(lsn) = self.take_effect(applied, before, bytes <= RECENT_ENTRY_BYTES_MAX, batch)
+            && !notifications.is_empty()
+        {
+            batch.notified.push(CommitNotifications { lsn, notifications });
+        }
+        outcome
+    }
+
+    /// Adds the writes and published changes of what the state has just applied to `batch`, and returns the LSN that it took, if any.
+    /// `before` is the preceding view, if segments may have been retired.
+    fn take_effect(&mut self, applied: ApplyResult, before: Option<View>, is_small: bool, batch: &mut ApplyBatch) -> Option<Lsn> {
+        batch.is_urgent |= before.is_some();
+        let committed = applied.outcome.committed();
         let rows = if is_small { applied.delta.clone() } else { vec![] };
         let view = self.state.view();
         let changes = persist::writes(&mut self.index, view, applied, &mut batch.latest, &mut batch.writes);
         // Publish also if nothing changed: a commit at an LSN is certified against snapshots of that LSN.
-        if view.lsn != lsn_before {
-            let (now, lsn) = (clock::now(), view.lsn);
-            assert_eq!(lsn.0, lsn_before.0 + 1, "an entry takes the next LSN");
-            assert_eq!(outcome, Outcome::Committed(lsn), "only an entry that commits takes an LSN");
-            assert!(self.retired.back().is_none_or(|last| last.lsn < lsn), "delta rows are retired in log order");
-            let retired = persist::retired(&changes, view);
-            self.retired.extend(retired.into_iter().map(|(table, below)| RetiredRows { since: now, lsn, table, below }));
-            // Table ids are random, so a new table can have the id of a dropped one, whose removal would take the new rows with it. The
-            // dropped table's rows then stay until a seal or a restart removes them.
-            let created = persist::list_created_tables(&changes, view);
-            if !created.is_empty() {
-                self.retired.retain(|rows| !created.contains(&rows.table));
-            }
-            if self.applied.level >= Level::EIGHTH {
-                batch.writes.extend(persist::losses::writes((lsn, self.applied.at), &changes, before.as_ref()));
-            }
-            if let Some(before) = before {
-                let left = persist::retired_segments(&changes, &before, &self.index);
-                // Entries of the first level have no time.
-                let at = if self.applied.at == LogTime(0) { LogTime(clock::wall().as_micros() as u64) } else { self.applied.at };
-                if self.applied.level >= Level::FIFTH {
-                    self.index.manifests.note_left((lsn, at), &left, &mut batch.writes);
-                }
-                self.retired_segments.add(left.iter().map(|segment| RetiredSegment::new(lsn, at, segment)));
-            }
-            if self.applied.level >= Level::THIRD {
-                let (write, bytes) = queue::put(lsn, self.applied.at, &changes, self.queued_bytes);
-                self.queued_bytes += bytes;
-                batch.writes.push(write);
-            }
-            let told_through = batch.told.last().map_or_else(|| self.published.view().lsn, |told| told.lsn);
-            assert_eq!(told_through, lsn_before, "readers are told of every LSN once");
-            batch.told.push(AppliedEntry::new(lsn, changes, rows));
-            if !notifications.is_empty() {
-                batch.notified.push(CommitNotifications { lsn, notifications });
-            }
+        let lsn_before = std::mem::replace(&mut self.effective, view.lsn);
+        if view.lsn == lsn_before {
+            return None;
         }
-        outcome
+        let (now, lsn) = (clock::now(), view.lsn);
+        assert_eq!(lsn.0, lsn_before.0 + 1, "an entry takes the next LSN");
+        assert_eq!(committed, Some(lsn), "only an entry that commits takes an LSN");
+        assert!(self.retired.back().is_none_or(|last| last.lsn < lsn), "delta rows are retired in log order");
+        let retired = persist::retired(&changes, view);
+        self.retired.extend(retired.into_iter().map(|(table, below)| RetiredRows { since: now, lsn, table, below }));
+        // Table ids are random, so a new table can have the id of a dropped one, whose removal would take the new rows with it. The
+        // dropped table's rows then stay until a seal or a restart removes them.
+        let created = persist::list_created_tables(&changes, view);
+        if !created.is_empty() {
+            self.retired.retain(|rows| !created.contains(&rows.table));
+        }
+        if self.applied.level >= Level::EIGHTH {
+            batch.writes.extend(persist::losses::writes((lsn, self.applied.at), &changes, before.as_ref()));
+        }
+        if let Some(before) = before {
+            let left = persist::retired_segments(&changes, &before, &self.index);
+            // Entries of the first level have no time.
+            let at = if self.applied.at == LogTime(0) { LogTime(clock::wall().as_micros() as u64) } else { self.applied.at };
+            if self.applied.level >= Level::FIFTH {
+                self.index.manifests.note_left((lsn, at), &left, &mut batch.writes);
+            }
+            self.retired_segments.add(left.iter().map(|segment| RetiredSegment::new(lsn, at, segment)));
+        }
+        if self.applied.level >= Level::THIRD {
+            let (write, bytes) = queue::put(lsn, self.applied.at, &changes, self.queued_bytes);
+            self.queued_bytes += bytes;
+            batch.writes.push(write);
+        }
+        let told_through = batch.told.last().map_or_else(|| self.published.view().lsn, |told| told.lsn);
+        assert_eq!(told_through, lsn_before, "readers are told of every LSN once");
+        batch.told.push(AppliedEntry::new(lsn, changes, rows));
+        Some(lsn)
     }
 
     /// Whether the archive no longer needs data from before this LSN. Always true below feature level 3, which has no archive.
@@ -468,12 +519,36 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Loads and publishes a stored state that has replaced the one in memory.
+    async fn reload(&mut self) -> Result<(), io::Error> {
+        (self.state, self.index) = persist::load(self.store.as_ref()).map_err(io::Error::other)?;
+        self.state.raise(self.applied.level);
+        self.state.move_horizon(self.applied.horizon.lsn);
+        self.state.list_incarnations(&self.applied.incarnations);
+        self.state.set_read_only(self.applied.duty != Duty::Primary);
+        self.effective = self.state.view().lsn;
+        self.published.set_primary_log(&self.applied.primary_log);
+        self.index.raise(self.applied.level);
+        self.queued_bytes = queue::queued_bytes(self.store.as_ref())?;
+        let (store, view) = (self.store.clone(), self.state.view().clone());
+        let (since, lsn) = (clock::now(), view.lsn);
+        let retired = task::blocking(move || persist::unnamed_rows(store.as_ref(), &view)).await?;
+        self.retired = retired.into_iter().map(|(table, below)| RetiredRows { since, lsn, table, below }).collect();
+        self.agree();
+        // This node did not see which segments were retired between the two states.
+        let left = persist::removed_segments::load(self.store.as_ref()).map_err(io::Error::other)?;
+        self.retired_segments.begin_again(self.state.view().lsn, left);
+        self.published.reset(self.state.view().clone(), self.applied.log_name.clone());
+        self.published.set_members(self.applied.members());
+        Ok(())
+    }
+
     /// Replaces the stored state by a snapshot's, durably.
     ///
     /// Delta rows and the archive's queue can be far larger than memory, so they are written ahead in small batches. That is safe: a key of
     /// theirs means the same on every replica, and [`StateMachine::load`] removes those that the state does not reach.
     pub(super) async fn write_snapshot(store: Arc<dyn OrderedStore>, mut snapshot: Reader, applied: &Applied) -> Result<(), io::Error> {
-        let mut last = vec![Write::DeleteRange(Family::State, Bytes::new().into(), vec![0xff_u8; 64].into())];
+        let mut last = vec![persist::clear_state()];
         let (mut ahead, mut ahead_bytes) = (vec![], 0);
         while let Some((family, (key, value))) = snapshot.next_pair().await? {
             let write = Write::Put(family, key.into(), value.into());
@@ -541,6 +616,10 @@ impl RaftStateMachine<Group> for StateMachine {
                     failed = Some(io::Error::other(format!("the log has no entry between {:?} and {log_id}", self.applied.last)));
                     break;
                 }
+                if let EntryPayload::Normal(Proposal::Rebase(rebase)) = entry.payload {
+                    self.record(std::mem::take(&mut batch))?;
+                    Box::pin(self.rebase(rebase, log_id)).await?;
+                }
                 // A panic here would recur at every replay and on every replica, so stop at once and report it.
                 let (this, decided) = (&mut *self, &mut batch);
                 let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| this.decide(entry.payload, log_id, decided)));
@@ -591,23 +670,7 @@ impl RaftStateMachine<Group> for StateMachine {
         }
         StateMachine::write_snapshot(self.store.clone(), snapshot, &applied).await?;
         self.applied = applied;
-        (self.state, self.index) = persist::load(self.store.as_ref()).map_err(io::Error::other)?;
-        self.state.raise(self.applied.level);
-        self.state.move_horizon(self.applied.horizon.lsn);
-        self.state.list_incarnations(&self.applied.incarnations);
-        self.index.raise(self.applied.level);
-        self.queued_bytes = queue::queued_bytes(self.store.as_ref())?;
-        let (store, view) = (self.store.clone(), self.state.view().clone());
-        let (since, lsn) = (clock::now(), view.lsn);
-        let retired = task::blocking(move || persist::unnamed_rows(store.as_ref(), &view)).await?;
-        self.retired = retired.into_iter().map(|(table, below)| RetiredRows { since, lsn, table, below }).collect();
-        self.agree();
-        // This node did not see which segments were retired between the two states.
-        let left = persist::removed_segments::load(self.store.as_ref()).map_err(io::Error::other)?;
-        self.retired_segments.begin_again(self.state.view().lsn, left);
-        self.published.reset(self.state.view().clone(), self.applied.log_name.clone());
-        self.published.set_members(self.applied.members());
-        Ok(())
+        self.reload().await
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Group, SnapshotBytes>>, io::Error> {

@@ -9,11 +9,13 @@ use quire_kit::task;
 use quire_log::Level;
 use quire_objects::{Objects, Outage};
 use quire_proto::v1;
+use quire_types::Lsn;
 use tonic::{Request, Response, Status};
 
 use super::propose_status;
 use super::store_outage::unless_down;
 use crate::archive::upload::ArchiveStatus;
+use crate::raft::Duty;
 use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipRequest};
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Replica;
@@ -22,6 +24,7 @@ use crate::rpc::announced::AnnouncedServers;
 use crate::rpc::holds::Holds;
 use crate::seal::Sealer;
 use crate::space::DiskMonitor;
+use crate::standby::switch::{Switch, SwitchError};
 use crate::store_watch::StoreCheck;
 
 /// The gRPC service behind `quire admin`.
@@ -39,6 +42,7 @@ pub(crate) struct AdminService {
     pub(crate) holds: Arc<Holds>,
     pub(crate) sealer: Arc<Sealer>,
     pub(crate) page_servers: Arc<AnnouncedServers>,
+    pub(crate) switch: Arc<Switch>,
 }
 
 #[tonic::async_trait]
@@ -95,6 +99,8 @@ impl v1::admin_server::Admin for AdminService {
             disk_total_bytes,
             tables_failing_to_seal: self.sealer.failing_tables(),
             down_page_servers: self.page_servers.down(),
+            standby: self.switch.follower.status(),
+            is_demoted: self.replica.duty() == Duty::Demoted,
         }))
     }
 
@@ -103,6 +109,16 @@ impl v1::admin_server::Admin for AdminService {
         let holds =
             unless_down(&self.holds.objects, Box::pin(self.holds.all())).await?.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(v1::HoldsReply { holds }))
+    }
+
+    async fn demote(&self, _: Request<v1::DemoteRequest>) -> Result<Response<v1::DemoteReply>, Status> {
+        let lsn = Box::pin(self.switch.demote()).await.map_err(switch_status)?;
+        Ok(Response::new(v1::DemoteReply { lsn: lsn.0 }))
+    }
+
+    async fn promote(&self, request: Request<v1::PromoteRequest>) -> Result<Response<v1::PromoteReply>, Status> {
+        let v1::PromoteRequest { force, to_lsn } = request.into_inner();
+        Box::pin(self.switch.promote(force, to_lsn.map(Lsn))).await.map(Response::new).map_err(switch_status)
     }
 
     async fn change_members(&self, request: Request<v1::ChangeMembersRequest>) -> Result<Response<v1::ChangeMembersReply>, Status> {
@@ -121,6 +137,14 @@ impl v1::admin_server::Admin for AdminService {
             Err(ChangeError::Refused(reason)) => Err(Status::failed_precondition(reason)),
             Err(ChangeError::Busy(reason)) => Err(Status::unavailable(reason)),
         }
+    }
+}
+
+fn switch_status(error: SwitchError) -> Status {
+    match error {
+        SwitchError::Refused(reason) => Status::failed_precondition(reason),
+        SwitchError::Store(reason) => Status::unavailable(reason),
+        SwitchError::Propose(error) => propose_status(error),
     }
 }
 

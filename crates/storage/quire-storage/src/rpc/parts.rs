@@ -29,7 +29,8 @@ pub(crate) fn small(published: &PublishedState, log_name: &str, from: Lsn, inter
         return None;
     }
     let since = published.since(log_name, from, true).filter(|since| !since.full)?;
-    of(since, interest).next().filter(|part| !part.continues && part.encoded_len() <= SMALL_BYTES_MAX)
+    let part = of(since, interest).next().filter(|part| !part.continues && part.encoded_len() <= SMALL_BYTES_MAX)?;
+    Some(v1::SnapshotReply { standby_at_us: published.agreed().terms().standby_at_us(), ..part })
 }
 
 /// Builds one or more messages for a snapshot update. `interest` is absent for callers of earlier versions, which get the long form of

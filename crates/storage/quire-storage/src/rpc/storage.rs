@@ -25,6 +25,7 @@ use crate::archive::replay::RestoreTarget;
 use crate::archive::timelines::Timeline;
 use crate::environment::Safeguard;
 use crate::pressure::{Pressure, PressureOptions};
+use crate::raft::Duty;
 use crate::replica::{AppliedEntry, ProposeError, Replica, ViewUpdate};
 use crate::retired::RetiredSegments;
 use crate::rpc::parts;
@@ -117,6 +118,10 @@ impl StorageService {
             false => self.replica.linearize_leased().await,
         };
         let lease = lease.map_err(propose_status)?;
+        // An empty database has none of the primary's passwords.
+        if self.replica.duty() == Duty::Standby && self.replica.view().lsn == Lsn(0) {
+            return Err(Status::unavailable("the standby has nothing of its primary yet"));
+        }
         // The snapshot comes after the locks, so it has the commits of their earlier holders.
         let connection = request.locks.as_ref().map(|operations| operations.connection);
         let locks = match request.locks {
@@ -182,10 +187,19 @@ impl StorageService {
         let outdated_tables = if checks.is_empty() { vec![] } else { Box::pin(self.check_reads(checks)).await? };
         let mut of_last_part = (locks, outdated_tables, self.watched.list());
         let timeline = if since.full { Timeline::of(self.replica.term()).number() } else { 0 };
+        let standby_at_us = self.replica.published().agreed().terms().standby_at_us();
         let leased = move |part: v1::SnapshotReply| {
             let (locks, outdated_tables, watched_tables) =
                 if part.continues { Default::default() } else { std::mem::take(&mut of_last_part) };
-            Ok(v1::SnapshotReply { lease_us: lease.as_micros() as u32, locks, outdated_tables, watched_tables, timeline, ..part })
+            Ok(v1::SnapshotReply {
+                lease_us: lease.as_micros() as u32,
+                locks,
+                outdated_tables,
+                watched_tables,
+                timeline,
+                standby_at_us,
+                ..part
+            })
         };
         Ok(Box::pin(futures::stream::iter(parts::of(since, interest.as_deref()).map(leased))))
     }

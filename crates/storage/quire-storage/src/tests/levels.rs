@@ -216,6 +216,14 @@ impl v1::admin_server::Admin for Earlier {
         Err(tonic::Status::unimplemented("an earlier version"))
     }
 
+    async fn demote(&self, _: tonic::Request<v1::DemoteRequest>) -> Result<tonic::Response<v1::DemoteReply>, tonic::Status> {
+        Err(tonic::Status::unimplemented("an earlier version"))
+    }
+
+    async fn promote(&self, _: tonic::Request<v1::PromoteRequest>) -> Result<tonic::Response<v1::PromoteReply>, tonic::Status> {
+        Err(tonic::Status::unimplemented("an earlier version"))
+    }
+
     async fn change_members(
         &self,
         _: tonic::Request<v1::ChangeMembersRequest>,

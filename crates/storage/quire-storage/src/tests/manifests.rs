@@ -191,7 +191,9 @@ async fn a_checkpoint_describes_what_is_new() {
     ];
     for (step, (changes, earlier)) in steps.into_iter().enumerate() {
         view.apply(Lsn(step as u64 + 1), &changes);
-        let bytes = checkpoint::write(&objects, store.clone(), "log", &view, LogTime(7), Some(&mut described)).await.unwrap();
+        let bytes = checkpoint::write(&objects, store.clone(), "log", &view, LogTime(7), quire_log::Level::NEWEST, Some(&mut described))
+            .await
+            .unwrap();
         let newest = ArchiveKeys::of("log").list(&objects).await.unwrap().checkpoints.pop().unwrap();
         let done = checkpoint::read_done(&objects, &newest).await.unwrap();
         assert_eq!((done.bytes, done.segments.len()), (bytes, view.tables[&TABLE].segments.len()));

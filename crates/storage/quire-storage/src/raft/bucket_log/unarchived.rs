@@ -19,6 +19,7 @@ use super::directory::OpenLog;
 use crate::archive::names::ArchiveKeys;
 use crate::archive::{identity, timelines, upload};
 use crate::raft::Group;
+use crate::raft::agreed::SharedLogStatus;
 use crate::raft::codec::decode;
 use crate::raft::log_store::index_key;
 use crate::raft::state_machine::StateMachine;
@@ -115,7 +116,7 @@ impl UnarchivedReader<'_> {
             let archived = listing.changes.iter().map(|changes| changes.last).fold(published.agreed().terms().archived, Lsn::max);
             let view = Some(published.view()).filter(|view| view.lsn > archived);
             if self.archives && view.is_some() {
-                self.archive(&log.store, name, archived).await?;
+                self.archive(&log.store, name, archived, published.agreed()).await?;
             }
             Ok(Unarchived { view, damage })
         };
@@ -125,11 +126,18 @@ impl UnarchivedReader<'_> {
         replayed
     }
 
-    async fn archive(&self, store: &Arc<dyn OrderedStore>, name: &str, mut after: Lsn) -> Result<(), LogStoreError> {
+    async fn archive(
+        &self,
+        store: &Arc<dyn OrderedStore>,
+        name: &str,
+        mut after: Lsn,
+        agreed: &SharedLogStatus,
+    ) -> Result<(), LogStoreError> {
         loop {
             let store = store.clone();
             let log = name.to_string();
-            let Some(part) = task::blocking(move || upload::gather(store.as_ref(), log, after)).await? else { return Ok(()) };
+            let agreed = agreed.clone();
+            let Some(part) = task::blocking(move || upload::gather(store.as_ref(), log, after, &agreed)).await? else { return Ok(()) };
             // No leader has term 0, so a running owner never meets this key. Another restore puts the same changes.
             self.objects.put_if_absent(&ArchiveKeys::of(name).changes(part.first, part.last, Term(0)), part.bytes).await?;
             after = part.last;
