@@ -52,7 +52,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     inert("hnsw.scan_mem_multiplier", "1", Kind::Real(1.0, 1000.0, Unit::None), "limits the memory of a continued search"),
     p("idle_in_transaction_session_timeout", "0", TIMEOUT, "Idle time in a transaction after which the session ends; 0 is no limit."),
     p("idle_session_timeout", "0", TIMEOUT, "Idle time outside a transaction after which the session ends; 0 is no limit."),
-    reported("in_hot_standby", "off", Kind::ReadOnly, "Always off: every compute node reads and writes."),
+    reported("in_hot_standby", "off", Kind::ReadOnly, "Whether the database is a standby or has been demoted, and so only reads."),
     reported("integer_datetimes", "on", Kind::ReadOnly, "Always on: times are whole numbers of microseconds."),
     reported(
         "intervalstyle",

@@ -12,7 +12,6 @@ const VALUES: &[(&str, &str)] = &[
     ("data_checksums", "on"),
     ("data_directory_mode", "0700"),
     ("dynamic_library_path", ""),
-    ("hot_standby", "off"),
     ("jit_provider", ""),
     ("krb_server_keyfile", ""),
     ("log_autovacuum_min_duration", "-1"),

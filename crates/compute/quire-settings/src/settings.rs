@@ -5,7 +5,7 @@ pub mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -68,6 +68,8 @@ pub struct Settings {
     fixed: Option<Arc<[(&'static str, String)]>>,
     /// The bytes in the session's spill files. All copies of the settings share the counter.
     spilled: Arc<AtomicU64>,
+    /// Whether the node's last snapshot is of a standby or a demoted database.
+    standby_flag: Arc<AtomicBool>,
     /// A cache of the parsed parameter values, computed on first use and cleared when a parameter changes.
     in_force: OnceLock<Arc<EffectiveSettings>>,
 }
@@ -168,6 +170,9 @@ pub struct SettingsState {
     begun_role_ids: RoleIds,
     /// Whether the sending node has checked the privilege for each superuser-only parameter. Earlier versions did not.
     is_checked: bool,
+    /// The value of `in_hot_standby` on the sending node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
 }
 
 type RoleIds = [Option<RoleId>; IDENTITY.len()];
@@ -177,6 +182,9 @@ pub const GROUP: &str = "quire.group";
 
 /// The name of the read-only parameter that shows whether the role in [`IDENTITY`] is a superuser.
 pub const IS_SUPERUSER: &str = "is_superuser";
+
+/// The name of the read-only parameter that shows whether the database is a standby or has been demoted.
+pub const IN_HOT_STANDBY: &str = "in_hot_standby";
 
 /// The names of the parameters that determine the session's user and role.
 pub const IDENTITY: [&str; 2] = ["session_authorization", "role"];
@@ -195,6 +203,24 @@ impl Settings {
         let fixed = node.into_iter().chain([iceberg]).chain(options.local.iter().flat_map(address)).chain(locale).collect();
         let login = options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id);
         Settings { keepalive: options.keepalive, fixed: Some(fixed), login, in_force: OnceLock::new(), ..self }
+    }
+
+    /// Makes `in_hot_standby` and `transaction_read_only` follow the flag of the node's storage client.
+    pub fn with_standby_flag(self, standby_flag: Arc<AtomicBool>) -> Settings {
+        Settings { standby_flag, ..self }
+    }
+
+    /// Returns the value of `in_hot_standby`.
+    pub fn is_standby(&self) -> bool {
+        self.standby_flag.load(Ordering::Relaxed)
+    }
+
+    /// Checks that a transaction may be declared READ WRITE. Fails with 0A000 on a standby.
+    pub fn check_read_write(&self) -> Result<(), SqlError> {
+        if self.is_standby() {
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot set transaction read-write mode during recovery"));
+        }
+        Ok(())
     }
 
     /// Looks up the ids of the roles that the parameters of [`IDENTITY`] know only by name, and records which roles are superusers.
@@ -253,6 +279,7 @@ impl Settings {
         let value = match parameter.name {
             "session_authorization" => Some(self.session_user().name),
             IS_SUPERUSER => Some(if self.is_superuser() { "on" } else { "off" }.to_string()),
+            IN_HOT_STANDBY | "transaction_read_only" if self.is_standby() => Some("on".to_string()),
             "role" => self.role().map(|role| role.name),
             "transaction_isolation" | "transaction_read_only" | "transaction_deferrable" => Some(self.mode(parameter.name)),
             name => self.values.get(name).cloned().or_else(|| self.keepalive.value(name)).or_else(|| self.fixed(name)),
@@ -474,6 +501,7 @@ impl Settings {
             role_ids: role_ids(&self.values),
             begun_role_ids: role_ids(&self.begun),
             is_checked: true,
+            is_standby: self.is_standby(),
         }
     }
 
@@ -483,6 +511,7 @@ impl Settings {
         self.custom == state.custom
             && values.eq(state.values.iter().map(|(name, value)| (name.as_str(), value.as_str())))
             && role_ids(&self.values) == state.role_ids
+            && self.is_standby() == state.is_standby
     }
 
     /// Adopts the parameters that the session had on another node. Fails with 42704 for one that this version lacks.
@@ -540,6 +569,9 @@ impl Settings {
             let now = clock::wall().as_micros() as i64;
             let time_context = TimeContext::new(self.in_force().planning.time_zone.to_string(), now).styled(self.style());
             value = as_of::normalized(&value, &time_context).ok_or_else(|| parameter.invalid(&value))?;
+        }
+        if parameter.name == "transaction_read_only" && value == "off" {
+            self.check_read_write()?;
         }
         if parameter.name.starts_with("transaction_") && parameter.name != "transaction_timeout" {
             // The mode belongs to the transaction. Outside a block that ends at once.

@@ -44,7 +44,7 @@ impl StorageClient {
             locks.decided(outcome.committed().is_some());
         }
         let is_known = matches!(outcome, Ok(Outcome::Committed(lsn)) if defines && lsn <= self.inner.link.snapshots.known_lsn());
-        if defines && !is_known || matches!(outcome, Err(ClientError::Refused { .. })) {
+        if defines && !is_known || matches!(outcome, Ok(Outcome::ReadOnly) | Err(ClientError::Refused { .. })) {
             self.inner.link.snapshots.outdate_view();
         }
         outcome

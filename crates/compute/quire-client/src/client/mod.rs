@@ -13,6 +13,7 @@ pub(crate) mod members;
 pub(crate) mod notifications;
 mod pages;
 pub(crate) mod peers;
+pub(crate) mod promotion;
 mod read_views;
 pub(crate) mod scans;
 mod segments;

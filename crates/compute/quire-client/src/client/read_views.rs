@@ -1,13 +1,14 @@
 //! The client's calls for read views, and for what the last snapshot has told of the log.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use quire_kit::clock;
 use quire_proto::v1;
-use quire_types::{Lsn, RowSet, TableId, TableRead};
+use quire_types::{LogTime, Lsn, RowSet, TableId, TableRead};
 use tokio::sync::oneshot;
 
 use crate::client::StorageClient;
@@ -91,6 +92,16 @@ impl StorageClient {
     /// its object store. Valid after the first snapshot.
     pub fn timeline(&self) -> u32 {
         self.inner.link.snapshots.timeline().saturating_add(1)
+    }
+
+    /// Returns the time of the last commit if the last snapshot, which may be stale, is of a standby or a demoted database.
+    pub fn standby_at(&self) -> Option<LogTime> {
+        self.known_view()?.standby_at
+    }
+
+    /// Returns a flag that is set while [`StorageClient::standby_at`] is `Some`.
+    pub fn standby_flag(&self) -> Arc<AtomicBool> {
+        self.inner.link.snapshots.is_standby.clone()
     }
 
     /// Returns a number below 2^63 that identifies the log. Valid after the first snapshot.

@@ -83,6 +83,27 @@ pub struct NodeStatus {
     pub tables_failing_to_seal: u64,
     /// The page servers that have lately fallen silent without saying that they leave.
     pub down_page_servers: Vec<PageServerStatus>,
+    /// How the database follows its primary, if it is a standby.
+    pub standby: Option<StandbyStatus>,
+    /// Whether the database has been demoted, and takes no commits.
+    pub is_demoted: bool,
+}
+
+/// How a standby follows its primary. Only the leader knows the lag and the problem.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct StandbyStatus {
+    /// The name of the primary's log.
+    pub primary_log: String,
+    /// The URL of the primary's object store, without secrets; empty if the node has no `--standby-of`.
+    pub primary_store: String,
+    /// The last LSN that the primary is known to have.
+    pub primary_lsn: Lsn,
+    /// How far the standby is behind its primary, in milliseconds. It includes the delay.
+    pub lag_ms: u64,
+    /// The node's `--apply-delay`, in milliseconds.
+    pub apply_delay_ms: u64,
+    /// Why the replay does not go on; empty if it does. It may name the primary's host and bucket.
+    pub problem: String,
 }
 
 /// An outage of the object store, as one storage node sees it.
@@ -234,6 +255,13 @@ impl From<v1::PageServer> for PageServerStatus {
     }
 }
 
+impl From<v1::StandbyStatus> for StandbyStatus {
+    fn from(standby: v1::StandbyStatus) -> StandbyStatus {
+        let v1::StandbyStatus { primary_log, primary_store, primary_lsn, lag_ms, apply_delay_ms, problem } = standby;
+        StandbyStatus { primary_log, primary_store, primary_lsn: Lsn(primary_lsn), lag_ms, apply_delay_ms, problem }
+    }
+}
+
 impl From<v1::StatusReply> for NodeStatus {
     fn from(reply: v1::StatusReply) -> NodeStatus {
         let member =
@@ -272,6 +300,8 @@ impl From<v1::StatusReply> for NodeStatus {
             disk_total_bytes: reply.disk_total_bytes,
             tables_failing_to_seal: reply.tables_failing_to_seal,
             down_page_servers: reply.down_page_servers.into_iter().map(PageServerStatus::from).collect(),
+            standby: reply.standby.map(StandbyStatus::from),
+            is_demoted: reply.is_demoted,
         }
     }
 }

@@ -42,6 +42,16 @@ fn client(nodes: &[&Fake]) -> StorageClient {
 }
 
 #[tokio::test]
+async fn promotion_and_demotion_do_not_wait_when_refused_or_without_a_node() {
+    let node = Fake::start().await;
+    let client = client(&[&node]);
+    assert_eq!(client.promote(false, Some(Lsn(7))).await.unwrap().lsn, Lsn(7));
+    assert!(matches!(client.demote().await, Err(ClientError::Refused { .. })));
+    let error = StorageClient::new(vec![]).demote().await.unwrap_err();
+    assert!(error.to_string().contains("no storage node answers"), "{error}");
+}
+
+#[tokio::test]
 async fn callers_share_only_a_request_sent_after_they_asked() {
     let node = Fake::start().await;
     let client = client(&[&node]);

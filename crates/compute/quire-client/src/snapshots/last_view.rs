@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quire_kit::clock::{self, Instant};
 use quire_proto::v1;
-use quire_types::{Change, Lsn, RowSet, TableId};
+use quire_types::{Change, LogTime, Lsn, RowSet, TableId};
 use tonic::Status;
 
 use crate::snapshots::manifest::View;
@@ -31,6 +31,8 @@ pub(crate) struct Snapshots {
     leased: OnceLock<metrics::Counter>,
     /// Whether a snapshot was wanted since the last commit request, so that the next one is worth a snapshot in its reply.
     is_read: AtomicBool,
+    /// Whether the last read view is of a standby or a demoted database.
+    pub(crate) is_standby: Arc<AtomicBool>,
     /// The cache of delta rows that arrived with snapshots.
     pub(crate) recent_rows: RecentRows,
     pub(crate) read_tables: ReadTables,
@@ -204,6 +206,7 @@ struct Answer {
     outdated_tables: Vec<u32>,
     watched_tables: Vec<u32>,
     timeline: u32,
+    standby_at: Option<LogTime>,
 }
 
 /// Assembles the parts of a snapshot reply.
@@ -223,6 +226,7 @@ fn joined(parts: Vec<v1::SnapshotReply>) -> Result<Answer, Status> {
             outdated_tables: vec![],
             watched_tables: vec![],
             timeline: part.timeline,
+            standby_at: part.standby_at_us.map(LogTime),
         });
         if answer.log_id != part.log_id || answer.lsn.0 != part.lsn || answer.full != part.full {
             return Err(Status::data_loss("the parts of a snapshot disagree"));
@@ -307,7 +311,7 @@ impl Snapshots {
         // The caller holds `advancing`, so sessions need not wait while the view is made.
         let view = match known {
             _ if answer.full => {
-                let mut view = View::default();
+                let mut view = View { standby_at: answer.standby_at, ..View::default() };
                 view.apply(answer.lsn, &answer.changes);
                 for segments in &answer.segments {
                     let table = TableId(segments.table);
@@ -318,10 +322,11 @@ impl Snapshots {
                 Arc::new(view)
             }
             Some(known) if known.log_id == answer.log_id && known.view.lsn <= answer.lsn => {
-                if known.view.lsn == answer.lsn && answer.changes.is_empty() {
+                if known.view.lsn == answer.lsn && answer.changes.is_empty() && known.view.standby_at == answer.standby_at {
                     known.view
                 } else {
                     let mut view = View::clone(&known.view);
+                    view.standby_at = answer.standby_at;
                     view.apply(answer.lsn, &answer.changes);
                     Arc::new(view)
                 }
@@ -336,6 +341,7 @@ impl Snapshots {
         };
         let mut state = self.state.lock();
         state.trouble = None;
+        self.is_standby.store(view.standby_at.is_some(), Ordering::Relaxed);
         if answer.full {
             (state.purged, state.followed_since, state.timeline) = (HashMap::new(), answer.lsn, answer.timeline);
         }

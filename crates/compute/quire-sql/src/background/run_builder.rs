@@ -66,6 +66,10 @@ async fn run(engine: Weak<Engine>) {
 }
 
 async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
+    // A standby's segments come from its primary.
+    if engine.client.standby_at().is_some() {
+        return;
+    }
     let missed = engine.source.runs.take_missed();
     let view = if missed.is_empty() { engine.client.known_view() } else { engine.newest_view().await.ok() };
     let Some(view) = view else { return };
@@ -129,6 +133,9 @@ impl Job {
     async fn run(self) -> Result<bool, SqlError> {
         let client = &self.engine.client;
         let view = client.snapshot().await.map_err(client_error)?;
+        if view.standby_at.is_some() {
+            return Ok(false);
+        }
         let Some(table) = view.catalog.tables.get(&self.table) else { return Ok(true) };
         let Some(rows) = client.table(&view, table.id).await.map_err(client_error)? else { return Ok(false) };
         let (forms, mut is_done) = (self.forms(&view, table)?, true);

@@ -64,11 +64,18 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
         Outcome::Abandoned => {
             given_up("quire_txn_status has reported that the transaction did not commit, while its compute node did not answer.")
         }
+        Outcome::ReadOnly => during_recovery("COMMIT"),
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
         Outcome::Denied(why) => SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),
         Outcome::Stale => SqlError::internal("a transaction was answered as if it were a seal"),
     }
+}
+
+/// Returns the error 25006 for a command that a read-only transaction may run, but not on a standby or a demoted database.
+pub(crate) fn during_recovery(what: &str) -> SqlError {
+    SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {what} during recovery"))
+        .with_detail("The database is a standby, or has been demoted.")
 }
 
 /// Whether an error is a serialization failure, so that a retry on a fresh snapshot may succeed.

@@ -17,7 +17,7 @@ use quire_node::statement_events::StatementEvents;
 use quire_node::statement_shape::{LastShapes, Shape};
 use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
-use quire_settings::settings::{IS_SUPERUSER, Settings, SharedSettings};
+use quire_settings::settings::{IN_HOT_STANDBY, IS_SUPERUSER, Settings, SharedSettings};
 use quire_settings::transaction_modes::Modes;
 use quire_syntax::parse;
 use quire_syntax::parse::ParsedStatement;
@@ -82,6 +82,8 @@ pub struct Session {
     pub(crate) is_lightweight: bool,
     /// The value of `is_superuser` that was last reported to the client.
     pub(super) reported_superuser: bool,
+    /// The value of `in_hot_standby` that was last reported to the client.
+    pub(super) reported_standby: bool,
     /// The state needed to move the session to another node. Set only if a proxy relays the session.
     pub(super) mobility: Option<Box<RelayState>>,
     /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
@@ -103,7 +105,7 @@ impl Session {
         // The scheduler of jobs works as a superuser, so it ignores the settings that a database's owner has stored.
         let stored = (!(options.is_background && options.is_monitor)).then_some(&*database);
         let settings = Settings::at_login(&options, stored, &engine.known_catalog())?.of_session(&options, &database);
-        let settings: SharedSettings = Arc::new(Mutex::new(settings));
+        let settings: SharedSettings = Arc::new(Mutex::new(settings.with_standby_flag(engine.client.standby_flag())));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
         let listed = engine.open_sessions.clone().enter(listed);
@@ -116,6 +118,7 @@ impl Session {
             session.statement.cell.bind_roles(&view.catalog.access);
         }
         session.reported_superuser = session.statement.settings.lock().is_superuser();
+        session.reported_standby = session.statement.settings.lock().is_standby();
         session.advisory_locks.belong_to(&session.locker);
         Ok(session)
     }
@@ -154,6 +157,7 @@ impl Session {
             sql_bodies: SqlBodies::default(),
             is_lightweight: false,
             reported_superuser: false,
+            reported_standby: false,
             mobility: None,
             parsed_in: Duration::ZERO,
             cancel,
@@ -219,6 +223,10 @@ impl Session {
         let (mut changes, is_superuser) = (settings.take_changes(), settings.is_superuser());
         if std::mem::replace(&mut self.reported_superuser, is_superuser) != is_superuser {
             changes.push((IS_SUPERUSER.into(), if is_superuser { "on" } else { "off" }.into()));
+        }
+        let is_standby = settings.is_standby();
+        if std::mem::replace(&mut self.reported_standby, is_standby) != is_standby {
+            changes.push((IN_HOT_STANDBY.into(), if is_standby { "on" } else { "off" }.into()));
         }
         changes
     }

@@ -85,6 +85,9 @@ impl Session {
         if let Some(name) = self.dormant_in(statement) {
             self.revive(&name).await?;
         }
+        if matches!(statement, Statement::StartTransaction { .. } | Statement::Set(_)) {
+            self.learn_promotion().await?;
+        }
         if !is_transaction_control(statement) {
             self.begin_shared().await?;
         }
@@ -121,7 +124,12 @@ impl Session {
             Statement::Lock(_) if !self.is_in_block() => {
                 Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "LOCK TABLE can only be used in transaction blocks"))
             }
-            Statement::ShowVariable { variable } => show::variable(self, variable),
+            Statement::ShowVariable { variable } => {
+                if show::tells_of_standby(variable) {
+                    Box::pin(self.statement.engine.newest_view()).await?;
+                }
+                show::variable(self, variable)
+            }
             other => {
                 let source = changes_policies(other).then(|| self.source.clone());
                 let response = self.in_transaction(job, None).await?;
@@ -144,6 +152,7 @@ impl Session {
             return Err(SqlError::aborted_block());
         }
         if let PgStatement::Do(block) = statement {
+            self.learn_promotion().await?;
             return self.run_do(block).await;
         }
         if let PgStatement::Routine(RoutineStatement::Call { call }) = statement {

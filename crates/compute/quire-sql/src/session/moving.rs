@@ -111,6 +111,7 @@ impl Session {
             (IDENTITY, _) => mobility.has_reported_identity = true,
             (SETTINGS, _) => {
                 let state = mobility.settings.insert(decoded(entry)?);
+                self.reported_standby = state.is_standby;
                 self.statement.settings.lock().adopt(state, self.statement.options.is_superuser())?;
             }
             (SEQUENCES, _) => {

@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt};
 use quire_error::{quoted, sqlstate};
 use quire_settings::parameter::{Kind, Parameter};
 use quire_settings::parameters::parameter;
+use quire_settings::settings::IN_HOT_STANDBY;
 use quire_syntax::identifiers::fold;
 use quire_types::SqlType;
 use quire_values::Style;
@@ -60,6 +61,11 @@ fn setting_name(variable: &[Ident]) -> String {
         "session authorization" => "session_authorization".into(),
         _ => words.join("."),
     }
+}
+
+/// Whether SHOW asks for a parameter by which clients tell a standby from a primary. Its value is that of the node's last snapshot.
+pub(crate) fn tells_of_standby(variable: &[Ident]) -> bool {
+    matches!(setting_name(variable).as_str(), IN_HOT_STANDBY | "transaction_read_only")
 }
 
 pub(crate) fn text_column(name: &str) -> OutputColumn {

@@ -225,7 +225,7 @@ impl ScopeCell {
 
     /// Checks that a sequence may be advanced or set. Fails with 25006 in a read-only transaction, unless the sequence is temporary.
     pub(crate) fn check_movable(&self, id: TableId, function: &str) -> Result<(), SqlError> {
-        let only_reads = self.settings().lock().only_reads();
+        let only_reads = self.with(|scope| scope.view.standby_at.is_some()) || self.settings().lock().only_reads();
         if only_reads && self.catalog().sequences.get(&id).is_none_or(|sequence| sequence.schema != TEMP_SCHEMA) {
             return Err(SqlError::new(
                 sqlstate::READ_ONLY_SQL_TRANSACTION,

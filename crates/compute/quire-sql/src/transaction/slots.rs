@@ -176,7 +176,7 @@ impl SlotCalls {
 /// Drops the temporary slots that have lost their session, until `closing` is triggered.
 pub(crate) async fn sweep_temporary_slots(client: StorageClient, closing: Shutdown) {
     while clock::timeout(SWEEP_INTERVAL, closing.triggered()).await.is_err() {
-        if client.known_view().is_some_and(|view| view.stream.slots.values().any(|slot| slot.is_temporary))
+        if client.known_view().is_some_and(|view| view.standby_at.is_none() && view.stream.slots.values().any(|slot| slot.is_temporary))
             && let Err(error) = Box::pin(drop_abandoned(&client)).await
         {
             tracing::info!(%error, "temporary replication slots are not checked yet, trying again later");
@@ -186,6 +186,9 @@ pub(crate) async fn sweep_temporary_slots(client: StorageClient, closing: Shutdo
 
 async fn drop_abandoned(client: &StorageClient) -> Result<(), SqlError> {
     let view = client.snapshot().await.map_err(client_error)?;
+    if view.standby_at.is_some() {
+        return Ok(());
+    }
     let temporary: Vec<Arc<Slot>> = view.stream.slots.values().filter(|slot| slot.is_temporary).cloned().collect();
     let active = active_slots(client).await?;
     for slot in temporary {

@@ -463,7 +463,7 @@ impl Transaction {
     /// Returns the read set in which to record reads; `None` if they are not checked at commit. A read-only transaction is serializable by
     /// its snapshot.
     pub(crate) fn certified_reads(&self) -> Option<Arc<Reads>> {
-        (self.isolation == Isolation::Serializable && !self.read_only).then(|| self.reads.clone())
+        (self.isolation == Isolation::Serializable && !self.only_reads()).then(|| self.reads.clone())
     }
 
     /// Whether the transaction has anything to commit to the log.
@@ -481,8 +481,13 @@ impl Transaction {
         !self.stream.slots.is_empty() || !self.stream.messages.is_empty() || !self.messages.is_empty()
     }
 
+    /// Whether the transaction is read-only: by its mode, or because its read view is of a standby or a demoted database.
+    pub(crate) fn only_reads(&self) -> bool {
+        self.read_only || self.view.standby_at.is_some()
+    }
+
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
-        if self.read_only || self.roles_only || self.as_of.is_some() {
+        if self.only_reads() || self.roles_only || self.as_of.is_some() {
             return Err(SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {what} in a read-only transaction")));
         }
         Ok(())
@@ -510,7 +515,7 @@ impl Transaction {
             std::iter::once(&change).chain(&rights).for_each(|change| catalog.apply(change));
             return Ok(());
         }
-        if self.read_only || !is_of_all_databases(&change) {
+        if self.only_reads() || !is_of_all_databases(&change) {
             self.check_writable(what)?;
         }
         self.write_snapshot.get_or_insert(self.view.lsn);

@@ -469,4 +469,12 @@ impl v1::admin_server::Admin for Service {
     async fn change_members(&self, _: Request<v1::ChangeMembersRequest>) -> Result<Response<v1::ChangeMembersReply>, Status> {
         Err(Status::unimplemented("there are no members"))
     }
+
+    async fn demote(&self, _: Request<v1::DemoteRequest>) -> Result<Response<v1::DemoteReply>, Status> {
+        Err(Status::failed_precondition("the database is a standby"))
+    }
+
+    async fn promote(&self, request: Request<v1::PromoteRequest>) -> Result<Response<v1::PromoteReply>, Status> {
+        Ok(Response::new(v1::PromoteReply { lsn: request.into_inner().to_lsn.unwrap_or(42), ..Default::default() }))
+    }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use quire_client::{AdvisoryLock, Peer};
+use quire_error::sqlstate;
 use quire_kit::threads::{self, WorkerTask};
 use quire_kit::{Shutdown, clock, random};
 use quire_settings::options::DEFAULT_GROUP;
@@ -94,6 +95,10 @@ pub(super) async fn schedule(node: JobNode, installation: Installation) {
 }
 
 fn note_failure(error: &SqlError) {
+    // The database has been demoted, and the supervisor is about to end the scheduler.
+    if error.code == sqlstate::READ_ONLY_SQL_TRANSACTION {
+        return;
+    }
     tracing::info!(%error, "the scheduler of jobs has failed, trying again");
     metrics::counter!("quire_sql_job_scheduler_errors_total").increment(1);
 }

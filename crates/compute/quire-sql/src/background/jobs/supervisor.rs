@@ -24,7 +24,7 @@ pub struct JobWatch {
 
 impl JobWatch {
     /// Lists the installations. Takes a snapshot if there is one, if another node reports one, or if a node has left, which may have
-    /// created one that it has not reported yet.
+    /// created one that it has not reported yet. A standby lists none, and takes a snapshot to learn of its promotion.
     async fn installations(&mut self, engine: &Engine) -> Result<Vec<Installation>, SqlError> {
         let peers = engine.peers.watch().borrow().clone();
         let nodes: Vec<u64> = peers.iter().map(|peer| peer.id).collect();
@@ -32,8 +32,11 @@ impl JobWatch {
         let may_exist =
             has_left || peers.iter().any(|peer| peer.load.next_job_us != 0) || !Installation::all(&engine.known_catalog()).is_empty();
         let mut found = vec![];
-        if may_exist {
-            found = Installation::all(&engine.client.snapshot().await.map_err(client_error)?.catalog);
+        if may_exist || engine.client.standby_at().is_some() {
+            let view = engine.client.snapshot().await.map_err(client_error)?;
+            if view.standby_at.is_none() {
+                found = Installation::all(&view.catalog);
+            }
         }
         self.nodes = Some(nodes);
         Ok(found)

@@ -27,6 +27,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a node that knows of such views takes a snapshot, to learn what other nodes have altered. It is rare because it interrupts the
 /// lease of a writing node.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
+/// How often a node of a standby takes a snapshot, to learn of its promotion.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a node tries to take over a view that another node refreshes.
 const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait after a failed refresh, unless the view's own interval is longer.
@@ -49,7 +51,7 @@ struct Schedule {
     every: Duration,
 }
 
-/// Runs a task for each view that refreshes itself. Ends when the engine closes or is dropped.
+/// Runs a task for each view that refreshes itself, except on a standby. Ends when the engine closes or is dropped.
 pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
     let (mut running, turns) = (BTreeMap::<Schedule, Shutdown>::new(), Arc::new(Turns::default()));
     let (mut seen, mut asked) = (Weak::<Catalog>::new(), clock::now());
@@ -61,6 +63,7 @@ pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
     while let Some((client, listed)) = engine.upgrade().filter(|engine| !engine.closing.is_triggered()).map(look) {
         // A node that has left may have been the only one that knew of a view.
         must_ask |= nodes.iter().any(|id| !listed.contains(id)) || (!running.is_empty() && clock::since(asked) >= SNAPSHOT_INTERVAL);
+        must_ask |= client.standby_at().is_some() && clock::since(asked) >= STANDBY_INTERVAL;
         nodes = listed;
         // There is no latest view after this node has changed a definition.
         if must_ask || client.latest_view().is_none() {
@@ -68,7 +71,12 @@ pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
             let taken = client.snapshot().await;
             must_ask = taken.inspect_err(|error| tracing::debug!(%error, "cannot look for views that refresh themselves")).is_err();
         }
-        if let Some(catalog) = client.known_view().map(|view| view.catalog.clone()).filter(|now| !seen.ptr_eq(&Arc::downgrade(now))) {
+        if client.standby_at().is_some() {
+            seen = Weak::new();
+            std::mem::take(&mut running).values().for_each(Shutdown::trigger);
+        } else if let Some(catalog) = client.known_view().map(|view| view.catalog.clone())
+            && !seen.ptr_eq(&Arc::downgrade(&catalog))
+        {
             seen = Arc::downgrade(&catalog);
             let mut before = std::mem::take(&mut running);
             for schedule in schedules(&catalog) {
@@ -167,10 +175,16 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
         let (began, at, had_basis) = (clock::now(), open_sessions::now(), last.is_ok());
         let oldest = last.as_ref().ok().map(|last| last.view.lsn).or_else(|| engine.client.known_view().map(|view| view.lsn));
         ownership.report(|state| state.held = oldest.map(|lsn| lsn.0));
+        let client = engine.client.clone();
         let work = async move { (Box::pin(refresh(&engine, (schedule.database, schedule.table), last, &mut idle, patience)).await, idle) };
         let done = turn.during(AssertUnwindSafe(threads::spawn_on_workers("refresh a view", work)).catch_unwind()).await;
         let bug = |_| (Err(SqlError::internal("the refresh failed because of a bug; the server's log has more")), None);
         let (done, session) = done.unwrap_or_else(bug);
+        // A demotion is no failure of the view.
+        let is_read_only = done.as_ref().is_err_and(|error| error.code == sqlstate::READ_ONLY_SQL_TRANSACTION);
+        if is_read_only && client.snapshot().await.is_ok_and(|view| view.standby_at.is_some()) {
+            return;
+        }
         idle = session.filter(|_| schedule.every <= IDLE_SESSION_INTERVAL_MAX);
         let is_stopped = done.as_ref().is_err_and(|error| STOPPED.contains(&error.code));
         patience = if is_stopped { patience.saturating_mul(2).max(PATIENCE_FIRST) } else { Duration::ZERO };

@@ -9,6 +9,7 @@ use quire_types::{Catalog, LockMode, RequiredPrivilege, Rights, RightsTarget, Ro
 use sqlparser::ast::{Lock, LockTableMode};
 
 use crate::SqlError;
+use crate::base::errors::during_recovery;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -22,6 +23,9 @@ pub(crate) async fn lock_tables(cx: &mut StatementContext, lock: &Lock, transact
     let mode = mode_of(lock.lock_mode.as_ref());
     if !mode.is_weak() && transaction.as_of.is_some() {
         transaction.check_writable("LOCK TABLE")?;
+    }
+    if !mode.is_weak() && transaction.view().standby_at.is_some() {
+        return Err(during_recovery("LOCK TABLE"));
     }
     let named = named_for_lock(cx, lock, transaction)?;
     let wants: Vec<Privilege> = named.iter().map(|id| Privilege::whole(RightsTarget::Relation(*id), rights_for(mode))).collect();

@@ -41,7 +41,7 @@ pub(crate) async fn lock_for_pg(cx: &StatementContext, statement: &PgStatement, 
 async fn take_definition_locks(cx: &StatementContext, locks: DefinitionLocks, transaction: &Transaction) -> Result<(), SqlError> {
     let DefinitionLocks { tables, linked, wants, yields } = locks;
     // A statement that is going to fail takes no locks. It reports the error itself.
-    if tables.is_empty() && linked.is_empty() || transaction.read_only || yields && cx.is_in_block || cx.allows(&wants).is_err() {
+    if tables.is_empty() && linked.is_empty() || transaction.only_reads() || yields && cx.is_in_block || cx.allows(&wants).is_err() {
         return Ok(());
     }
     let scope = transaction.scope();

@@ -321,7 +321,7 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_advisory_unlock_shared pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_get_serial_sequence pg_sequence_last_value \
       pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared setval", Session),
     ("inet_client_addr inet_client_port inet_server_addr inet_server_port pg_backend_pid pg_client_encoding pg_conf_load_time \
-      pg_is_in_recovery pg_postmaster_start_time", Session),
+      pg_is_in_recovery pg_last_xact_replay_timestamp pg_postmaster_start_time", Session),
     ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current",
      Session),
     ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
@@ -350,11 +350,11 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("getdatabaseencoding pg_char_to_encoding pg_encoding_to_char pg_tablespace_location", Session),
     ("pg_basetype pg_relation_is_publishable to_regtypemod", Session),
     ("pg_column_size", Rust(described_values::column_size)),
-    // Quire compresses pages and not single values, compiles no query, keeps no copy of its statistics, and is never in recovery.
+    // Quire compresses pages and not single values, compiles no query, and keeps no copy of its statistics.
     ("pg_column_compression", Sql("NULL::text")),
     ("pg_column_toast_chunk_id", Sql("NULL::oid")),
     ("pg_jit_available pg_numa_available", Sql("false")),
-    ("pg_last_xact_replay_timestamp pg_stat_get_snapshot_timestamp", Sql("NULL::timestamptz")),
+    ("pg_stat_get_snapshot_timestamp", Sql("NULL::timestamptz")),
     ("pg_encoding_max_length",
      Sql("CASE WHEN $1 IN (4, 6, 7, 39) THEN 4 WHEN $1 IN (1, 2, 3, 5, 40) THEN 3 WHEN $1 IN (35, 36, 37, 38, 41) THEN 2 \
           WHEN $1 >= 0 AND $1 < 35 THEN 1 END")),

@@ -1,4 +1,4 @@
-//! SQL functions about a session's connection and its node: addresses, encryption and the node's start time.
+//! SQL functions about a session's connection and its node: addresses, encryption, the node's start time and a standby's last commit.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,6 +27,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_postmaster_start_time", moment(None).data_type(), started),
         // Flags are read once.
         ("pg_conf_load_time", moment(None).data_type(), started),
+        ("pg_last_xact_replay_timestamp", moment(None).data_type(), last_replayed),
     ];
     register_all(context, cell, functions);
 }
@@ -43,6 +44,11 @@ fn port(of: Option<SocketAddr>, rows: usize) -> ArrayRef {
 
 fn started(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
     moment(Some(cell.open_sessions().since)).to_array_of_size(rows).map_err(|error| SqlError::internal(error.to_string()))
+}
+
+fn last_replayed(cell: &ScopeCell, _: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
+    let at = cell.with(|scope| scope.view.standby_at).map(|at| at.0 as i64).filter(|at| *at > 0);
+    moment(at).to_array_of_size(rows).map_err(|error| SqlError::internal(error.to_string()))
 }
 
 /// Returns the rows of `pg_stat_ssl` for the sessions of all nodes.

@@ -14,6 +14,7 @@ use quire_settings::as_of;
 use quire_types::{EMIT_BYTES, EMIT_TEXT, LogicalMessage, Notification, Rights, RightsTarget};
 
 use crate::SqlError;
+use crate::base::errors::during_recovery;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::server::role;
 use crate::transaction::scope::ScopeCell;
@@ -25,6 +26,9 @@ const CHANNEL_BYTES: usize = 64;
 
 /// Creates a notification from this session. Fails with 22023 if the channel name is empty or too long, or the payload is too long.
 pub(crate) fn notification(cell: &ScopeCell, channel: String, payload: String) -> Result<Notification, SqlError> {
+    if is_standby(cell) {
+        return Err(during_recovery("NOTIFY"));
+    }
     let wrong = match (channel.len(), payload.len()) {
         (0, _) => "channel name cannot be empty",
         (CHANNEL_BYTES.., _) => "channel name too long",
@@ -32,6 +36,11 @@ pub(crate) fn notification(cell: &ScopeCell, channel: String, payload: String) -
         _ => return Ok(Notification { database: cell.database(), channel, payload, pid: cell.backend_pid() }),
     };
     Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, wrong))
+}
+
+/// Whether the statement's snapshot is of a standby or a demoted database.
+fn is_standby(cell: &ScopeCell) -> bool {
+    cell.with(|scope| scope.view.standby_at.is_some())
 }
 
 fn notify(cell: &ScopeCell, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SqlError> {
@@ -87,7 +96,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         ("pg_trigger_depth", DataType::Int32, |cell, _, n| {
             Ok(Arc::new(Int32Array::from(vec![cell.trigger_depth.load(Ordering::Relaxed); n])))
         }),
-        ("pg_is_in_recovery", DataType::Boolean, |_, _, n| Ok(truths(vec![false; n]))),
+        ("pg_is_in_recovery", DataType::Boolean, |cell, _, n| Ok(truths(vec![is_standby(cell); n]))),
         ("txid_current", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_current_xact_id", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_export_snapshot", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&as_of::exported(cell.get().view.lsn)), n))),

@@ -214,6 +214,17 @@ async fn storage_nodes(client: &StorageClient, shows_address: bool) -> Result<Ve
         ]);
         if member.node_id == leader.node_id {
             row.extend(Row::from([("archive_lag_ms", figure(leader.archive_lag_ms)), ("object_bytes", figure(leader.object_bytes))]));
+            row.extend(Row::from([("is_demoted", truth(leader.is_demoted))]));
+            if let Some(standby) = &leader.standby {
+                // A problem may name the primary's host and bucket.
+                let problem = (shows_address && !standby.problem.is_empty()).then(|| standby.problem.clone());
+                row.extend(Row::from([
+                    ("standby_of", text(&standby.primary_log)),
+                    ("standby_lag_ms", figure(standby.lag_ms)),
+                    ("apply_delay_ms", figure(standby.apply_delay_ms)),
+                    ("standby_problem", ScalarValue::Utf8(problem)),
+                ]));
+            }
         }
         row
     };

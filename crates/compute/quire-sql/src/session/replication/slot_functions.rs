@@ -78,7 +78,11 @@ impl Session {
 
 /// Runs `pg_current_wal_lsn` and its siblings, `pg_control_system` or `pg_control_checkpoint`. Columns about PostgreSQL's files are NULL.
 async fn describe_log(client: &StorageClient, name: &str, gives: &Field) -> Result<RowValue, SqlError> {
-    let position = Box::pin(client.snapshot()).await.map_err(client_error)?.stream.position.to_string();
+    let view = Box::pin(client.snapshot()).await.map_err(client_error)?;
+    if name.starts_with("pg_last_") && view.standby_at.is_none() {
+        return Ok(RowValue::Null);
+    }
+    let position = view.stream.position.to_string();
     if !name.starts_with("pg_control_") {
         return Ok(RowValue::text(&position));
     }

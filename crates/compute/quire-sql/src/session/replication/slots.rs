@@ -130,6 +130,7 @@ async fn add_slot(cx: &StatementContext, new: NewSlot<'_>, copy_of: Option<Strin
     let (client, NewSlot { name, is_temporary, has_failover, .. }) = (&cx.engine.client, new);
     check_name(name)?;
     let before = client.snapshot().await.map_err(client_error)?;
+    check_primary(&before)?;
     check_room(&before, name)?;
     check_options(new)?;
     if client.level().await.map_err(client_error)? < SLOTS_LEVEL {
@@ -157,7 +158,9 @@ async fn add_slot(cx: &StatementContext, new: NewSlot<'_>, copy_of: Option<Strin
 /// Makes a slot active in order to read from it. Fails with 42704 if it does not exist, with 55006 if it is active, and with 55000 if it
 /// belongs to another database or is invalidated.
 pub(crate) async fn acquire_slot(cx: &StatementContext, name: &str) -> Result<HeldSlot, SqlError> {
-    let slot = find_slot(cx, name).await?;
+    let before = Box::pin(cx.engine.client.snapshot()).await.map_err(client_error)?;
+    check_primary(&before)?;
+    let slot = before.stream.slots.get(name).cloned().ok_or_else(|| missing_slot(name))?;
     check_database(cx, &slot)?;
     let mut held = Box::pin(lock_slot(cx, slot, false)).await?;
     // The last holder may have moved the slot until it let go.
@@ -209,6 +212,14 @@ fn incarnation_of(cx: &StatementContext) -> Option<Incarnation> {
 
 fn missing_slot(name: &str) -> SqlError {
     SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
+}
+
+/// Fails with 0A000 on a standby or a demoted database, where no slot can move.
+fn check_primary(view: &View) -> Result<(), SqlError> {
+    if view.standby_at.is_some() {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "logical decoding cannot be used while in recovery"));
+    }
+    Ok(())
 }
 
 fn check_database(cx: &StatementContext, slot: &Slot) -> Result<(), SqlError> {

@@ -48,7 +48,7 @@ impl Session {
             ));
         }
         let catalog = Arc::new(past.catalog.with_rights_of(&now.catalog));
-        self.statement.of_database(&past.with_catalog(catalog))
+        self.statement.of_database(&View { standby_at: now.standby_at, ..past.with_catalog(catalog) })
     }
 
     /// Checks that `quire.as_of` may still be set: a transaction block reads at one point, which must be chosen before its first query.

@@ -27,11 +27,12 @@ static RESTARTS: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!
 
 impl Session {
     /// Locks the rows that a statement addresses by key, and gets its snapshot in the same request to the leader. Returns the snapshot if a
-    /// request was needed.
+    /// request was needed, unless it is of a standby: a grant need not tell of a promotion.
     pub(super) async fn lock_ahead(&self, rows: Option<&NamedRows>, locks: &Locks) -> Result<Option<Arc<View>>, SqlError> {
         let Some(rows) = rows else { return Ok(None) };
         let taken = locks.take(&wanted_ahead(rows, locks), IfLocked::WaitAhead, Lsn(u64::MAX)).await?;
-        locks.newest(Lsn(0)).filter(|_| taken.has_asked).map(|view| self.statement.of_database(&view)).transpose()
+        let granted = locks.newest(Lsn(0)).filter(|view| taken.has_asked && view.standby_at.is_none());
+        granted.map(|view| self.statement.of_database(&view)).transpose()
     }
 
     /// Runs a statement, and restarts it whenever its locks require that. In the first attempt, the functions that it calls defer their

@@ -89,7 +89,7 @@ impl Session {
             let is_first = !transaction.queried && self.parse_snapshot.is_none() && locks.newest(Lsn(0)).is_none();
             if (transaction.queried || is_first)
                 && expected.inserts_values()
-                && let Some(view) = self.statement.latest_view()
+                && let Some(view) = self.view_for_inserts()
             {
                 transaction.borrow(view)?;
                 transaction.lacks_snapshot = is_first;
@@ -98,6 +98,11 @@ impl Session {
         }
         let view = self.statement_snapshot(transaction.as_of).await?;
         transaction.refresh(view)
+    }
+
+    /// Returns the cached read view on which an INSERT of values may run. That of a standby does not do: it may have been promoted since.
+    fn view_for_inserts(&self) -> Option<Arc<View>> {
+        self.statement.latest_view().filter(|view| view.standby_at.is_none())
     }
 
     /// Returns a snapshot that was taken after the client sent the current statement, reusing that of the Parse message if possible.
@@ -122,7 +127,7 @@ impl Session {
             return Ok(response);
         }
         let inserts_values = change.is_some_and(|change| change.inserts_values()) && set.isolation != Isolation::Serializable;
-        let mut early = inserts_values.then(|| self.statement.latest_view()).flatten();
+        let mut early = inserts_values.then(|| self.view_for_inserts()).flatten();
         let mut attempt = 1;
         loop {
             self.advisory_locks.undo(advisory);
@@ -196,6 +201,15 @@ impl Session {
     pub(crate) async fn snapshot(&self) -> Result<Arc<View>, SqlError> {
         let view = self.statement.engine.client.snapshot().await.map_err(client_error)?;
         self.statement.of_database(&view)
+    }
+
+    /// Takes a snapshot if the last one is of a standby, for a statement that takes none but must know of a promotion.
+    pub(crate) async fn learn_promotion(&self) -> Result<(), SqlError> {
+        let is_standby = self.statement.settings.lock().is_standby();
+        if is_standby {
+            Box::pin(self.statement.engine.newest_view()).await?;
+        }
+        Ok(())
     }
 
     /// Gives the session the catalog and read view that the next statement will run on, or equivalent ones, for analysing that statement.

@@ -104,6 +104,7 @@ impl Session {
 
     /// Runs BEGIN or START TRANSACTION.
     pub(crate) async fn begin(&mut self, modes: &[TransactionMode], tag: &str) -> Result<Response, SqlError> {
+        self.check_modes(modes)?;
         if matches!(self.block, Block::None) {
             let mut transaction = self.next_transaction().await?;
             // Rejected modes must not leave a block open.
@@ -142,10 +143,17 @@ impl Session {
         if !self.is_in_block() {
             self.statement.notice("WARNING", sqlstate::NO_ACTIVE_SQL_TRANSACTION, "SET TRANSACTION can only be used in transaction blocks");
         }
+        self.check_modes(modes)?;
         match &mut self.block {
             Block::Open(transaction) => apply_modes(transaction, modes, !self.savepoints.is_empty()),
             Block::None | Block::Failed => Ok(()),
         }
+    }
+
+    /// Fails with 0A000 if one of the modes is READ WRITE and the database is a standby.
+    fn check_modes(&self, modes: &[TransactionMode]) -> Result<(), SqlError> {
+        let read_write = TransactionMode::AccessMode(TransactionAccessMode::ReadWrite);
+        if modes.contains(&read_write) { self.statement.settings.lock().check_read_write() } else { Ok(()) }
     }
 
     /// Runs COMMIT or ROLLBACK, optionally with AND CHAIN.
