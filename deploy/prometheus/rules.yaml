@@ -136,6 +136,17 @@ groups:
         annotations:
           summary: "Storage node {{ $labels.node }} at {{ $labels.instance }} has {{ $value | humanize1024 }}B left on its disk: next, commits are refused"
           page: docs/operating/disk-full.md
+      - record: quire:standby:bool
+        # only the leader of a standby has a lag; the five minutes bridge an election
+        expr: group by (namespace) (max_over_time(quire_standby_lag_seconds[5m]) > 0)
+      - alert: QuireStandbyBehind
+        # up to about 8 s is normal; the lag also grows while the replay is stopped, or the primary or its bucket is silent
+        expr: max by (namespace) (quire_standby_lag_seconds - quire_standby_apply_delay_seconds) > 60
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "The standby is {{ $value | humanizeDuration }} behind its primary, beyond its delay: `quire admin status` shows any problem"
+          page: docs/operating/standby.md
       - alert: QuireArchiveBehind
         # about a second is normal; commits do not wait for it
         expr: quire_archive_lag_seconds > 60 unless on (namespace, instance) quire:objects_blamed:bool
@@ -201,23 +212,26 @@ groups:
           summary: "Large commits keep waiting for admission at {{ $labels.instance }}: clients write faster than the log takes it"
           page: docs/operating/monitoring.md#sessions
       - alert: QuireOldDataHeld
-        # the object store grows meanwhile
-        expr: max by (namespace) (quire_storage_oldest_hold_seconds) > 6 * 3600
+        # the object store grows meanwhile. The archive's hold includes a standby's lag
+        expr: |
+          max by (namespace) (
+            quire_storage_oldest_hold_seconds > 6 * 3600 unless quire_storage_oldest_hold_seconds - quire_standby_lag_seconds <= 6 * 3600
+          )
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "A reader or the archive has kept old data for {{ $value | humanizeDuration }}: the view quire_holds names it"
           page: docs/operating/backup.md#read-an-earlier-point
       - alert: QuireSlotBehind
-        # the object store grows meanwhile, and at --slot-age the slot is invalidated
-        expr: max by (namespace) (quire_storage_slot_hold_seconds) > 6 * 3600
+        # the object store grows meanwhile, and at --slot-age the slot is invalidated. A standby only has copies of its primary's slots
+        expr: max by (namespace) (quire_storage_slot_hold_seconds) > 6 * 3600 unless on (namespace) quire:standby:bool
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "A replication slot is {{ $value | humanizeDuration }} behind: the view quire_holds names it"
           page: docs/operating/slots.md
       - alert: QuireSlotLost
-        expr: max by (namespace) (quire_storage_slots{state="lost"}) > 0
+        expr: max by (namespace) (quire_storage_slots{state="lost"}) > 0 unless on (namespace) quire:standby:bool
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -399,8 +413,10 @@ groups:
           page: docs/operating/scaling.md#the-queue
       - alert: QuireLeaderNotFound
         # attempts that did not find a leader, each second; calls for which the leader needs the object store are repeated too
+        # so are snapshots, while a standby copies its first checkpoint
         expr: |
           rate(quire_client_leader_retries_total[5m]) > 1 and increase(quire_client_leader_retries_total[2m]) > 0
+            unless on (namespace) (quire:standby:bool and on (namespace) max by (namespace) (quire_storage_applied_lsn) == 0)
             unless on (namespace) quire:objects_blamed:bool
         for: 5m
         labels: { severity: page }

@@ -667,3 +667,34 @@ tests:
         eval_time: 30m
         exp_samples:
           - { labels: '{alertname="QuirePageServerDown", instance="ill"}', value: 1 }
+
+  - name: a standby is behind by more than its delay, and a healthy one raises nothing
+    interval: 1m
+    input_series:
+      - { series: 'quire_standby_lag_seconds{namespace="ill", instance="leader"}', values: 3600+60x30 }
+      - { series: 'quire_standby_apply_delay_seconds{namespace="ill", instance="leader"}', values: 3600+0x30 }
+      - { series: 'quire_standby_lag_seconds{namespace="well", instance="leader"}', values: 28808+0x30 }
+      - { series: 'quire_standby_apply_delay_seconds{namespace="well", instance="leader"}', values: 28800+0x30 }
+      - { series: 'quire_storage_oldest_hold_seconds{namespace="well", instance="leader"}', values: 28809+0x30 }
+      - { series: 'quire_storage_slot_hold_seconds{namespace="well", instance="follower"}', values: 28810+0x30 }
+      - { series: 'quire_storage_slots{namespace="well", instance="follower", state="lost"}', values: 1+0x30 }
+      - { series: 'quire_standby_lag_seconds{namespace="new", instance="leader"}', values: 5+0x30 }
+      - { series: 'quire_storage_applied_lsn{namespace="new", instance="leader"}', values: 0+0x30 }
+      - { series: 'quire_client_leader_retries_total{namespace="new", instance="compute"}', values: 0+600x30 }
+      - { series: 'quire_standby_lag_seconds{namespace="unarchived", instance="leader"}', values: 5+0x30 }
+      - { series: 'quire_archive_lag_seconds{namespace="unarchived", instance="leader"}', values: 600+0x30 }
+      - { series: 'quire_standby_lag_seconds{namespace="primary", instance="leader"}', values: 0+0x30 }
+      - { series: 'quire_standby_apply_delay_seconds{namespace="primary", instance="leader"}', values: 0+0x30 }
+      - { series: 'quire_storage_slots{namespace="primary", instance="leader", state="lost"}', values: 1+0x30 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="QuireArchiveBehind", namespace="unarchived", instance="leader"}', value: 1 }
+          - { labels: '{alertname="QuireSlotLost", namespace="primary"}', value: 1 }
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="QuireStandbyBehind", namespace="ill"}', value: 1 }
+          - { labels: '{alertname="QuireArchiveBehind", namespace="unarchived", instance="leader"}', value: 1 }
+          - { labels: '{alertname="QuireSlotLost", namespace="primary"}', value: 1 }

@@ -206,8 +206,13 @@ export class Cluster {
 
   /** What `quire admin status` prints. */
   status() {
+    return this.admin('status')
+  }
+
+  /** @param {string[]} words what follows `quire admin` */
+  admin(...words) {
     const storage = [1, 2, 3].map((id) => `127.0.0.1:${this.port + id}`)
-    return promisify(execFile)(this.program, ['admin', 'status', `--storage=${storage}`], { env: ENVIRONMENT })
+    return promisify(execFile)(this.program, ['admin', ...words, `--storage=${storage}`], { env: ENVIRONMENT })
   }
 
   /**

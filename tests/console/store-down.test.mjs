@@ -86,5 +86,15 @@ describe('the console while the object store is down', () => {
     })
   }
 
+  it('says that the database is demoted, until it is promoted again', async () => {
+    const notice = page.getByText('This database is demoted')
+    await cluster.admin('demote')
+    await notice.waitFor()
+    assert.match((await cluster.status()).stdout, /^demoted: /m)
+    assert.equal(await cluster.psql('SELECT bool_or(is_demoted) FROM quire_storage_nodes'), 't')
+    await cluster.admin('promote', '--force')
+    await notice.waitFor({ state: 'detached' })
+  })
+
   it('has no error in its scripts', () => assert.deepEqual(scriptErrors, []))
 })

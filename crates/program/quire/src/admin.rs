@@ -1,19 +1,23 @@
-//! `quire admin status`: asks each storage node for its state and prints the answers.
+//! `quire admin status`: asks each storage node for its state and prints the answers. `demote` and `promote` decide whether the database
+//! takes commits.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use bytesize::ByteSize;
 use comfy_table::{Table, presets};
-use quire_client::{NodeStatus, PageServerStatus, StorageClient};
+use quire_client::{NodeStatus, PageServerStatus, StandbyStatus, StorageClient};
+use quire_types::Lsn;
 use serde::Serialize;
 use tracing::instrument::WithSubscriber;
 use tracing::subscriber::NoSubscriber;
 
-use crate::cli::{Format, Status};
+use crate::cli::{Format, Promote, Status, StorageNodes};
 
 const STORE_PAGE: &str = "docs/operating/wrong-store.md";
 const OUTAGE_PAGE: &str = "docs/operating/store-down.md";
 const DISK_PAGE: &str = "docs/operating/disk-full.md";
+const STANDBY_PAGE: &str = "docs/operating/standby.md";
 
 /// One storage node's status, or the error of the request for it.
 #[derive(Serialize)]
@@ -63,6 +67,46 @@ pub(crate) async fn status(args: Status) -> anyhow::Result<ExitCode> {
     Ok(if leader_index.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Runs `quire admin demote`.
+pub(crate) async fn demote(args: StorageNodes) -> anyhow::Result<ExitCode> {
+    let client = StorageClient::trusting(args.storage, args.node.open()?);
+    let lsn = client.demote().await?;
+    quire_kit::say!("demoted at LSN {lsn}: the archive has every commit");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `quire admin promote`.
+pub(crate) async fn promote(args: Promote) -> anyhow::Result<ExitCode> {
+    let client = StorageClient::trusting(args.storage.storage, args.storage.node.open()?);
+    let promotion = client.promote(args.force, args.to_lsn.map(Lsn)).await?;
+    if promotion.was_primary {
+        quire_kit::say!("the database is already a primary");
+    } else {
+        quire_kit::say!("promoted at LSN {}", promotion.lsn);
+    }
+    if !promotion.warning.is_empty() {
+        quire_kit::say!("warning: {}", promotion.warning);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the line that says that the database is a standby or demoted. The leader's answer goes first, since it alone has the lag.
+fn read_only_note(nodes: &[Node]) -> Option<String> {
+    let leads = |status: &NodeStatus| status.leader == Some(status.node_id);
+    let status = nodes.iter().filter_map(|node| node.status.as_ref()).max_by_key(|status| (leads(status), status.applied_index))?;
+    if status.is_demoted {
+        return Some(format!("demoted: the database takes no commits, see {STANDBY_PAGE}"));
+    }
+    let StandbyStatus { primary_log, primary_store, primary_lsn, lag_ms, apply_delay_ms, .. } = status.standby.as_ref()?;
+    let store = if primary_store.is_empty() { String::new() } else { format!(" in {primary_store}") };
+    let lag = match leads(status) {
+        true => format!("{:.1} s behind, the primary is at LSN {primary_lsn}", *lag_ms as f64 / 1e3),
+        false => "only the leader knows the lag".to_string(),
+    };
+    let delay = humantime::format_duration(Duration::from_millis(*apply_delay_ms));
+    Some(format!("standby of log {primary_log}{store}: {lag}, apply delay {delay}"))
+}
+
 /// Returns a message that names the nodes whose older version keeps the log at a lower format level, if there are any.
 fn held_back(nodes: &[Node]) -> Option<String> {
     let known = || nodes.iter().filter_map(|node| node.status.as_ref());
@@ -90,7 +134,7 @@ fn store_notes(nodes: &[Node]) -> Vec<String> {
     notes
 }
 
-/// Returns a line for each fault that a storage node reports. Only the leader's word on seals and page servers counts.
+/// Returns a line for each fault that a storage node reports. Only the leader's word on seals, replay and page servers counts.
 fn alarms(status: &NodeStatus) -> Vec<String> {
     let node = status.node_id;
     let mut alarms = vec![];
@@ -104,6 +148,9 @@ fn alarms(status: &NodeStatus) -> Vec<String> {
     if status.leader == Some(node) {
         if status.tables_failing_to_seal > 0 {
             alarms.push(format!("node {node} cannot seal {} of the tables: its log has the reason", status.tables_failing_to_seal));
+        }
+        if let Some(standby) = status.standby.as_ref().filter(|standby| !standby.problem.is_empty()) {
+            alarms.push(format!("the standby does not follow its primary ({}): see {STANDBY_PAGE}", standby.problem));
         }
         alarms.extend(status.down_page_servers.iter().map(|server| format!("page server {} at {} is down", server.name, server.address)));
     }
@@ -163,7 +210,7 @@ fn print(nodes: &[Node]) {
             if behind > 0.0 { format!(", {behind:.1} s behind") } else { String::new() }
         );
     }
-    for line in store_notes(nodes) {
+    for line in read_only_note(nodes).into_iter().chain(store_notes(nodes)) {
         quire_kit::say!("{line}");
     }
     if let Some(held_back) = held_back(nodes) {

@@ -144,6 +144,8 @@ pub(crate) struct Storage {
     /// Move the log out of --log-store into the data directory, for good
     #[arg(long, env = "QUIRE_LEAVE_LOG_STORE")]
     pub(crate) leave_log_store: bool,
+    #[command(flatten)]
+    pub(crate) standby: Standby,
     /// HTTP port: /metrics, /healthz, /readyz
     #[arg(long, env = "QUIRE_HTTP", value_name = "ADDR")]
     pub(crate) http: Option<SocketAddr>,
@@ -176,6 +178,20 @@ pub(crate) struct LogStore {
     /// Least time between two puts of commits to --log-store, at most 1s; more makes fewer requests and slower commits
     #[arg(long, env = "QUIRE_COMMIT_INTERVAL", value_name = "TIME", default_value = "0s", value_parser = commit_interval)]
     pub(crate) commit_interval: Duration,
+}
+
+/// The flags that make a database the standby of another.
+#[derive(Debug, Args)]
+pub(crate) struct Standby {
+    /// Be a read-only standby of the database in this object store. Variables such as PRIMARY_AWS_ACCESS_KEY_ID give it other credentials
+    #[arg(long, env = "QUIRE_STANDBY_OF", value_name = "URL")]
+    pub(crate) standby_of: Option<String>,
+    /// Name of the primary's log, if --standby-of has several databases
+    #[arg(long, env = "QUIRE_LOG_NAME", value_name = "NAME", value_parser = log_name)]
+    pub(crate) log_name: Option<String>,
+    /// How old a commit of the primary must be before the standby applies it
+    #[arg(long, env = "QUIRE_APPLY_DELAY", value_name = "TIME", default_value = "0s", value_parser = duration)]
+    pub(crate) apply_delay: Duration,
 }
 
 /// The flags that decide when rows of the log become segments.
@@ -516,12 +532,28 @@ pub(crate) enum Admin {
     Status(Status),
     /// Show who belongs to the storage group, or change it
     Members(Members),
+    /// Make the database read-only and complete its archive, so that its standby can be promoted without loss
+    Demote(StorageNodes),
+    /// Make a standby take commits
+    Promote(Promote),
     /// See whether the object store has all that a restore needs
     Verify(Verify),
     /// Say that a database is gone for good, so that others in its object store remove what only it needed
     Forget(Forget),
     /// Make certificates by which nodes know each other
     Certs(Certs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Promote {
+    #[command(flatten)]
+    pub(crate) storage: StorageNodes,
+    /// Promote although the primary runs, or some of its commits cannot be read, or this database was demoted
+    #[arg(long, env = "QUIRE_FORCE")]
+    pub(crate) force: bool,
+    /// The primary's last commit to apply; by default all that its archive has, whatever --apply-delay says
+    #[arg(long, env = "QUIRE_TO_LSN", value_name = "N")]
+    pub(crate) to_lsn: Option<u64>,
 }
 
 #[derive(Debug, Args)]

@@ -68,8 +68,13 @@ fn apply(command: &mut clap::Command, words: &[String], file: &toml::Table, take
     }
     ensure!(!command.is_subcommand_required_set(), "a configuration file is for one command: say which");
     let (mut of_node, mut own) = (vec![], vec![]);
+    let is_of_standby = takes_node_files && file.keys().any(|key| key.replace('_', "-") == "standby-of");
     for (key, value) in file {
         let flag = key.replace('_', "-");
+        // A standby's file names its primary's log, while these commands mean a log in the node's own store.
+        if is_of_standby && flag == "log-name" {
+            continue;
+        }
         let value = || setting(value).with_context(|| format!("the setting \"{key}\""));
         if let Some(arg) = find_flag(command, &flag) {
             own.push((arg.get_id().clone(), value()?));
@@ -180,6 +185,14 @@ mod tests {
         }
         assert!(parse(&["serve", "--commit-interval", "1s"], file).is_ok());
         assert!(parse(&["serve", "--commit-interval", "1001ms"], file).is_err());
+    }
+
+    #[test]
+    fn the_file_of_a_standby_names_its_primarys_log_only_for_the_node() {
+        let file = "object-store = \"file:///o\"\ndata-dir = \"d\"\nstandby-of = \"file:///p\"\nlog-name = \"ab\"\napply-delay = \"1h\"";
+        let parsed = |words: &[&str]| format!("{:?}", parse(words, file));
+        assert!(parsed(&["serve"]).contains(r#"standby_of: Some("file:///p"), log_name: Some("ab"), apply_delay: 3600s"#));
+        assert!(parsed(&["admin", "verify"]).contains("log_name: None"));
     }
 
     #[test]

@@ -235,6 +235,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
         pressure: storage::pressure_options(args.upkeep),
         forget_locks_percent: 0,
         log_store: None,
+        standby: None,
     });
     Ok(options.collect())
 }

@@ -84,6 +84,8 @@ fn main() -> ExitCode {
         Command::Bench(cli::Bench::Commits(args)) => life::run_command(quire_bench::main_commits(args)),
         Command::Admin(cli::Admin::Status(args)) => life::run_command(admin::status(args)),
         Command::Admin(cli::Admin::Members(args)) => life::run_command(members::run(args)),
+        Command::Admin(cli::Admin::Demote(args)) => life::run_command(admin::demote(args)),
+        Command::Admin(cli::Admin::Promote(args)) => life::run_command(admin::promote(args)),
         Command::Admin(cli::Admin::Verify(args)) => life::run_command(restore::verify(args)),
         Command::Admin(cli::Admin::Forget(args)) => life::run_command(restore::forget(args)),
         Command::Admin(cli::Admin::Certs(args)) => certs::make(&args),

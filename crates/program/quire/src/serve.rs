@@ -137,6 +137,7 @@ fn storage_options(args: &Serve) -> anyhow::Result<StorageOptions> {
         pressure: storage::pressure_options(args.upkeep),
         forget_locks_percent: 0,
         log_store: storage::log_store_options(&args.log)?,
+        standby: storage::standby_options(&args.standby)?,
     })
 }
 

@@ -10,10 +10,10 @@ use anyhow::{Context, ensure};
 use bytesize::ByteSize;
 use quire_kit::{Backoff, Shutdown, telemetry};
 use quire_storage::{
-    CompactOptions, KeepOptions, LogStoreOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions,
+    CompactOptions, KeepOptions, LogStoreOptions, PressureOptions, SealOptions, StandbyOptions, StorageError, StorageNode, StorageOptions,
 };
 
-use crate::cli::{LogStore, Seal, Storage, StorageLimits};
+use crate::cli::{LogStore, Seal, Standby, Storage, StorageLimits};
 use crate::{allocator, certs, http, life};
 
 /// The first delay before a storage node whose log has failed is restarted.
@@ -164,7 +164,18 @@ pub(crate) fn log_store_options(flags: &LogStore) -> anyhow::Result<Option<LogSt
     Ok(flags.log_store.clone().map(|url| LogStoreOptions { url, commit_interval: flags.commit_interval, leaves: false }))
 }
 
+/// Returns the options of a standby, or `None` without `--standby-of`.
+pub(crate) fn standby_options(flags: &Standby) -> anyhow::Result<Option<StandbyOptions>> {
+    let Some(primary_store) = flags.standby_of.clone() else {
+        ensure!(flags.log_name.is_none(), "--log-name needs --standby-of");
+        ensure!(flags.apply_delay.is_zero(), "--apply-delay needs --standby-of");
+        return Ok(None);
+    };
+    Ok(Some(StandbyOptions { primary_store, log: flags.log_name.clone(), apply_delay: flags.apply_delay }))
+}
+
 fn options(args: Storage) -> anyhow::Result<StorageOptions> {
+    let standby = standby_options(&args.standby)?;
     let log_store = log_store_options(&args.log)?.map(|options| LogStoreOptions { leaves: args.leave_log_store, ..options });
     ensure!(log_store.is_some() || !args.leave_log_store, "--leave-log-store needs --log-store");
     let count = args.peers.len();
@@ -189,5 +200,6 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
         pressure: pressure_options(args.upkeep),
         forget_locks_percent: args.forget_locks,
         log_store,
+        standby,
     })
 }

@@ -8,7 +8,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use quire_types::NodeId;
 
-use super::{AccessFiles, ComputeMemory, LogStore, NodeFiles, PeerPort, Seal, Serving, StatementEvents, StorageLimits};
+use super::{AccessFiles, ComputeMemory, LogStore, NodeFiles, PeerPort, Seal, Serving, Standby, StatementEvents, StorageLimits};
 use super::{duration, group_name, node_id};
 
 #[derive(Debug, Args)]
@@ -18,6 +18,8 @@ pub(crate) struct Serve {
     pub(crate) object_store: String,
     #[command(flatten)]
     pub(crate) log: LogStore,
+    #[command(flatten)]
+    pub(crate) standby: Standby,
     /// Directory of the page caches and the log; with --log-store it is only a cache
     #[arg(long, env = "QUIRE_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,

@@ -24,6 +24,9 @@ pub(super) fn describe(is_available: bool, answers: &[NodeStatus]) -> Value {
         "nodes": nodes,
         "tables_failing_to_seal": leader.map_or(0, |leader| leader.tables_failing_to_seal),
         "down_page_servers": down_page_servers,
+        "is_standby": leader.or(newest).is_some_and(|status| status.standby.is_some()),
+        "is_demoted": leader.or(newest).is_some_and(|status| status.is_demoted),
+        "is_replay_stopped": leader.and_then(|leader| leader.standby.as_ref()).is_some_and(|standby| !standby.problem.is_empty()),
     })
 }
 

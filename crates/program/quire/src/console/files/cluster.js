@@ -19,6 +19,8 @@ const POINTS_MAX = 120
 const SPAN_MS_MIN = 60_000
 /** The archive is normally a second behind. At the higher figure Prometheus counts it as behind. */
 const ARCHIVE_LAG_MS = { warning: 10_000, bad: 60_000 }
+/** How far a standby may be behind beyond its delay, as in Prometheus. */
+const STANDBY_LAG_MS_MAX = 60_000
 
 /** @type {Record<string, import('./parts.js').Tone>} */
 const STATE_TONES = { ready: 'good', down: 'bad' }
@@ -201,6 +203,23 @@ function objectStoreTile(leader) {
 }
 
 /**
+ * @param {Row} leader the leader of a standby
+ * @returns {Parameters<typeof tiles>[0]}
+ */
+function standbyTile(leader) {
+  const delayMs = Number(leader.apply_delay_ms)
+  const isBad = storageHealth()?.is_replay_stopped || Number(leader.standby_lag_ms) - delayMs > STANDBY_LAG_MS_MAX
+  const note = delayMs > 0 ? `behind the primary, with a delay of ${duration(delayMs)}` : 'behind the primary'
+  return { label: 'Standby lag', value: duration(leader.standby_lag_ms), note, tone: isBad ? 'bad' : undefined }
+}
+
+/** @param {Row[]} storage */
+function drawStandbyProblem(storage) {
+  const detail = storage.find((node) => node.standby_problem)?.standby_problem
+  return detail ? h('div', { 'data-key': 'standby' }, alert({ message: 'The standby does not follow its primary.', detail })) : null
+}
+
+/**
  * @param {Row[]} compute
  * @param {Row[]} storage
  */
@@ -228,6 +247,7 @@ function drawSummary(compute, storage) {
       tone: lagMs > ARCHIVE_LAG_MS.bad ? 'bad' : lagMs > ARCHIVE_LAG_MS.warning ? 'warning' : undefined,
     },
     objectStoreTile(leader),
+    ...(leader?.standby_lag_ms ? [standbyTile(leader)] : []),
   )
 }
 
@@ -287,6 +307,7 @@ export function cluster() {
     const asleep = empty('No compute node runs', 'A proxy wakes a group at its next statement. Looking at this page wakes nothing.')
     return () => [
       drawHeading(loadRows),
+      drawStandbyProblem(storage.rows),
       drawSummary(compute, currentStorage(storage.rows)),
       history.error ? card('Load', alert(problemOf(history.error))) : null,
       (!history.error || loadRows.length > 0) && drawLoad(loadRows),

@@ -22,6 +22,9 @@ import { redraw } from './dom.js'
  * @property {StorageNode[]} nodes
  * @property {number} tables_failing_to_seal
  * @property {{name: string, version: string}[]} down_page_servers
+ * @property {boolean} is_standby
+ * @property {boolean} is_demoted
+ * @property {boolean} is_replay_stopped
  */
 
 /** The pause between two checks. The server waits 1.5 s for storage, so an outage shows within five seconds. */
@@ -69,6 +72,13 @@ export function storeOutage() {
     detail: 'Small commits and queries on cached pages go on. Queries that need other pages fail, large loads wait, and the archive falls behind.',
     hint: '“quire admin status” shows the store’s error.',
   }
+}
+
+/** Why the database takes no writes. It is null on a primary. */
+export function readOnlyReason() {
+  if (last.storage?.is_demoted) return 'This database is demoted: it takes no writes.'
+  if (!last.storage?.is_standby) return null
+  return `This database is a standby: it takes no writes${last.storage.is_replay_stopped ? ', and has stopped following its primary' : ''}.`
 }
 
 /** Checks the database for as long as the console is open. */

@@ -5,7 +5,7 @@ import { abandonViews, currentLogin, logOut, problemOf } from './api.js'
 import { cluster } from './cluster.js'
 import { h, redraw, show } from './dom.js'
 import { clock, duration } from './format.js'
-import { outage, storeOutage, watchHealth } from './health.js'
+import { outage, readOnlyReason, storeOutage, watchHealth } from './health.js'
 import { jobs } from './jobs.js'
 import { showLogin } from './login.js'
 import { address, alert, empty } from './parts.js'
@@ -100,6 +100,11 @@ function drawStoreOutage() {
   return problem && h('div', { 'data-key': 'store' }, alert(problem))
 }
 
+function drawReadOnly() {
+  const reason = readOnlyReason()
+  return reason && h('p', { class: 'notice warning', 'data-key': 'read-only' }, reason)
+}
+
 /** The parts of the address after `#/`; none if it is malformed. */
 function route() {
   try {
@@ -142,7 +147,7 @@ async function visit() {
   document.title = `${title} · Quire`
   show(() => [
     drawHeader(name, drawLiveness(refreshes, problem !== null || isLate())),
-    h('main', { 'data-key': number }, drawProblem(), drawStoreOutage(), drawContent()),
+    h('main', { 'data-key': number }, drawProblem(), drawStoreOutage(), drawReadOnly(), drawContent()),
   ])
   scrollTo(0, 0)
   const ageing = setInterval(() => {
