@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::memory::InMemory;
@@ -96,6 +97,12 @@ impl Bucket {
     pub fn has(&self, key: &str) -> bool {
         futures::FutureExt::now_or_never(object_store::ObjectStoreExt::head(&self.0.store, &Path::from(key)))
             .is_some_and(|head| head.is_ok())
+    }
+
+    /// Returns an object's bytes at this moment, without a delay or a fault.
+    pub fn peek(&self, key: &str) -> Option<Bytes> {
+        let read = async { self.0.store.get_opts(&Path::from(key), GetOptions::default()).await.ok()?.bytes().await.ok() };
+        futures::FutureExt::now_or_never(read).flatten()
     }
 
     /// Turns the injection of request failures on or off.

@@ -17,6 +17,7 @@ use super::compute;
 use super::group::{Group, ORPHAN_AGE, RETENTION};
 use super::ledger::{self, Ledger};
 use super::network::{Name, Network};
+use super::standby::Standby;
 use super::story::{any, check, happen, pause};
 use crate::two_columns::{Rows, T, table};
 
@@ -42,12 +43,7 @@ struct World {
 
 /// Runs the simulation of clones and returns its events.
 pub(super) async fn tell() -> Vec<String> {
-    let network = Network::new(BYTES_PER_SECOND, None);
-    let mut group = Group::new(network.clone());
-    group.heal().await;
-    let client = compute::start(&network, CLIENT);
-    Ledger::begin(&client).await;
-    let mut world = World { group, client, committed: Lsn(1), tables: [(T, Rows::new())].into(), past: vec![] };
+    let mut world = World::begin().await;
     for step in 1..=STEPS {
         if random::below(5) == 0 {
             happen(&mut world.group).await;
@@ -68,10 +64,42 @@ pub(super) async fn tell() -> Vec<String> {
     } else {
         world.drop_all().await
     }
-    network.trace()
+    world.group.network.trace()
+}
+
+/// Runs the simulation of clones beside a standby, which must end with the same tables. Returns the standby's events.
+pub(super) async fn tell_with_standby() -> Vec<String> {
+    let mut world = World::begin().await;
+    let mut standby = Standby::begin(&world.group, Duration::ZERO).await;
+    for step in 1..=STEPS / 2 {
+        match random::below(6) {
+            0 => happen(&mut world.group).await,
+            1 | 2 => standby.disturb().await,
+            _ => {}
+        }
+        world.step(TableId(T.0 + step)).await;
+        standby.watch_up_to(PAUSE).await;
+    }
+    world.group.heal().await;
+    standby.catch_up(world.committed).await;
+    standby.group.compare().await;
+    let state = standby.group.node(standby.group.names()[0]).state();
+    assert!(state.view.tables.keys().eq(world.tables.keys()), "the standby has other tables");
+    for (id, expected) in &world.tables {
+        check(&format!("table {id} of the standby"), expected, &ledger::peek_rows(&state, *id, &standby.group.bucket));
+    }
+    standby.group.network.trace()
 }
 
 impl World {
+    async fn begin() -> World {
+        let mut group = Group::new(Network::new(BYTES_PER_SECOND, None));
+        group.heal().await;
+        let client = compute::start(&group.network, CLIENT);
+        Ledger::begin(&client).await;
+        World { group, client, committed: Lsn(1), tables: [(T, Rows::new())].into(), past: vec![] }
+    }
+
     async fn step(&mut self, unused: TableId) {
         let view = self.view().await;
         self.past.push((view.clone(), self.tables.clone()));

@@ -13,7 +13,7 @@ use quire_kit::{Shutdown, clock};
 use quire_objects::simulation::Bucket;
 use quire_proto::v1;
 use quire_storage::simulation::{self, Dump, Inspector, Machine, Safeguard};
-use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StorageError, StorageNode, StorageOptions};
+use quire_storage::{CompactOptions, KeepOptions, PressureOptions, SealOptions, StandbyOptions, StorageError, StorageNode, StorageOptions};
 use quire_types::NodeId;
 
 use super::cures::Cure;
@@ -63,6 +63,10 @@ pub(super) struct Group {
     pub(super) forget_locks_percent: u8,
     /// When the nodes seal their deltas.
     pub(super) seal: SealOptions,
+    /// The options of a group that is a standby.
+    pub(super) standby: Option<StandbyOptions>,
+    /// The primary's bucket, as a standby reaches it.
+    pub(super) primary_bucket: Option<Bucket>,
     /// The current and prospective members of the simulated storage group.
     members: BTreeMap<Name, Member>,
     /// The last node id in use. Ids are not reused.
@@ -81,6 +85,8 @@ impl Group {
             bucket: Bucket::new(),
             without: None,
             forget_locks_percent: 0,
+            standby: None,
+            primary_bucket: None,
             members,
             last: FIRST[2],
             disks: disk::place(),
@@ -138,6 +144,7 @@ impl Group {
             pressure: PressureOptions::default(),
             forget_locks_percent: self.forget_locks_percent,
             log_store: None,
+            standby: self.standby.clone(),
         }
     }
 
@@ -175,6 +182,7 @@ impl Group {
             disk_bytes: Box::new(room),
             without: self.without,
             log_objects: None,
+            primary_objects: self.primary_bucket.as_ref().map(Bucket::objects),
         };
         let starting = process.spawn(simulation::start(options, machine, shutdown.clone()));
         let node = starting.await.unwrap().unwrap();
@@ -219,6 +227,11 @@ impl Group {
             Ok(()) | Err(StorageError::Removed(_)) => process.kill(),
             Err(error) => panic!("{error}"),
         }
+    }
+
+    /// Returns the process of a running node.
+    pub(super) fn process(&self, name: Name) -> Process {
+        self.running(name).process.clone()
     }
 
     /// Makes a node's disk full, or frees it again.

@@ -15,10 +15,12 @@ use quire_client::{LockSession, StorageClient, WantedLock};
 use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_objects::Objects;
+use quire_objects::simulation::Bucket;
+use quire_segment::EncodeOptions;
 use quire_storage::simulation;
 use quire_types::{
     CatalogChange, ColumnId, ColumnMask, Commit, Interval, Isolation, KeyAssert, LockMode, LockName, Lsn, Outcome, Region, RowId,
-    SegmentMeta, TableId, TableRead, TableWrite, TxnId,
+    SegmentId, SegmentMeta, TableId, TableRead, TableWrite, Term, TxnId,
 };
 
 use super::compute;
@@ -95,6 +97,15 @@ impl Ledger {
         Ledger(Arc::new(Mutex::new(state)))
     }
 
+    /// Creates an empty ledger for the further commits to a database that has the table.
+    pub(super) async fn resume(client: &StorageClient) -> Ledger {
+        let view = client.snapshot().await.unwrap();
+        let log = client.log_id().unwrap();
+        let rows = view.tables[&T].next_row_id.0;
+        let state = State { log, done: vec![], known: view.lsn, rows, last: clock::now(), silence: Duration::ZERO };
+        Ledger(Arc::new(Mutex::new(state)))
+    }
+
     pub(super) fn log(&self) -> String {
         self.0.lock().log.clone()
     }
@@ -129,6 +140,20 @@ impl Ledger {
     pub(super) async fn transact_small(&self, client: &StorageClient) {
         let transaction = Transaction::inserting(1);
         let outcome = compute::commit(client, transaction.commit(self.known()), None).await;
+        self.note(transaction, outcome);
+    }
+
+    /// Tries to upload a segment and to commit it, as a bulk load does.
+    pub(super) async fn load(&self, client: &StorageClient, objects: &Objects) {
+        let inserted = (0..=random::below(300) as i64).map(|key| (key, random::below(1000).to_string())).collect();
+        let transaction = Transaction { inserted, ..Transaction::inserting(0) };
+        let encoded = quire_segment::encode(&table(), &transaction.batch(), SegmentId(random::u64()), EncodeOptions::default()).unwrap();
+        let segment = SegmentMeta { term: Term(1), ..encoded.meta };
+        if objects.put(&SegmentMeta::object_key(segment.table, segment.id, segment.term), encoded.bytes).await.is_err() {
+            return;
+        }
+        let write = TableWrite { segments: vec![segment], ..TableWrite::default() };
+        let outcome = client.commit(commit(transaction.id, self.known(), write)).await.ok();
         self.note(transaction, outcome);
     }
 
@@ -200,7 +225,9 @@ impl Ledger {
         let mut committed = BTreeMap::new();
         for (transaction, told) in done {
             let outcome = compute::outcome(client, transaction.id).await;
-            assert!(told.is_none() || told == outcome, "{transaction:?} was told {told:?}, and now {outcome:?}");
+            // A read-only database need not remember what it has refused.
+            let is_forgotten = told == Some(Outcome::ReadOnly) && outcome.is_none();
+            assert!(told.is_none() || told == outcome || is_forgotten, "{transaction:?} was told {told:?}, and now {outcome:?}");
             if let Some(lsn) = outcome.as_ref().and_then(Outcome::committed) {
                 let other = committed.insert(lsn, transaction);
                 assert!(other.is_none(), "two commits at {lsn}: {other:?}");
@@ -214,6 +241,13 @@ impl Ledger {
 pub(super) struct History(BTreeMap<Lsn, Transaction>);
 
 impl History {
+    /// Returns the history of a standby that was promoted after `last`, and then committed `later`.
+    pub(super) fn branch(mut self, last: Lsn, later: History) -> History {
+        self.0.retain(|lsn, _| *lsn <= last);
+        self.0.extend(later.0);
+        self
+    }
+
     /// Checks that each transaction with a lock has seen the previous commit to the same key. Returns their number.
     pub(super) fn check_locked_keys(&self) -> usize {
         let (mut changed_at, mut count) = (BTreeMap::new(), 0);
@@ -299,11 +333,14 @@ impl Transaction {
         Transaction { id, inserted, has_footprint: deleted.is_empty(), deleted, locked: None, range: None }
     }
 
-    fn commit(&self, snapshot: Lsn) -> Commit {
+    fn batch(&self) -> RecordBatch {
         let keys = Int64Array::from_iter_values(self.inserted.iter().map(|(key, _)| *key));
         let values: StringViewArray = self.inserted.iter().map(|(_, value)| Some(value.as_str())).collect();
-        let batch = RecordBatch::try_new(table().arrow_schema(), vec![Arc::new(keys), Arc::new(values)]).unwrap();
-        let rows = if self.inserted.is_empty() { Bytes::new() } else { quire_segment::encode_rows(&batch).unwrap() };
+        RecordBatch::try_new(table().arrow_schema(), vec![Arc::new(keys), Arc::new(values)]).unwrap()
+    }
+
+    fn commit(&self, snapshot: Lsn) -> Commit {
+        let rows = if self.inserted.is_empty() { Bytes::new() } else { quire_segment::encode_rows(&self.batch()).unwrap() };
         let deletes = self.deleted.iter().copied().map(RowId).collect();
         let mut write = TableWrite { rows, row_count: self.inserted.len() as u64, deletes, ..TableWrite::default() };
         if let Some((guard @ (Guard::Log | Guard::Both), checked_at)) = self.locked {
@@ -344,6 +381,18 @@ pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit 
         incarnation: None,
         stream: Default::default(),
     }
+}
+
+/// Reads a table's visible rows like [`read`], but in no time and whatever faults the bucket has.
+pub(super) fn peek_rows(state: &simulation::State, table: TableId, bucket: &Bucket) -> Rows {
+    let rows = &state.view.tables[&table];
+    let deltas = rows.delta.iter().map(|batch| (batch.first, state.delta_rows(table, batch.first).unwrap())).collect();
+    let mut segments = HashMap::new();
+    for segment in rows.segments.iter() {
+        let key = SegmentMeta::object_key(segment.table, segment.id, segment.term);
+        segments.insert(segment.id, bucket.peek(&key).unwrap_or_else(|| panic!("{key} of {} is not in the bucket", state.view.lsn)));
+    }
+    two_columns::read(&state.view, table, &segments, &deltas)
 }
 
 /// Reads a table's visible rows from a state machine.

@@ -24,6 +24,7 @@ mod network;
 mod pauses;
 mod restarted_voter;
 mod single_writer;
+mod standby;
 mod story;
 mod successors;
 mod supervisor;
@@ -64,6 +65,8 @@ const FEED_FROM: u64 = 400_000;
 const PAUSES_FROM: u64 = 500_000;
 /// The seed from which every eighth simulation has its log in the bucket, in place of half of those with clones.
 const BUCKET_LOG_FROM: u64 = 600_000;
+/// The seed from which every eighth simulation has a standby, in place of half of those with holders of locks.
+const STANDBY_FROM: u64 = 700_000;
 
 /// The time that a healthy group needs to commit again after losing its leader.
 const GOES_ON_WITHIN: Duration = Duration::from_secs(1);
@@ -90,7 +93,11 @@ impl Drop for Running {
 
 /// Runs the simulation that a seed determines, and returns its events.
 fn run(seed: u64) -> Vec<String> {
-    if seed >= BUCKET_LOG_FROM && seed.is_multiple_of(8) {
+    if seed >= STANDBY_FROM && seed % 32 == 5 {
+        run_story(seed, standby::in_time(clones::tell_with_standby()))
+    } else if seed >= STANDBY_FROM && seed % 8 == 5 {
+        run_story(seed, standby::in_time(standby::tell(None)))
+    } else if seed >= BUCKET_LOG_FROM && seed.is_multiple_of(8) {
         run_story(seed, bucket_log::tell())
     } else if seed >= CLONES_FROM && seed.is_multiple_of(4) {
         run_story(seed, clones::tell())
@@ -290,6 +297,32 @@ fn a_deposed_owner_of_the_log_serves_nothing() {
 #[test]
 fn a_late_fence_wins_no_log() {
     is_needed(Safeguard::CheckAfterFence, "lacks what was acknowledged before", bucket_log::fence_late);
+}
+
+fn run_standby(plan: standby::Plan) {
+    for seed in setting("QUIRE_SIM_SEEDS").map_or(1..2, |seeds| range(&seeds)) {
+        run_story(seed, standby::in_time(standby::tell(Some(plan))));
+    }
+}
+
+#[test]
+fn a_standby_has_a_prefix_of_a_lost_primary() {
+    run_standby(standby::Plan { is_delayed: false, is_left_behind: false, is_primary_lost: true });
+}
+
+#[test]
+fn a_delayed_standby_has_all_of_a_demoted_primary() {
+    run_standby(standby::Plan { is_delayed: true, is_left_behind: false, is_primary_lost: false });
+}
+
+#[test]
+fn a_standby_that_is_left_behind_begins_again_from_a_checkpoint() {
+    run_standby(standby::Plan { is_delayed: false, is_left_behind: true, is_primary_lost: false });
+}
+
+#[test]
+fn a_standby_follows_clones_and_drops() {
+    run(STANDBY_FROM + 5);
 }
 
 #[test]

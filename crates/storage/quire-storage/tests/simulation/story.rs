@@ -111,7 +111,7 @@ pub(super) fn check(who: &str, expected: &Rows, rows: &Rows) {
 }
 
 /// Checks that the database and its earlier points can be restored from the object store alone.
-async fn restore(group: &Group, log: String, history: &History) {
+pub(super) async fn restore(group: &Group, log: String, history: &History) {
     let node = group.node(group.names()[0]);
     group.archived().await;
     let lsn = node.state().view.lsn;

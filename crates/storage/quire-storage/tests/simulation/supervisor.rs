@@ -146,6 +146,7 @@ impl Supervisor {
             disk_bytes: Box::new(|| Some((group::FREE, group::ALL))),
             without: self.group.without,
             log_objects: options.log_store.is_some().then(|| link.objects()),
+            primary_objects: None,
         };
         let starting = simulation::start(options, machine, shutdown.clone());
         let serving = Arc::new(Mutex::new(None));
