@@ -330,12 +330,12 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick commits clicks joins keys kinds links load memory planning ssb start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences statements steady storage tpch traces transaction vectors versions writers
+BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
-BENCH_log-store := log_store
+BENCH_log-store := log_store $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_replication := streaming
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))

@@ -53,6 +53,7 @@ SUITES = (
     Suite("jobs", 10),
     Suite("page-kills", 10, "page-kills SEED={SEED}"),
     Suite("log-store", 10, "bench WHAT=log-store ONLY=kills KILLS=20 SEED={SEED}"),
+    Suite("standby", 10, "bench WHAT=standby KILLS=5 DURATION=10 SEED={SEED}"),
     Suite("soak", 35, "soak SEED={SEED}"),
     Suite("branches", 10),
     Suite("files", 10),

@@ -1,9 +1,10 @@
-"""Runs the parts, each on a bucket of its own."""
+"""Runs the parts, each on servers of its own."""
 
 import harness
 from harness import parts
 
 from . import __doc__ as description
+from .disk import disk
 from .kills import kills
 from .rate import rate
 from .start import start
@@ -15,4 +16,6 @@ if __name__ == "__main__":
     harness.option(parser, "scale", 1.0, type=float, help="of TPC-H in the part start")
     harness.option(parser, "kills", 200, type=int, help="of the owner in the part kills")
     harness.option(parser, "seed", 1, type=int, help="chooses when the owner is killed, and whether the spare dies with it")
-    parts.run(parser, rate, start, kills)
+    harness.option(parser, "rounds", 12, type=int, help="pairs of runs in the part disk; the median of their ratios counts")
+    parser.add_argument("--before", type=harness.path, help="an earlier program for the part disk; FROM= of make")
+    parts.run(parser, rate, start, kills, disk)
