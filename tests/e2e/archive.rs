@@ -14,7 +14,7 @@ const LAG_MAX: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Waits until all commits are archived in the object store.
-async fn archived(storage: &[String]) -> Result<()> {
+pub(super) async fn archived(storage: &[String]) -> Result<()> {
     let archived = async {
         loop {
             let status = program::run(&["admin", "status", "--format", "json", "--storage", &storage.join(",")]).await?;

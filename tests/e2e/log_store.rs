@@ -8,6 +8,7 @@ use quire_tests::{Node, S3, Site, connect, connect_with, http, lines, program, u
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::Client;
 
+use crate::archive::archived;
 use crate::copy::copy_in;
 use crate::s3::accept_everything;
 use crate::undo::{each, point};
@@ -36,7 +37,7 @@ async fn start_owner_and_spare(site: &mut Site) -> Result<[Node; 2]> {
 }
 
 /// Checks that the node does not start with these flags, and that its message has all these words.
-async fn expect_refusal(node: &mut Node, flags: &[&str], words: &[&str]) -> Result<()> {
+pub(super) async fn expect_refusal(node: &mut Node, flags: &[&str], words: &[&str]) -> Result<()> {
     node.process.allow_log(ANY_LEVEL);
     node.start(flags)?;
     let code = node.process.ended().await?;
@@ -331,13 +332,14 @@ async fn a_log_store_without_conditional_puts_is_refused() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_missing_or_damaged_batch_stops_the_start() -> Result<()> {
+async fn a_missing_or_damaged_batch_stops_the_start_but_not_a_restore() -> Result<()> {
     let mut site = Site::on_files()?;
     let mut storage = site.storage(1)?;
     storage.run(&["--log-store", &site.store]).await?;
     let mut compute = site.start_compute("compute", &[&storage]).await?;
     let client = connect(&compute.address).await?;
     each(&client, &[TABLE, "INSERT INTO kept VALUES (1)", "INSERT INTO kept VALUES (2)", "INSERT INTO kept VALUES (3)"]).await?;
+    archived(std::slice::from_ref(&storage.address)).await?;
     storage.destroy()?;
     compute.destroy()?;
 
@@ -355,6 +357,14 @@ async fn a_missing_or_damaged_batch_stops_the_start() -> Result<()> {
     bytes[middle] ^= 1;
     fs::write(&batch, &bytes)?;
     expect_refusal(&mut storage, &["--log-store", &site.store], &[name, "quire restore"]).await?;
+
+    // The restore that the message suggests gives the commits that the archive has.
+    let mut restored = site.storage(2)?;
+    let ran = program::run(&["restore", "--from", &site.store, "--data-dir", &restored.dir.display().to_string()]).await?.ok()?;
+    ensure!(ran.out.contains("restored 1 table"), "{ran:?}");
+    restored.run(&[]).await?;
+    let reader = site.start_compute("compute-restored", &[&restored]).await?;
+    assert_eq!(lines(&connect(&reader.address).await?, IDS).await?, ["1", "2", "3"]);
 
     bytes[middle] ^= 1;
     fs::write(&batch, &bytes)?;

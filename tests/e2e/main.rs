@@ -104,6 +104,7 @@ mod second_dev;
 mod serializable;
 mod silence;
 mod single_writer;
+mod standby;
 mod storage_bounds;
 mod storage_group;
 mod store_outage;

@@ -48,6 +48,11 @@ async fn the_page_of_the_log_store_runs() -> Result<()> {
     run_shell("docs/operating/log-store.md").await
 }
 
+#[tokio::test]
+async fn the_page_of_the_standby_runs() -> Result<()> {
+    run_shell("docs/operating/standby.md").await
+}
+
 /// Runs a page's shell commands as one script. The page may name the tour's ports.
 async fn run_shell(path: &str) -> Result<()> {
     let steps = page::parse_steps(&std::fs::read_to_string(repository().join(path))?, &[Language::Shell])?;

@@ -25,6 +25,9 @@ const LINK_BYTES_PER_SECOND: u64 = 1_000_000_000;
 const BUCKET: &str = "quire";
 const KEY: &str = "quire";
 const SECRET: &str = "quirequire";
+/// The access key that can only get and list.
+const READER_KEY: &str = "reader";
+const READER_SECRET: &str = "readerreader";
 
 /// A running S3 server with one bucket. Killed when dropped.
 pub struct S3 {
@@ -56,6 +59,11 @@ impl S3 {
         let mut command = Command::new("python3");
         command.arg(script).args(["--port", &self.port.to_string(), "--bucket", BUCKET]).arg("--dir").arg(self.dir.path().join("objects"));
         command.env("AWS_ACCESS_KEY_ID", KEY).env("AWS_SECRET_ACCESS_KEY", SECRET);
+        let credentials = serde_json::json!([{ "accessKey": READER_KEY, "secretKey": READER_SECRET }]);
+        let reader = serde_json::json!({ "name": READER_KEY, "credentials": credentials, "actions": ["Read", "List"] });
+        let config = self.dir.path().join("identities.json");
+        std::fs::write(&config, serde_json::json!({ "identities": [reader] }).to_string())?;
+        command.arg("--config").arg(config);
         let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn().context("cannot start python3")?;
         self.child = Some(child);
         let ready = async {
@@ -106,10 +114,19 @@ impl S3 {
 
     /// Returns the environment variables with the S3 server's endpoint and credentials.
     pub fn environment(&self) -> [(&'static str, String); 5] {
+        self.environment_with(KEY, SECRET)
+    }
+
+    /// Returns the environment variables with the S3 server's endpoint, and credentials that can only get and list.
+    pub fn read_only_environment(&self) -> [(&'static str, String); 5] {
+        self.environment_with(READER_KEY, READER_SECRET)
+    }
+
+    fn environment_with(&self, key: &str, secret: &str) -> [(&'static str, String); 5] {
         [
             ("AWS_ENDPOINT", format!("http://127.0.0.1:{}", self.endpoint)),
-            ("AWS_ACCESS_KEY_ID", KEY.into()),
-            ("AWS_SECRET_ACCESS_KEY", SECRET.into()),
+            ("AWS_ACCESS_KEY_ID", key.into()),
+            ("AWS_SECRET_ACCESS_KEY", secret.into()),
             ("AWS_REGION", "us-east-1".into()),
             ("AWS_ALLOW_HTTP", "true".into()),
         ]
