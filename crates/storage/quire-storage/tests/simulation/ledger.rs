@@ -3,7 +3,7 @@
 //! The log gives each commit a position and rows their ids in that order. So the commits and their positions determine the
 //! database: to the row, whatever was sealed and compacted meanwhile.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +77,8 @@ struct State {
     known: Lsn,
     /// The number of inserted rows, as far as clients know.
     rows: u64,
+    /// The rows that were deleted before the ledger began. The log may not remember them, and no real client would delete one again.
+    gone: HashSet<u64>,
     /// The time of the last acknowledged commit, and the longest gap between commits since that was last read.
     last: Instant,
     silence: Duration,
@@ -93,16 +95,17 @@ impl Ledger {
         let create = Commit { catalog: vec![CatalogChange::CreateTable(table())], ..commit(TxnId(1), Lsn(0), TableWrite::default()) };
         let create = Commit { writes: vec![], ..create };
         assert_eq!(compute::commit(client, create, None).await, Some(Outcome::Committed(Lsn(1))));
-        let state = State { log, done: vec![], known: Lsn(1), rows: 0, last: clock::now(), silence: Duration::ZERO };
+        let state = State { log, done: vec![], known: Lsn(1), rows: 0, gone: HashSet::new(), last: clock::now(), silence: Duration::ZERO };
         Ledger(Arc::new(Mutex::new(state)))
     }
 
-    /// Creates an empty ledger for the further commits to a database that has the table.
-    pub(super) async fn resume(client: &StorageClient) -> Ledger {
+    /// Creates an empty ledger for the further commits to a database that has the table with the rows `live`.
+    pub(super) async fn resume(client: &StorageClient, live: &Rows) -> Ledger {
         let view = client.snapshot().await.unwrap();
         let log = client.log_id().unwrap();
         let rows = view.tables[&T].next_row_id.0;
-        let state = State { log, done: vec![], known: view.lsn, rows, last: clock::now(), silence: Duration::ZERO };
+        let gone = (0..rows).filter(|row| !live.contains_key(row)).collect();
+        let state = State { log, done: vec![], known: view.lsn, rows, gone, last: clock::now(), silence: Duration::ZERO };
         Ledger(Arc::new(Mutex::new(state)))
     }
 
@@ -161,7 +164,9 @@ impl Ledger {
     pub(super) async fn transact(&self, client: &StorageClient) {
         let (transaction, snapshot) = {
             let state = self.0.lock();
-            (Transaction::any(state.rows), state.known)
+            let mut transaction = Transaction::any(state.rows);
+            transaction.deleted.retain(|row| !state.gone.contains(row));
+            (transaction, state.known)
         };
         let outcome = compute::commit(client, transaction.commit(snapshot), None).await;
         let known = self.note(transaction, outcome);

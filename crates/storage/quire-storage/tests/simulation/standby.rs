@@ -277,7 +277,8 @@ impl World {
 
     /// Checks that a standby that was promoted after `last` is an ordinary database, and that all its samples had the right rows.
     async fn check_promoted(&mut self, client: &StorageClient, last: Lsn) {
-        let ledger = Ledger::resume(client).await;
+        self.standby.sample();
+        let ledger = Ledger::resume(client, &self.standby.samples.last().expect("the standby has rows").1).await;
         assert!(ledger.known() > last, "the promotion takes an LSN");
         let mut early = Commit { snapshot: last, ..ledger::one_row() };
         early.writes[0].keys = vec![quire_types::KeyAssert { constraint: 0, hash: 1 }];
