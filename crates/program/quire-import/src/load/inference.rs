@@ -8,6 +8,7 @@ use chrono::{Datelike, NaiveTime, Timelike};
 
 use super::dates::{self, DateOrder, Timestamp};
 use super::json_lines;
+use super::number_codes::NumberCodes;
 use super::numbers::{self, DecimalMark, Number};
 use super::value::{Cell, Class, excerpt, is_missing, is_one_of};
 
@@ -144,6 +145,8 @@ pub(super) struct Digits {
     /// The first number that `real` would round. `beyond_double` is the equivalent for `double precision`.
     pub(super) beyond_real: Option<String>,
     pub(super) beyond_double: Option<String>,
+    /// The first number that loses a separator or whose sign moves, and what it becomes.
+    respelled: Option<String>,
     has_zero: bool,
     has_float: bool,
     exceeds_float: bool,
@@ -159,6 +162,11 @@ impl Digits {
         self.needed_scale = self.needed_scale.max(needed);
         self.has_float |= number.exponent.is_some() || !number.is_finite;
         self.has_zero |= number.is_zero();
+        if self.respelled.is_none() && number.is_respelled(text) {
+            let mut written = String::new();
+            number.write(&mut written);
+            self.respelled = Some(format!("{} as {}", example(), excerpt(&written)));
+        }
         if self.beyond_double.is_none() && !number.fits_double() {
             self.beyond_double = Some(example());
         }
@@ -196,6 +204,7 @@ pub(super) struct Profile {
     is_for_real: bool,
     /// An example of a number or boolean that is meant as text, such as a postal code, with the reason.
     code: Option<String>,
+    number_codes: NumberCodes,
     /// Whether some number in the column is not written like a phone code, such as `+44` or `(212)`.
     has_plain_number: bool,
     /// Whether some text value in the column is anything other than a number with a unit.
@@ -262,6 +271,7 @@ impl Profile {
             (Class::Number, Cell::Field(_)) if self.code.is_none() && numbers::is_code(text) => {
                 self.code = Some(example() + " looks like a code")
             }
+            (Class::Number, Cell::Field(_)) => self.number_codes.observe(text, &example),
             (Class::Text, _) if !self.has_words => self.has_words = !has_unit(text),
             _ => {}
         }
@@ -342,7 +352,16 @@ impl Profile {
     /// Returns the reason why the column's numbers or booleans should be loaded as text, if there is one.
     fn code(&self) -> Option<String> {
         let signed = self.example_of(Class::Number).filter(|_| !self.has_plain_number);
-        self.code.clone().or_else(|| signed.map(|example| format!("{example} looks like a code, and so do all other numbers")))
+        let signed = signed.map(|example| format!("{example} looks like a code, and so do all other numbers"));
+        self.code.clone().or(signed).or_else(|| self.number_codes.reason_for_text())
+    }
+
+    /// Returns a note with one example if a column of numbers would lose something in case they are codes. It completes a sentence that
+    /// begins with the column's name.
+    pub(super) fn note_on_spelling(&self, mark: DecimalMark) -> Option<String> {
+        let respelled = self.digits(mark).respelled.as_ref().map(|change| format!("reads {change}; if it is a code or a list"));
+        let version = self.number_codes.possible_version().map(|example| format!("reads {example} as a number; if it is a version"));
+        Some(respelled.or(version)? + ", give --type COLUMN=text")
     }
 
     /// Returns the decimal point, in the form of [`Interpretations::common`], if the column's doubtful numbers are all in comma-separated

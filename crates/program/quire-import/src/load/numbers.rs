@@ -87,6 +87,20 @@ impl<'a> Number<'a> {
         self.whole.bytes().filter(u8::is_ascii_digit).count()
     }
 
+    /// Returns a double near the number, if there is a finite one.
+    pub(super) fn approximate(&self) -> Option<f64> {
+        let digits = self.whole.bytes().chain(self.fraction.bytes()).filter(u8::is_ascii_digit);
+        let mantissa = digits.fold(0.0_f64, |mantissa, digit| mantissa * 10.0 + f64::from(digit - b'0'));
+        let exponent = i32::from(self.exponent.unwrap_or(0)) - i32::try_from(self.fraction.len()).ok()?;
+        let size = mantissa * 10_f64.powi(exponent);
+        (self.is_finite && size.is_finite()).then_some(if self.is_negative { -size } else { size })
+    }
+
+    /// Whether SQL writes the number without a separator of its `text`, or drops or moves its sign.
+    pub(super) fn is_respelled(&self, text: &str) -> bool {
+        self.is_finite && (!are_digits(self.whole) || text.starts_with(['+', '(']) || text.ends_with('-'))
+    }
+
     /// Appends the number to `out` in SQL syntax.
     pub(super) fn write(&self, out: &mut String) {
         if self.is_negative && !self.whole.eq_ignore_ascii_case("nan") {
