@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, MACINTOSH, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 use super::alphabets::{latin, odd_words, words};
+use super::charsets::{CP850, Charset};
 use super::lines::Lines;
 use super::progress::Progress;
 use super::source::Source;
@@ -20,16 +21,12 @@ const PART_BYTES_MIN: usize = 4 << 20;
 /// The minimum number of non-ASCII bytes to trust a detected non-Latin encoding. With fewer, the detector confuses scripts.
 const SCRIPT_BYTES_MIN: usize = 6;
 
-pub(super) fn detect(
-    source: &Source,
-    given: Option<&'static Encoding>,
-    progress: &Progress,
-    notes: &mut Vec<String>,
-) -> Result<&'static Encoding> {
+pub(super) fn detect(source: &Source, given: Option<Charset>, progress: &Progress, notes: &mut Vec<String>) -> Result<Charset> {
     let head = source.head()?;
     ensure!(!matches!(head[..], [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..]), "the file is UTF-32: save it as UTF-8");
     ensure!(head.get(257..262) != Some(b"ustar") || !head.contains(&0), "this is a tar archive: unpack it");
-    if let Some(known) = Encoding::for_bom(&head).map(|(encoding, _)| encoding).or(given).or_else(|| utf_16(&head)) {
+    let marked = Encoding::for_bom(&head).map(|(encoding, _)| Charset::Standard(encoding));
+    if let Some(known) = marked.or(given).or_else(|| utf_16(&head).map(Charset::Standard)) {
         return Ok(known);
     }
     let mut lines = Lines::new(source.open(progress)?, UTF_8);
@@ -46,15 +43,15 @@ pub(super) fn detect(
             numbers.push(lines.number);
         }
     }
-    let Some(number) = numbers.first() else { return Ok(UTF_8) };
+    let Some(number) = numbers.first() else { return Ok(Charset::Standard(UTF_8)) };
     let encoding = estimate(&evidence);
     // Some lines of a multi-byte encoding are valid UTF-8 by chance. Those of a single-byte encoding hardly ever are.
     let by_chance_max = invalid / if encoding.is_single_byte() { 100 } else { 4 };
     ensure!(valid <= by_chance_max, "line {number} is not UTF-8, but other lines are: correct it, or give --encoding");
-    check_estimate(&evidence, &numbers, encoding)?;
+    check_estimate(&evidence, &numbers, encoding).map_err(|doubt| suggest_dos_or_mac(doubt, &evidence, *number, encoding))?;
     let example = excerpt(fields(&decode(&evidence, encoding)).next().unwrap_or_default());
     notes.push(format!("read as {}, so line {number} has {example}; if that is wrong, give --encoding", encoding.name()));
-    Ok(encoding)
+    Ok(Charset::Standard(encoding))
 }
 
 fn decode<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Cow<'a, str> {
@@ -107,6 +104,32 @@ fn check_estimate(evidence: &[u8], numbers: &[u64], encoding: &'static Encoding)
         bail!("the file is not UTF-8, and its encoding is uncertain; in {} it has {example}: give --encoding", encoding.name());
     }
     Ok(())
+}
+
+/// Improves the error about a doubtful estimate if the words look right as DOS or Mac text, which the detector does not know. `number` is
+/// the first line of the evidence.
+fn suggest_dos_or_mac(doubt: anyhow::Error, evidence: &[u8], number: u64, estimated: &'static Encoding) -> anyhow::Error {
+    let usual = latin().into_iter().map(|(encoding, _)| encoding).chain([estimated]);
+    let usual_odd = usual.map(|encoding| odd_words(&words(&decode(evidence, encoding)), encoding)).min().unwrap_or(0);
+    let mut readings = vec![];
+    let mut is_better = false;
+    for charset in [CP850, Charset::Standard(MACINTOSH)] {
+        let text = charset.decode(evidence);
+        let all = words(&text);
+        let odd = odd_words(&all, WINDOWS_1252);
+        if !all.is_empty() && odd <= usual_odd && odd * 4 <= all.len() {
+            readings.push(format!("{} in {}", excerpt(fields(&text).next().unwrap_or_default()), charset.name()));
+            is_better |= odd < usual_odd;
+        }
+    }
+    let readings = readings.join(", and ");
+    if is_better {
+        anyhow!("the file looks like DOS or Mac text, and line {number} has {readings}: give --encoding")
+    } else if readings.is_empty() {
+        doubt
+    } else {
+        anyhow!("{doubt}; as DOS or Mac text, line {number} has {readings}")
+    }
 }
 
 /// Detects UTF-16 without a byte order mark from a file's first bytes: each digit and separator has a zero byte, always on the same side.
