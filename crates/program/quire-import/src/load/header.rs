@@ -52,7 +52,8 @@ pub(super) fn find(sample: &Sample, args: &LoadArgs, table: &[String]) -> Result
     let table: Vec<String> = table.iter().map(|name| snake_case(name)).collect();
     let names_columns = first.trimmed().all(|field| table.contains(&snake_case(field)));
     let found = names_columns.then_some(top).or_else(|| header_by_types(sample, candidates, &typed));
-    if let Some(at) = found.or_else(|| is_header_by_words(first, rows).then_some(top)) {
+    let is_top_header = || is_header_by_words(first, rows) || sample.fits(first) && is_header_with_periods(first, rows, &typed);
+    if let Some(at) = found.or_else(|| is_top_header().then_some(top)) {
         check_lines_above(sample, at)?;
         ensure!(names_columns || !has_words_of_rows(&records[at], &records[at + 1..], &typed), header_or_row(&records[at]));
         check_line_below(sample, at, &typed)?;
@@ -61,7 +62,8 @@ pub(super) fn find(sample: &Sample, args: &LoadArgs, table: &[String]) -> Result
     let (line, text, fields) = (records[0].line, records[0].excerpt(), records[0].width());
     ensure!(
         sample.fits(&records[0]),
-        "line {line} ({text}) has {fields} fields, but most lines have {}: correct the file, or give --skip or --separator",
+        "line {line} ({text}) has {fields} fields, but most lines have {}: correct the file, or give --skip, --separator or \
+         --ragged-rows",
         sample.width
     );
     let last = records.iter().rfind(|record| sample.fits(record)).context("the file is empty")?;
@@ -72,7 +74,8 @@ pub(super) fn find(sample: &Sample, args: &LoadArgs, table: &[String]) -> Result
 
 fn header_or_row(record: &Record) -> String {
     let (line, text) = (record.line, record.excerpt());
-    format!("line {line} ({text}) could be a header or a row: give --header yes or --header no, and --skip for titles")
+    let separator = if record.width() == 1 { "; if it has several fields, give --separator" } else { "" };
+    format!("line {line} ({text}) could be a header or a row: give --header yes or --header no, and --skip for titles{separator}")
 }
 
 fn is_title(sample: &Sample, record: &Record) -> bool {
@@ -119,6 +122,19 @@ fn is_header_by_words(first: &Record, rows: &[Record]) -> bool {
     let stands_out = are_identifiers(first) && !rows.iter().any(are_identifiers);
     let has_words = has_header_word(first) || has_header_phrases(first, rows);
     (has_words || stands_out) && !(0..first.width()).any(|at| recurs(first, at, rows)) && !first.trimmed().any(is_typed)
+}
+
+/// Whether a record has a word above a non-text column, and has years or dates only above other values, like `Customer,Price,2016,2017`.
+fn is_header_with_periods(first: &Record, rows: &[Record], typed: &[bool]) -> bool {
+    let is_name = |at: usize| {
+        let values = column(rows, at);
+        match Class::of(first.field(at)) {
+            Class::Text => true,
+            Class::Date => values.iter().all(|value| Class::of(value) != Class::Date),
+            _ => is_lone_year(first.field(at), &values),
+        }
+    };
+    in_typed_columns(first, typed).iter().any(|at| !is_typed(first.field(*at))) && (0..first.width()).all(is_name)
 }
 
 /// Whether the record's field at `at` also occurs in the same column of `rows`.
