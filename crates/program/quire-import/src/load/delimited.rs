@@ -6,17 +6,30 @@ use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
 
-use super::args::Escape;
+use super::args::{Escape, LoadArgs};
 use super::lines::{Lines, ROW_BYTES_MAX};
 use super::value::{COLUMNS_MAX, Cell, excerpt};
 
 #[derive(Clone, Copy)]
 pub(super) struct Dialect {
     pub(super) separator: Option<u8>,
-    pub(super) has_quotes: bool,
+    /// The character that encloses fields, if any does.
+    pub(super) quote: Option<char>,
     pub(super) escape: Escape,
     /// Whether spaces after a separator are padding rather than part of the field.
     pub(super) is_padded: bool,
+}
+
+impl Dialect {
+    /// Returns the characters that a backslash escapes, if it is the escape.
+    fn escaped_characters(self) -> &'static str {
+        if self.escape == Escape::Backslash && self.quote == Some('"') { "\"\\" } else { "\"'\\" }
+    }
+}
+
+/// Returns the character that encloses fields according to the command line.
+pub(super) fn given_quote(args: &LoadArgs) -> Option<char> {
+    (!args.no_quotes).then_some(if args.single_quotes { '\'' } else { '"' })
 }
 
 #[derive(Clone, Default)]
@@ -65,6 +78,16 @@ impl Record {
         self.trimmed().filter(|field| !field.is_empty()).count()
     }
 
+    /// Returns the number of fields up to the last one that is not empty.
+    pub(super) fn filled_width(&self) -> usize {
+        (0..self.width()).rfind(|at| !self.field(*at).is_empty()).map_or(0, |at| at + 1)
+    }
+
+    /// Removes last fields, or adds empty ones.
+    pub(super) fn resize(&mut self, width: usize) {
+        self.fields.resize(width, Default::default());
+    }
+
     pub(super) fn has_quotes(&self) -> bool {
         self.fields().any(|(_, is_quoted)| is_quoted)
     }
@@ -108,11 +131,12 @@ impl Record {
         let unclosed = || format!("line {line}: a quote is not closed; if quotes are ordinary characters here, give --no-quotes");
         loop {
             let (start, unpadded) = (self.text.len(), rest.trim_start_matches(is_padding));
-            let is_quoted = dialect.has_quotes && unpadded.starts_with('"');
-            if is_quoted {
+            let quote = dialect.quote.filter(|quote| unpadded.starts_with(*quote));
+            let is_quoted = quote.is_some();
+            if let Some(quote) = quote {
                 rest = &unpadded[1..];
                 rest = loop {
-                    if let Some(after) = self.push_quoted(rest, dialect.escape) {
+                    if let Some(after) = self.push_quoted(rest, quote, dialect) {
                         break after;
                     }
                     ensure!(self.text.len() <= ROW_BYTES_MAX, unclosed());
@@ -127,6 +151,8 @@ impl Record {
             if is_quoted {
                 let advice = "write a quote inside quotes as \"\", or give --separator, --escape or --no-quotes";
                 ensure!(field.trim().is_empty(), "line {line}: {} follows a closing quote; {advice}", excerpt(field));
+            } else if dialect.escape == Escape::Everywhere {
+                self.push_unescaped(field, dialect);
             } else {
                 self.text.push_str(field);
             }
@@ -139,26 +165,39 @@ impl Record {
 
     /// Appends a quoted field's text up to the closing quote. Returns the rest of the line after the quote, or `None` if the field
     /// continues on the next line.
-    fn push_quoted<'a>(&mut self, mut rest: &'a str, escape: Escape) -> Option<&'a str> {
-        while escape == Escape::Backslash
-            && let Some(at) = rest.find(['"', '\\'])
+    fn push_quoted<'a>(&mut self, mut rest: &'a str, quote: char, dialect: Dialect) -> Option<&'a str> {
+        while dialect.escape != Escape::Quote
+            && let Some(at) = rest.find([quote, '\\'])
         {
             self.text.push_str(&rest[..at]);
-            let (kept, length) = match rest.as_bytes()[at..] {
-                [b'"', ..] => return Some(&rest[at + 1..]),
-                [_, escaped @ (b'"' | b'\\'), ..] => (char::from(escaped), 2),
-                _ => ('\\', 1),
-            };
-            self.text.push(kept);
-            rest = &rest[at + length..];
+            if rest[at..].starts_with(quote) {
+                return Some(&rest[at + 1..]);
+            }
+            rest = self.push_escaped(&rest[at + 1..], dialect);
         }
-        while let Some((before, after)) = rest.split_once('"') {
+        while let Some((before, after)) = rest.split_once(quote) {
             self.text.push_str(before);
-            let Some(after) = after.strip_prefix('"') else { return Some(after) };
-            self.text.push('"');
+            let Some(after) = after.strip_prefix(quote) else { return Some(after) };
+            self.text.push(quote);
             rest = after;
         }
         self.text.push_str(rest);
         None
+    }
+
+    /// Appends the text of a field without quotes, in which backslashes are escapes.
+    fn push_unescaped(&mut self, mut rest: &str, dialect: Dialect) {
+        while let Some((before, after)) = rest.split_once('\\') {
+            self.text.push_str(before);
+            rest = self.push_escaped(after, dialect);
+        }
+        self.text.push_str(rest);
+    }
+
+    /// Appends the character that follows a backslash, or the backslash itself if it escapes nothing. Returns the remaining text.
+    fn push_escaped<'a>(&mut self, after: &'a str, dialect: Dialect) -> &'a str {
+        let escaped = after.chars().next().filter(|next| dialect.escaped_characters().contains(*next));
+        self.text.push(escaped.unwrap_or('\\'));
+        &after[usize::from(escaped.is_some())..]
     }
 }
