@@ -83,10 +83,46 @@ def written_by_pandas(loader: Loader) -> None:
         loader.loads(pandas.read_csv(path, sep=separator), path)
 
 
+def margins_of_pandas(loader: Loader) -> None:
+    sales = pandas.DataFrame({"region": ["N", "N", "S", "W"], "n": [120, 35, 7, 210]})
+    for name in ("All", "Kopā"):
+        path = loader.folder / "t.csv"
+        sales.pivot_table(index="region", values="n", aggfunc="sum", margins=True, margins_name=name).to_csv(path)
+        loader.refuses(["line 5", "--totals"], path)
+        loader.loads(pandas.read_csv(path, nrows=3), path, "--totals", "skip", note="line 5")
+        loader.loads(pandas.read_csv(path), path, "--totals", "keep")
+
+
+def lists_and_versions(loader: Loader) -> None:
+    path = loader.write("t.csv", 'id,items,python\n1,"201,305",3.10\n2,17,3.1\n3,"120,121,122",3.9\n')
+    loader.loads(pandas.read_csv(path, dtype={"items": str, "python": str}), path, note="looks like a list")
+
+
+def single_quotes(loader: Loader) -> None:
+    path = loader.folder / "t.csv"
+    people = pandas.DataFrame({"id": [1, 2, 3], "name": ["Lee, Ann", "O'Brien", "José\nNg"]})
+    people.to_csv(path, index=False, quotechar="'", quoting=csv.QUOTE_NONNUMERIC)
+    loader.refuses(["--single-quotes"], path)
+    loader.loads(people, path, "--single-quotes")
+
+
+def ragged_rows(loader: Loader) -> None:
+    path = loader.write("t.csv", "id,name,note\n1,Ann\n2,Bo,late\n3,Cy\n")
+    loader.refuses(["--ragged-rows"], path)
+    loader.loads(pandas.read_csv(path), path, "--ragged-rows")
+
+
+def code_pages(loader: Loader) -> None:
+    path = loader.write("t.csv", b"id,name\n" + b"".join(b"%d,a%cz\n" % (byte, byte) for byte in range(128, 256)))
+    for page in ("cp437", "cp850", "cp852"):
+        loader.loads(pandas.read_csv(path, encoding=page), path, "--encoding", page)
+
+
 def text(args: argparse.Namespace) -> str:
     escapes = (backslash_escapes, late_backslash_escape, backslashes_that_escape_nothing)
     shapes = (header_one_name_short, footers, last_row_cut_short, long_names, header_above_text)
-    return run_cases(args, written_by_pandas, *escapes, *shapes, thousands, oracle_dates)
+    questions = (margins_of_pandas, single_quotes, ragged_rows, code_pages)
+    return run_cases(args, written_by_pandas, *escapes, *shapes, *questions, thousands, lists_and_versions, oracle_dates)
 
 
 def require_rejected(loader: Loader, expected: dict[int, str]) -> None:

@@ -9,6 +9,7 @@ use super::folders::Folder;
 use super::footer::FirstColumn;
 use super::header;
 use super::sample::Sample;
+use super::value::COLUMNS_MAX;
 
 pub(super) struct Layout {
     pub(super) dialect: Dialect,
@@ -19,6 +20,8 @@ pub(super) struct Layout {
     pub(super) names: Vec<String>,
     /// Whether lines end with a separator. The field after it is a column only if some row has a value there.
     pub(super) has_trailing_separator: bool,
+    /// Whether a row may have any number of fields. Those beyond `names` are columns only if some row has a value there.
+    pub(super) is_ragged: bool,
     pub(super) first_column: FirstColumn,
 }
 
@@ -69,16 +72,38 @@ impl Layout {
         );
         let mut names = vec![];
         for index in 0..width {
-            let name = name(index).unwrap_or_else(|| format!("column{}", index + 1));
+            let name = name(index).unwrap_or_else(|| name_by_position(index));
             names.push(if names.contains(&name) { format!("{name}_{}", index + 1) } else { name });
         }
         // If only a few rows have spaces after separators, the spaces are part of the values.
         let unpadded = rows.iter().filter(|row| row.paddings().any(|is_padded| !is_padded)).count();
         let is_padded = first.is_padded() && if header.is_some() { unpadded * 2 < rows.len() } else { rows.iter().all(Record::is_padded) };
         let dialect = Dialect { is_padded, ..sample.dialect };
+        let is_ragged = args.ragged_rows;
         let first_column = FirstColumn::of(rows, width);
-        Ok(Layout { dialect, skip: first.line - 1, header_records, names, has_trailing_separator, first_column })
+        Ok(Layout { dialect, skip: first.line - 1, header_records, names, has_trailing_separator, is_ragged, first_column })
     }
+
+    /// Returns a name for each field that a row may have.
+    pub(super) fn field_names(&self) -> Vec<String> {
+        let width = if self.is_ragged { COLUMNS_MAX + 1 } else { self.names.len() };
+        self.names.iter().cloned().chain((self.names.len()..width).map(name_by_position)).collect()
+    }
+
+    /// Adds the empty last fields that a ragged record leaves out, and removes those that it adds.
+    pub(super) fn straighten(&self, record: &mut Record) {
+        if self.is_ragged && !record.is_blank() {
+            record.resize(record.filled_width().max(self.names.len()));
+        }
+    }
+
+    pub(super) fn fits(&self, record: &Record) -> bool {
+        self.is_ragged || record.width() == self.names.len() || self.has_trailing_separator && record.width() + 1 == self.names.len()
+    }
+}
+
+fn name_by_position(index: usize) -> String {
+    format!("column{}", index + 1)
 }
 
 /// Returns the column names of a multi-line header: each column's parts, joined with spaces.

@@ -61,6 +61,7 @@ fn survey_text(
     }
     let (implies_decimal_point, mut first_line) = (text.implies_decimal_point(), None);
     let mut malformed = 0_u64;
+    let mut totals = text.unsettled_totals();
     // The second pass writes the rejects.
     let mut reject = |_: u64, _: &str, error: anyhow::Error| {
         malformed += 1;
@@ -78,6 +79,9 @@ fn survey_text(
             }
         }
         names.extend_from_slice(row.names.get(names.len()..).unwrap_or_default());
+        if let Some(totals) = &mut totals {
+            totals.observe(&row);
+        }
         let origin = Origin { file: &source.name, position: Position::Line(row.line), implies_decimal_point };
         for (cell, index) in row.cells.iter().zip(&indexes) {
             columns.list[*index].profile.observe(cell, &origin);
@@ -86,6 +90,9 @@ fn survey_text(
     };
     notes.extend(text.read(source, progress, &mut observe, &mut reject)?);
     ensure!(!indexes.is_empty(), if malformed > 0 { "the file has only bad rows" } else { "the file is empty" });
+    if let Some(totals) = totals {
+        notes.extend(totals.finish(false).check()?);
+    }
     if args.dry_run && malformed > 0 {
         notes.push(format!("malformed rows that a load would set aside: {malformed}"));
     }

@@ -10,6 +10,10 @@ use parquet::schema::parser::parse_message_type;
 
 use super::*;
 
+mod books;
+mod folders;
+mod text;
+
 #[derive(Parser)]
 struct Command {
     #[command(flatten)]
@@ -96,7 +100,7 @@ fn headers_titles_and_totals() {
             ("a,b;c\nd,e;f\n", "", "f0: both ',' and ';' could separate the fields: give --separator"),
             ("a\n1,5\n2,5\n", "", "f0: line 1 (\"a\") has 1 fields, but most lines have 2…"),
             ("a,b\nx,1\nTotal,1\n", "", "f0: line 3 (\"Total, 1\") looks like a row of totals…"),
-            ("a,b\nTotal,1\nTotal,2\n", "--totals skip", "a text, b bigint / Total|1"),
+            ("a,b\nTotal,1\nTotal,2\n", "--totals skip", "a text, b bigint / Total|1 / f0: line 2 is named like a row of totals…"),
             ("a,b\nTotal,1\n", "--totals keep --primary-key B,a", "a text, b bigint, PRIMARY KEY (b, a) / Total|1"),
         ],
     );
@@ -127,8 +131,8 @@ fn a_column_gets_the_type_of_all_its_values() {
     let cases = [
         ("1;-9223372036854775808", "v bigint / 1 / -9223372036854775808"),
         ("9223372036854775808", "v numeric(38,0) / 9223372036854775808"),
-        ("1,234.50;(3.25);3.25-;−.50", "v numeric(18,2) / 1234.50 / -3.25 / -3.25 / -0.50"),
-        ("1.234;1\u{a0}234,5", "v numeric / 1234 / 1234.5 / column \"v\" is read with a decimal comma"),
+        ("1,234.50;(3.25);3.25-;−.50", "v numeric(18,2) / 1234.50 / -3.25 / -3.25 / -0.50 / column \"v\" reads \"1,234.50\" (f0, line 2)…"),
+        ("1.234;1\u{a0}234,5", "v numeric / 1234 / 1234.5 / column \"v\" is read with a decimal comma / …"),
         ("1.5E+03;NaN", "v double precision / 1.5e3 / NaN"),
         ("1;01234", "v text / 1 / 01234 / column \"v\" is text, because \"01234\" (f0, line 3) looks like a code"),
         ("0.30000000000000004;NaN", "v double precision…"),
@@ -162,7 +166,7 @@ fn options_other_columns_and_late_rows_settle_ambiguities() {
     check(
         &[],
         &[
-            ("a;b\n1.234;1/2/2024\n", "--decimal-mark comma --date-order mdy", "a bigint, b date / 1234|2024-01-02"),
+            ("a;b\n1.234;1/2/2024\n", "--decimal-mark comma --date-order mdy", "a bigint, b date / 1234|2024-01-02 / column \"a\" reads…"),
             ("a;b\n1.234;-1\n", "--type a=text --null -1", "a text, b text / 1.234|\\N"),
             ("a,b\n01/31/2024,01.02.2024\n", "", "column \"b\": \"01.02.2024\" (f0, line 2) is ambiguous…"),
             ("day\n45322\n", "", "day bigint / 45322 / column \"day\" has numbers; if they are a spreadsheet's serial dates…"),
@@ -271,7 +275,7 @@ fn no_value_changes_by_a_guess() {
             ("a\n5\n-", "--null -", "a bigint / 5 / \\N"),
             ("a\n0\n-", "", "a bigint / 0 / \\N / …"),
             ("a\n+1\n+44", "", "a text / +1 / +44 / …"),
-            ("a\n+1\n-4", "", "a bigint / 1 / -4"),
+            ("a\n+1\n-4", "", "a bigint / 1 / -4 / column \"a\" reads \"+1\" (f0, line 2) as \"1\"…"),
             ("a\n1/31/55", "", "column \"a\": the century of \"1/31/55\" (f0, line 2) is ambiguous…"),
             ("a\n1/31/55\n1/31/29", "--first-year 1930", "a date / 1955-01-31 / 2029-01-31"),
             ("a\n2024-01-31 10:00:00.1234567", "", "column \"a\" is timestamp, which rounds…"),

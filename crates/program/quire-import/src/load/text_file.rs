@@ -3,33 +3,45 @@
 use std::io::Read;
 
 use anyhow::{Result, anyhow, bail, ensure};
-use encoding_rs::{Encoding, UTF_8};
+use encoding_rs::UTF_8;
 
 use super::args::{Escape, Format, LoadArgs, RowChoice};
-use super::delimited::Record;
+use super::charsets::Charset;
+use super::delimited::{Record, given_quote};
 use super::folders::Folder;
 use super::layout::Layout;
 use super::lines::Lines;
 use super::progress::Progress;
 use super::quoting::{self, Quoting};
 use super::source::Source;
+use super::totals::{Found, Totals};
 use super::value::{Cell, Reject, Row, excerpt, is_one_of};
 use super::{encoding, footer, json_array, json_lines, rejects, sample};
 
+/// The labels that make a last row look like totals, whatever its values are.
 const TOTALS: &[&str] = &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "Итого", "合计", "合計"];
 
 /// Receives a row and its text in the file. For JSON, the text is empty without `--rejects`.
 type Each<'a> = dyn FnMut(Row, &str) -> Result<()> + 'a;
 
+/// What a pass over a delimited file has left out.
+struct Skipped {
+    notes: Vec<String>,
+    /// Whether the last row was left out because of its label.
+    has_totals: bool,
+}
+
 /// The detected encoding and layout with which a text file is read.
 pub(super) struct TextFile<'a> {
     args: &'a LoadArgs,
-    encoding: &'static Encoding,
+    encoding: Charset,
     /// The layout of a delimited file. `None` for JSON.
     layout: Option<Layout>,
     is_json_array: bool,
     /// The number of the last line above those that `--skip-footer` leaves out.
     last_line: u64,
+    /// The ascending lines of the rows that `--totals skip` leaves out because of their sums.
+    totals: Vec<u64>,
     /// The escape that was detected, if the file's values depend on it.
     pub(super) guessed_escape: Option<Escape>,
 }
@@ -46,9 +58,10 @@ impl<'a> TextFile<'a> {
         if let Some(option) = args.dialect_option().filter(|_| source.is_sheet()) {
             bail!("{option} does not apply to a workbook");
         }
-        let encoding = if source.is_sheet() { UTF_8 } else { encoding::detect(source, args.encoding, progress, notes)? };
-        let whole = || anyhow::Ok(Lines::new(source.open(&Progress::hidden())?, encoding));
-        let mut file = TextFile { args, encoding, layout: None, is_json_array: false, last_line: u64::MAX, guessed_escape: None };
+        let encoding = if source.is_sheet() { Charset::Standard(UTF_8) } else { encoding::detect(source, args.encoding, progress, notes)? };
+        let whole = || anyhow::Ok(encoding.read_lines(source.open(&Progress::hidden())?));
+        let mut file =
+            TextFile { args, encoding, layout: None, is_json_array: false, last_line: u64::MAX, totals: vec![], guessed_escape: None };
         let skip = args.skip.unwrap_or(0);
         let start = first_characters(whole()?.skip(skip)?)?;
         let begins_as_json = matches!(start[..], [b'{' | b'['] | [b'{', b'"' | b'}'] | [b'[', b'{']);
@@ -65,9 +78,12 @@ impl<'a> TextFile<'a> {
         }
         let last_line = file.last_line;
         let open = || anyhow::Ok(whole()?.ending_at(last_line));
-        let sample = if source.is_sheet() {
+        let mut sample = if source.is_sheet() {
             sample::of_sheet(open()?.skip(skip)?)?
-        } else if args.escape.is_none() && !args.no_quotes && quoting::has_escapes(source.open(&Progress::hidden())?, open()?)? {
+        } else if args.escape.is_none()
+            && let Some(quote) = given_quote(args)
+            && quoting::has_escapes(source.open(&Progress::hidden())?, open()?, quote)?
+        {
             let sample = quoting::sample_by_escape(&open, args)?;
             file.guessed_escape = Some(sample.dialect.escape);
             sample
@@ -77,10 +93,51 @@ impl<'a> TextFile<'a> {
         if file.guessed_escape == Some(Escape::Backslash) {
             notes.push("a backslash escapes quotes and backslashes in quoted fields (--escape)".into());
         }
+        if !has_quote_option(args) && !source.is_sheet() {
+            quoting::check_single_quotes(&sample)?;
+        }
+        if args.ragged_rows {
+            sample.fill_records();
+        }
         let mut layout = Layout::detect(&sample, args, table, folders, notes)?;
         layout.dialect.is_padded &= !source.is_sheet();
         file.layout = Some(layout);
+        if args.totals == Some(RowChoice::Skip) {
+            let found = file.find_totals(source)?;
+            notes.extend(found.notes_on_skipping());
+            file.totals = found.lines;
+        }
         Ok(file)
+    }
+
+    /// Reads the file once more to find its totals, which must be known before their values count for the columns' types.
+    fn find_totals(&self, source: &Source) -> Result<Found> {
+        let Some(layout) = &self.layout else { return Ok(Found::default()) };
+        let lines = self.open(source, &Progress::hidden())?.skip(layout.skip)?;
+        let mut totals = Totals::new(self.implies_decimal_point());
+        let mut observe = |mut row: Row, _: &str| {
+            self.replace_nulls(&mut row);
+            totals.observe(&row);
+            anyhow::Ok(())
+        };
+        // The next pass reports the malformed rows.
+        let skipped = self.read_delimited(lines, layout, source.is_sheet(), &mut observe, &mut |_, _, _| Ok(()))?;
+        Ok(totals.finish(skipped.has_totals))
+    }
+
+    /// Returns a search for totals if the file may have some, and no option says what to do with them.
+    pub(super) fn unsettled_totals(&self) -> Option<Totals> {
+        (self.layout.is_some() && self.args.totals.is_none()).then(|| Totals::new(self.implies_decimal_point()))
+    }
+
+    fn open(&self, source: &Source, progress: &Progress) -> Result<Lines> {
+        Ok(self.encoding.read_lines(source.open(progress)?).ending_at(self.last_line))
+    }
+
+    fn replace_nulls(&self, row: &mut Row) {
+        for null in &self.args.null {
+            row.cells.iter_mut().filter(|cell| cell.text().trim() == null).for_each(|cell| *cell = Cell::Null);
+        }
     }
 
     /// Returns the column names that are known before any row is read.
@@ -101,15 +158,13 @@ impl<'a> TextFile<'a> {
 
     /// Calls `each` for every row, and `reject` for every line that should be a row but is malformed. Returns notes on what was skipped.
     pub(super) fn read(&self, source: &Source, progress: &Progress, each: &mut Each<'_>, reject: &mut Reject<'_>) -> Result<Vec<String>> {
-        let lines = Lines::new(source.open(progress)?, self.encoding).ending_at(self.last_line);
+        let lines = self.open(source, progress)?;
         let mut with_nulls = |mut row: Row, text: &str| {
-            for null in &self.args.null {
-                row.cells.iter_mut().filter(|cell| cell.text().trim() == null).for_each(|cell| *cell = Cell::Null);
-            }
+            self.replace_nulls(&mut row);
             each(row, text)
         };
         if let Some(layout) = &self.layout {
-            return self.read_delimited(lines.skip(layout.skip)?, layout, source.is_sheet(), &mut with_nulls, reject);
+            return Ok(self.read_delimited(lines.skip(layout.skip)?, layout, source.is_sheet(), &mut with_nulls, reject)?.notes);
         }
         let mut with_text = |row: Row| {
             let text = if self.args.rejects.is_some() { rejects::json_text(&row)? } else { String::new() };
@@ -131,27 +186,28 @@ impl<'a> TextFile<'a> {
         is_sheet: bool,
         each: &mut Each<'_>,
         reject: &mut Reject<'_>,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Skipped> {
         let (header, args) = (read_header(&mut lines, layout)?, self.args);
-        let knows_quotes = args.quotes || args.no_quotes || args.escape.is_some() || is_sheet;
-        let mut quoting = (!knows_quotes).then(|| Quoting::new(layout.dialect.separator, &header));
+        let knows_quotes = has_quote_option(args) || args.escape.is_some() || is_sheet;
+        let mut quoting = (!knows_quotes).then(|| Quoting::new(layout.dialect, &header));
+        let names = layout.field_names();
+        let mut has_rows = false;
         let (mut record, mut empty_rows, mut first_empty) = (Record::default(), 0, None);
         let mut emit = |record: &Record, first_empty: Option<u64>, advice: &str| {
-            if !fits(record, layout) {
-                let (line, found, width) = (record.line, record.width(), layout.names.len());
-                let advice = if args.rejects.is_some() { String::new() } else { format!("; {advice}--rejects FILE sets bad rows aside") };
-                let error = anyhow!("line {line}: expected {width} fields, found {found}: {}{advice}", record.excerpt());
-                return reject(line, &record.raw, error);
+            if !layout.fits(record) {
+                return reject(record.line, &record.raw, wrong_width(record, layout, args, advice));
             }
             // Spreadsheets write empty rows below their data. Above a row, an empty row could as well be a row of NULLs.
             match first_empty.filter(|empty| *empty < record.line) {
                 Some(empty) => Err(empty_row(empty)),
-                None => each(row(record, layout, is_sheet), &record.raw),
+                None if self.totals.binary_search(&record.line).is_ok() => Ok(()),
+                None => each(row(record, layout, &names, is_sheet), &record.raw),
             }
         };
         // A row that looks like totals, and the records below it that could be a footer, wait here until it is known that no row follows.
         let (mut totals, mut held) = (None::<Record>, Vec::<Record>::new());
         while record.read(&mut lines, layout.dialect)? {
+            layout.straighten(&mut record);
             let is_empty_row = record.is_blank() && record.width() == layout.names.len();
             if is_empty_row && args.empty_rows.is_none() {
                 // pandas writes a NULL in a single column as `""`.
@@ -164,9 +220,9 @@ impl<'a> TextFile<'a> {
             }
             let label = record.trimmed().find(|field| !field.is_empty()).unwrap_or_default();
             let is_totals = args.totals != Some(RowChoice::Keep) && is_one_of(label.trim_end_matches(':'), TOTALS);
-            // In a sheet, a footer has as many fields as a row.
-            let is_odd =
-                !fits(&record, layout) || is_sheet && record.width() > 1 && record.filled() == 1 && footer::is_remark_alone(&record);
+            // In a sheet and among ragged rows, a footer has as many fields as a row.
+            let is_odd = !layout.fits(&record)
+                || (is_sheet || layout.is_ragged) && record.width() > 1 && record.filled() == 1 && footer::is_remark_alone(&record);
             if is_odd && !is_totals && held.len() < footer::RECORDS_MAX && record.raw.len() <= footer::RECORD_BYTES_MAX {
                 held.push(record.clone());
                 continue;
@@ -177,6 +233,7 @@ impl<'a> TextFile<'a> {
             quoting.iter_mut().try_for_each(|quoting| quoting.observe(&record))?;
             let repeats_header = !args.has_header_option() && record.repeats(&header);
             ensure!(!repeats_header, "line {} repeats the header: remove it, or give --header yes to load it as a row", record.line);
+            has_rows = true;
             if is_totals {
                 totals = Some(record.clone());
             } else {
@@ -186,10 +243,11 @@ impl<'a> TextFile<'a> {
         let (doubtful, footer) = held.split_at(held.iter().rposition(|last| !layout.first_column.rules_out(last)).map_or(0, |at| at + 1));
         for last in doubtful {
             let count = lines.number - last.line + 1 + u64::from(args.skip_footer.unwrap_or(0));
-            emit(last, first_empty, &format!("if this is a footer and no row cut short, give --skip-footer {count}; "))?;
+            let advice = format!("if this is a footer and no row cut short, give --skip-footer {count}; ");
+            emit(last, first_empty, if has_rows { advice.as_str() } else { "" })?;
         }
         quoting.iter().try_for_each(Quoting::finish)?;
-        if let (Some(last), None) = (totals, self.args.totals) {
+        if let (Some(last), None) = (&totals, self.args.totals) {
             bail!("line {} ({}) looks like a row of totals: give --totals skip or --totals keep", last.line, last.excerpt());
         }
         let mut notes: Vec<String> =
@@ -197,8 +255,23 @@ impl<'a> TextFile<'a> {
         if empty_rows > 0 {
             notes.push(format!("rows without any value are skipped: {empty_rows}"));
         }
-        Ok(notes)
+        Ok(Skipped { notes, has_totals: totals.is_some() })
     }
+}
+
+fn has_quote_option(args: &LoadArgs) -> bool {
+    args.quotes || args.no_quotes || args.single_quotes
+}
+
+/// Returns the error for a record that has too many or too few fields. `advice` precedes the options that every such error names.
+fn wrong_width(record: &Record, layout: &Layout, args: &LoadArgs, advice: &str) -> anyhow::Error {
+    let cause = format!("line {}: expected {} fields, found {}: {}", record.line, layout.names.len(), record.width(), record.excerpt());
+    if args.rejects.is_some() {
+        return anyhow!(cause);
+    }
+    let has_single_quote = record.fields().any(|(field, is_quoted)| !is_quoted && field.trim_start().starts_with('\''));
+    let quotes = if has_single_quote && !has_quote_option(args) { "if single quotes enclose fields, give --single-quotes; " } else { "" };
+    anyhow!("{cause}; {quotes}{advice}if rows leave out or add last fields, give --ragged-rows; --rejects FILE sets bad rows aside")
 }
 
 /// Reads all records of the header, and returns the last.
@@ -207,6 +280,7 @@ fn read_header(lines: &mut Lines, layout: &Layout) -> Result<Record> {
     while remaining > 0 && header.read(lines, layout.dialect)? {
         remaining -= usize::from(!header.is_blank());
     }
+    layout.straighten(&mut header);
     Ok(header)
 }
 
@@ -230,11 +304,7 @@ fn first_characters(lines: Lines) -> Result<Vec<u8>> {
     Ok(start)
 }
 
-fn fits(record: &Record, layout: &Layout) -> bool {
-    record.width() == layout.names.len() || layout.has_trailing_separator && record.width() + 1 == layout.names.len()
-}
-
-fn row<'a>(record: &'a Record, layout: &'a Layout, is_sheet: bool) -> Row<'a> {
+fn row<'a>(record: &'a Record, layout: &Layout, names: &'a [String], is_sheet: bool) -> Row<'a> {
     let mut cells: Vec<Cell> = record.cells().collect();
     if is_sheet {
         // Only a sheet's texts are quoted. Its numbers have a decimal point, whatever mark its texts use.
@@ -247,5 +317,5 @@ fn row<'a>(record: &'a Record, layout: &'a Layout, is_sheet: bool) -> Row<'a> {
     if layout.has_trailing_separator && record.width() == layout.names.len() {
         cells.pop_if(|last| last.text().trim().is_empty());
     }
-    Row { line: record.line, names: &layout.names[..cells.len()], cells }
+    Row { line: record.line, names: &names[..cells.len()], cells }
 }
