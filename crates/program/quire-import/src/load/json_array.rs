@@ -1,105 +1,192 @@
-//! Reads a JSON array of objects, one element at a time.
-//!
-//! The elements are cut out here and parsed as JSON Lines are, so that each has a line number and a limit on its size.
+//! Reads the rows of a JSON array, or objects that follow each other, one at a time.
 
-use std::io::BufRead;
+use std::fmt;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
-use super::json_lines::Keys;
-use super::lines::ROW_BYTES_MAX;
-use super::value::{Reject, Row, excerpt};
+use super::args::Header;
+use super::json_lines::{self, Keys};
+use super::json_scanner::{Scanner, items};
+use super::value::{COLUMNS_MAX, Cell, Reject, Row, excerpt};
 
-/// Calls `each` with a row for every object of the array, and `reject` for every other element. `reader` gives UTF-8 without a byte order
-/// mark. Broken syntax is always an error, because the end of such an element is not known.
-pub(super) fn read(reader: impl BufRead, each: &mut dyn FnMut(Row) -> Result<()>, reject: &mut Reject<'_>) -> Result<()> {
-    let (mut scanner, mut keys, mut element) = (Scanner { reader, line: 1 }, Keys::default(), vec![]);
-    ensure!(scanner.peek()? == Some(b'['), "line {}: this is not a JSON array", scanner.line);
-    scanner.reader.consume(1);
-    let (mut number, mut is_last) = (0u64, scanner.peek()? == Some(b']'));
-    scanner.reader.consume(usize::from(is_last));
-    while !is_last {
+/// The maximum length of a name that stands once for all rows, because `--rejects` repeats it in the text of each.
+pub(super) const KEY_BYTES_MAX: usize = 1024;
+
+/// How an array's elements become rows.
+pub(super) enum Elements {
+    Objects,
+    /// The features of GeoJSON, whose properties are columns.
+    Features,
+    /// Arrays with a value for each of the names.
+    Arrays {
+        names: Vec<String>,
+        has_header: bool,
+    },
+}
+
+impl Elements {
+    /// Decides by the first two elements of the array that `scanner` stands before. `table` has the column names if the table exists.
+    pub(super) fn detect(scanner: &mut Scanner, header: Option<Header>, table: &[String], notes: &mut Vec<String>) -> Result<Elements> {
+        if !scanner.enter_array()? || scanner.peek()? != Some(b'[') {
+            return Ok(Elements::Objects);
+        }
+        let place = Place { line: scanner.line, number: 1 };
+        let mut first = vec![];
+        let mut second = vec![];
+        if scanner.read_until(b",]", &mut first).with_context(|| place.to_string())? == b',' {
+            scanner.read_until(b",]", &mut second).with_context(|| format!("line {}, element 2", scanner.line))?;
+        }
+        let first = serde_json::from_slice::<&RawValue>(&first).with_context(|| format!("{place} is not valid JSON"))?.get();
+        let is_string = |value: &RawValue| value.get().starts_with('"');
+        let has_typed_value = |row: &RawValue| items(row.get()).any(|value| !is_string(value) && value.get() != "null");
+        let has_header = match header {
+            Some(header) => header == Header::Yes,
+            None if !items(first).all(is_string) => {
+                notes.push(format!("{place} is read as a row; if it is the header, give --header yes"));
+                false
+            }
+            None if serde_json::from_slice::<&RawValue>(&second).is_ok_and(has_typed_value) => true,
+            None => bail!("{place} ({}) could be a header or a row: give --header yes or --header no", excerpt(first)),
+        };
+        let width = items(first).count();
+        let names = if has_header {
+            column_names(items(first).map(read_name))?
+        } else if table.is_empty() {
+            column_names((0..width).map(|_| Ok(String::new())))?
+        } else {
+            let columns = table.len();
+            ensure!(width == columns, "the file has no header, and {width} values for the table's {columns} columns: add a header");
+            table.to_vec()
+        };
+        Ok(Elements::Arrays { names, has_header })
+    }
+}
+
+/// Returns the text of a JSON value that names a column.
+pub(super) fn read_name(value: &RawValue) -> Result<String> {
+    Ok(json_lines::cell(value)?.text().trim().to_string())
+}
+
+/// Returns the given names, with the position in place of an empty one and after a repeated one, as in the header of a CSV file.
+pub(super) fn column_names(given: impl Iterator<Item = Result<String>>) -> Result<Vec<String>> {
+    let mut names: Vec<String> = vec![];
+    for name in given {
+        let name = name?;
+        let number = names.len() + 1;
+        ensure!(number <= COLUMNS_MAX, "the file has more than {COLUMNS_MAX} columns, the most that a table can have");
+        ensure!(name.len() <= KEY_BYTES_MAX, "the name {} is longer than {KEY_BYTES_MAX} bytes", excerpt(&name));
+        let name = if name.is_empty() { format!("column{number}") } else { name };
+        names.push(if names.contains(&name) { format!("{name}_{number}") } else { name });
+    }
+    Ok(names)
+}
+
+/// Calls `each` with a row for every element of the array that `scanner` stands before, or `reject` if the element is no row.
+pub(super) fn read(
+    scanner: &mut Scanner,
+    elements: &Elements,
+    each: &mut dyn FnMut(Row) -> Result<()>,
+    reject: &mut Reject<'_>,
+) -> Result<()> {
+    let mut keys = Keys::default();
+    let mut element = vec![];
+    let mut place = Place::default();
+    let mut has_more = scanner.enter_array()?;
+    while has_more {
         scanner.peek()?;
-        number += 1;
-        let line = scanner.line;
-        let place = || format!("line {line}, element {number}");
-        is_last = scanner.element(&mut element).with_context(place)?;
-        let text = str::from_utf8(element.trim_ascii_end());
-        let text = text.ok().with_context(|| format!("{} is not valid UTF-8: correct it, or give --encoding", place()))?;
-        match keys.cells(text, &format_args!("line {line}, element {number}")) {
-            Ok(cells) => each(Row { line, names: &keys.names, cells })?,
-            Err(error) => match serde_json::from_str::<IgnoredAny>(text) {
-                Ok(_) => reject(line, text, error)?,
-                Err(broken) => {
-                    let (line, cause) = (line + broken.line().saturating_sub(1) as u64, broken.to_string());
-                    let cause = cause.split(" at line ").next().unwrap_or_default();
-                    bail!("line {line}, element {number}: {} is not valid JSON: {cause}", excerpt(text));
-                }
-            },
+        place = Place { line: scanner.line, number: place.number + 1 };
+        element.clear();
+        has_more = scanner.read_until(b",]", &mut element).with_context(|| place.to_string())? == b',';
+        if place.number > 1 || !matches!(elements, Elements::Arrays { has_header: true, .. }) {
+            read_row(&element, &place, elements, &mut keys, each, reject)?;
         }
     }
-    ensure!(scanner.peek()?.is_none(), "line {}: more text follows the JSON array; `jq -c '.[]'` joins several arrays", scanner.line);
     Ok(())
 }
 
-struct Scanner<R> {
-    reader: R,
-    line: u64,
+/// Reads objects that follow each other to the end of the file, each over any number of lines.
+pub(super) fn read_objects(scanner: &mut Scanner, each: &mut dyn FnMut(Row) -> Result<()>, reject: &mut Reject<'_>) -> Result<()> {
+    let mut keys = Keys::default();
+    let mut place = Place::default();
+    while scanner.peek()?.is_some() {
+        place = Place { line: scanner.line, number: place.number + 1 };
+        let object = scanner.read_object().with_context(|| place.to_string())?;
+        read_row(&object, &place, &Elements::Objects, &mut keys, each, reject)?;
+    }
+    Ok(())
 }
 
-impl<R: BufRead> Scanner<R> {
-    /// Skips white space, and returns the next byte without consuming it.
-    fn peek(&mut self) -> Result<Option<u8>> {
-        loop {
-            let buffer = self.reader.fill_buf().context("the file is damaged or cut short")?;
-            let spaces = buffer.len() - buffer.trim_ascii_start().len();
-            if spaces == 0 {
-                return Ok(buffer.first().copied());
+/// Broken syntax is always an error, because the end of such an element is not known.
+fn read_row(
+    element: &[u8],
+    place: &Place,
+    elements: &Elements,
+    keys: &mut Keys,
+    each: &mut dyn FnMut(Row) -> Result<()>,
+    reject: &mut Reject<'_>,
+) -> Result<()> {
+    let text = str::from_utf8(element.trim_ascii_end());
+    let text = text.ok().with_context(|| format!("{place} is not valid UTF-8: correct it, or give --encoding"))?;
+    let cells = match elements {
+        Elements::Objects => keys.cells(text, place),
+        Elements::Features => feature_cells(text, place, keys)
+            .map_err(|error| anyhow!("{error:#}; --json-rows features keeps the properties together in one column")),
+        Elements::Arrays { names, .. } => array_cells(text, names.len()).with_context(|| place.to_string()),
+    };
+    let names: &[String] = if let Elements::Arrays { names, .. } = elements { names } else { &keys.names };
+    match cells {
+        Ok(cells) => each(Row { line: place.line, names, cells }),
+        Err(error) => match serde_json::from_str::<IgnoredAny>(text) {
+            Ok(_) => reject(place.line, text, error),
+            Err(broken) => {
+                let place = Place { line: place.line + broken.line().saturating_sub(1) as u64, number: place.number };
+                let cause = broken.to_string();
+                bail!("{place}: {} is not valid JSON: {}", excerpt(text), cause.split(" at line ").next().unwrap_or_default())
             }
-            self.line += buffer[..spaces].iter().filter(|byte| **byte == b'\n').count() as u64;
-            self.reader.consume(spaces);
+        },
+    }
+}
+
+/// Returns a feature's properties and its geometry. Its other members get a prefix, because a property is often named `id` too.
+fn feature_cells<'a>(feature: &'a str, place: &Place, keys: &mut Keys) -> Result<Vec<Cell<'a>>> {
+    let mut members: Vec<(String, &RawValue)> = vec![];
+    for (key, value) in json_lines::members(feature).with_context(|| place.to_string())? {
+        match (key.as_str(), value.get()) {
+            ("type", "\"Feature\"") | ("properties", "null") => {}
+            ("properties", properties) => members.extend(json_lines::members(properties).with_context(|| place.to_string())?),
+            ("geometry", _) => members.push(("geometry".to_string(), value)),
+            (other, _) => members.push((format!("feature_{other}"), value)),
         }
     }
+    keys.cells_of(members, place)
+}
 
-    /// Reads the bytes up to the array's next comma or its closing bracket into `element`. Returns whether the array has ended.
-    fn element(&mut self, element: &mut Vec<u8>) -> Result<bool> {
-        let (mut depth, mut is_in_string, mut is_escaped) = (0u64, false, false);
-        element.clear();
-        loop {
-            let buffer = self.reader.fill_buf().context("the file is damaged or cut short")?;
-            ensure!(!buffer.is_empty(), "the JSON array does not end, so the file may be cut short");
-            let mut end = None;
-            for (at, &byte) in buffer.iter().enumerate() {
-                match byte {
-                    b'\n' if is_in_string => bail!("a string does not end in line {}", self.line),
-                    b'\n' => self.line += 1,
-                    _ if is_escaped => is_escaped = false,
-                    b'"' => is_in_string = !is_in_string,
-                    _ if is_in_string => is_escaped = byte == b'\\',
-                    b',' | b']' if depth == 0 => {
-                        end = Some((at, byte == b']'));
-                        break;
-                    }
-                    b'{' | b'[' => depth += 1,
-                    b'}' | b']' => depth = depth.saturating_sub(1),
-                    _ => {}
-                }
-            }
-            let length = end.map_or(buffer.len(), |(at, _)| at);
-            element.extend_from_slice(&buffer[..length]);
-            ensure!(element.len() <= ROW_BYTES_MAX, "it is longer than {} MiB", ROW_BYTES_MAX >> 20);
-            self.reader.consume(length + usize::from(end.is_some()));
-            if let Some((_, is_last)) = end {
-                return Ok(is_last);
-            }
-        }
+fn array_cells(text: &str, width: usize) -> Result<Vec<Cell<'_>>> {
+    let array = serde_json::from_str::<&RawValue>(text)?.get();
+    ensure!(array.starts_with('['), "{} is not a JSON array", excerpt(array));
+    let found = items(array).count();
+    ensure!(found == width, "expected {width} values, found {found}: {}", excerpt(array));
+    items(array).map(json_lines::cell).collect()
+}
+
+/// Where an element begins, for messages.
+#[derive(Default)]
+struct Place {
+    line: u64,
+    number: u64,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "line {}, element {}", self.line, self.number)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::BufReader;
+    use std::io::{BufReader, Cursor};
 
     use super::*;
 
@@ -114,7 +201,8 @@ mod tests {
             rejected.push(format!("{line}!{text}"));
             Ok(())
         };
-        let result = read(BufReader::with_capacity(3, json.as_bytes()), &mut each, &mut reject);
+        let mut scanner = Scanner::new(BufReader::with_capacity(3, Cursor::new(json.to_string())));
+        let result = read(&mut scanner, &Elements::Objects, &mut each, &mut reject);
         rows.into_iter().chain(rejected).chain(result.err().map(|error| format!("{error:#}"))).collect::<Vec<_>>().join(" ")
     }
 
@@ -134,6 +222,5 @@ mod tests {
         assert!(outcome("[{},\n{\"a\":\n}]").contains("line 3, element 2: "));
         assert!(outcome("[{},]").contains("element 2: \"\" is not valid JSON"));
         assert!(outcome("[{},{}").contains("cut short"));
-        assert!(outcome("[{}]\n[{}]").contains("line 2: more text"));
     }
 }

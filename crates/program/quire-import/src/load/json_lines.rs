@@ -21,8 +21,6 @@ pub(super) fn read(mut lines: Lines, each: &mut dyn FnMut(Row) -> Result<()>, re
         }
         match keys.cells(text, &format_args!("line {line}")) {
             Ok(cells) => each(Row { line, names: &keys.names, cells })?,
-            // The objects of this file span several lines, so every line would be a bad row.
-            Err(error) if keys.names.is_empty() && text.trim_start() == "{" => return Err(error),
             Err(error) => reject(line, raw, error)?,
         }
     }
@@ -39,8 +37,13 @@ pub(super) struct Keys {
 impl Keys {
     /// Returns an object's value for each key, and adds its new keys. A bad object adds none. `place` begins the error messages.
     pub(super) fn cells<'a>(&mut self, object: &'a str, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
+        self.cells_of(members(object).with_context(|| place.to_string())?, place)
+    }
+
+    /// Does what [`Keys::cells`] does, for an object that is already split into its members.
+    pub(super) fn cells_of<'a>(&mut self, members: Vec<(String, &'a RawValue)>, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
         let known = self.names.len();
-        let cells = self.add(object, place);
+        let cells = self.add(members, place);
         if cells.is_err() {
             for name in self.names.drain(known..) {
                 self.indexes.remove(&name);
@@ -49,10 +52,10 @@ impl Keys {
         cells
     }
 
-    fn add<'a>(&mut self, object: &'a str, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
+    fn add<'a>(&mut self, members: Vec<(String, &'a RawValue)>, place: &dyn fmt::Display) -> Result<Vec<Cell<'a>>> {
         let Keys { names, indexes } = self;
         let mut cells = vec![None; names.len()];
-        for (key, value) in members(object).with_context(|| place.to_string())? {
+        for (key, value) in members {
             let index = *indexes.entry(key).or_insert_with_key(|key| {
                 names.push(key.clone());
                 cells.push(None);
@@ -101,8 +104,8 @@ pub(super) fn repeats_key(json: &str) -> bool {
     false
 }
 
-fn members(text: &str) -> Result<Vec<(String, &RawValue)>> {
-    ensure!(text.trim_start() != "{", "an object spans several lines; `jq -c .` writes one object per line");
+pub(super) fn members(text: &str) -> Result<Vec<(String, &RawValue)>> {
+    ensure!(text.trim_start() != "{", "an object spans several lines, unlike the first; `jq -c .` writes one object per line");
     let mut parser = serde_json::Deserializer::from_str(text);
     let members = parser.deserialize_map(Members).and_then(|members| parser.end().map(|()| members));
     members.map_err(|error| anyhow!("{} is not a JSON object: {}", excerpt(text), error.to_string().replace("at line 1 column", "at byte")))
