@@ -83,6 +83,45 @@ def empty_sheets(loader: Loader) -> None:
     loader.loads(pandas.read_excel(path, sheet_name="Orders"), path)
 
 
+def hidden_sheet(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    with pandas.ExcelWriter(path, engine="xlsxwriter") as writer:
+        orders().to_excel(writer, sheet_name="Orders", index=False)
+        pandas.DataFrame({"city": ["Bonn"], "n": [3]}).to_excel(writer, sheet_name="Lists", index=False)
+        writer.sheets["Lists"].hide()
+    loader.loads(pandas.read_excel(path, sheet_name="Orders"), path, note="Lists")
+
+
+def merged_groups(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    frame = pandas.DataFrame({"region": ["North", "North", "North", "South"], "shop": ["a", "b", "c", "a"], "n": [5, 7, 20, 9]})
+    for engine in ("openpyxl", "xlsxwriter"):
+        frame.groupby(["region", "shop"]).sum().to_excel(path, engine=engine)
+        loader.loads(frame, path, note="merged")
+
+
+def unlabelled_sum(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    frame = pandas.DataFrame({"shop": ["a", "b"], "n": [5, 7]})
+    for stored in (12, 0):
+        with pandas.ExcelWriter(path, engine="xlsxwriter") as writer:
+            frame.to_excel(writer, sheet_name="Data", index=False)
+            writer.sheets["Data"].write_formula("B4", "=SUM(B2:B3)", None, stored)
+        loader.refuses(["line 4", "--totals"], path)
+        loader.loads(frame, path, "--totals", "skip")
+
+
+def codes(loader: Loader) -> None:
+    path = loader.folder / "t.xlsx"
+    book = openpyxl.Workbook()
+    for row in (["account", "zip"], ["4000.10", 2134], ["4000.1", 10115], ["4000", 501]):
+        book.active.append(row)
+    for cell in book.active["B"]:
+        cell.number_format = "00000"
+    book.save(path)
+    loader.loads(pandas.DataFrame({"account": ["4000.10", "4000.1", "4000"], "zip": ["02134", "10115", "00501"]}), path)
+
+
 def long_items(loader: Loader) -> None:
     """A refusal that names the part comes from the scan before the part is read."""
     plain, path = loader.folder / "plain.xlsx", loader.folder / "t.xlsx"
@@ -104,5 +143,6 @@ def long_items(loader: Loader) -> None:
 
 
 def workbooks(args: argparse.Namespace) -> str:
-    cells = (usual_types, times_and_dates_from_1904, formulas, numbers_beside_texts_with_decimal_commas)
-    return run_cases(args, *cells, table_below_a_title, several_sheets, empty_sheets, long_items)
+    cells = (usual_types, times_and_dates_from_1904, formulas, numbers_beside_texts_with_decimal_commas, codes)
+    rows = (table_below_a_title, merged_groups, unlabelled_sum)
+    return run_cases(args, *cells, *rows, several_sheets, empty_sheets, hidden_sheet, long_items)

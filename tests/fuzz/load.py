@@ -31,6 +31,15 @@ SPREADSHEET = "sep=;\r\nReport;;;\r\n\r\nZip;Größe;Tag;\r\n01234;1.234,5;31.01
 TSV = "1\t07:00:01\t123e4567-e89b-12d3-a456-426614174000\t9223372036854775807\r"
 JSON_LINES = b'{"id":1,"name":"Jos\\u00e9","price":1.50,"day":"2024-01-31"}\n{"id":-2e3,"tags":[1,{"a":null}],"ok":true}\n'
 JSON_ARRAYS = [b"[" + JSON_LINES.replace(b"}\n{", b"},{") + b"]", b' [\r\n  {"a": "],\\"{"},\r\n  {}\r\n]\r\n']
+JSON_SHAPES = [
+    b'{\n  "id": 1,\n  "tags": ["}", {"a": null}]\n}\n{"id":\n2}\n',
+    b'{"id":{"0":1,"1":2},"name":{"0":"Jos\\u00e9","1":null}}',
+    b'{"0":{"id":1,"name":"a"},"1":{"id":2,"ok":true}}',
+    b'{"columns":["id","name"],"index":["x","y"],"data":[[1,"a"],[2,null]]}',
+    b'{"schema":{"fields":[{"name":"id"}]},"data":[{"id":1},{"id":2}]}',
+    b'{"type":"FeatureCollection","features":[\n{"type":"Feature","id":1,"properties":{"id":2},"geometry":{"coordinates":[1,2]}}\n]}',
+    b'[["id","name"],\n[1,"a"],\n[2,null]]',
+]
 ESCAPED = [b'id,said\n1,"say \\"hi\\", Bo"\n2,"C:\\\\"\n3,"a\nb"\n', b'"a","b"\n"1",1,"\\""\n"2",2,"x"\n\n(2 rows affected)\n']
 BAD_ROWS = [
     b'id,n,name\n1,1,a\n1,2,"b\nc"\n2,99999,d\n3\n4,x,e\n,5,f\n6,6,g,h\n7,7,i\n8,8,j\n',
@@ -100,9 +109,9 @@ def member_change(members: dict[str, bytes], samples: list[bytes], rng: random.R
     return zipped(changed | {name: content})
 
 
-def archives(members: dict[str, bytes]) -> Target:
+def archives(members: dict[str, bytes], *options: str) -> Target:
     samples = [zipped(members), zipped(members, zipfile.ZIP_STORED)]
-    return partial(files, lambda _: samples, ["--table", "loaded"], change=partial(member_change, members))
+    return partial(files, lambda _: samples, ["--table", "loaded", *options], change=partial(member_change, members))
 
 
 def malformed_rejects(path: pathlib.Path) -> str | None:
@@ -168,9 +177,10 @@ LOAD_TARGETS: dict[str, Target] = {
     "load-folders": folders,
     "load-parquet-footers": partial(files, parquet_samples, ["--dry-run"]),
     "load-json-arrays": partial(files, lambda _: JSON_ARRAYS, []),
+    "load-json-shapes": partial(files, lambda _: JSON_SHAPES, []),
     "load-escapes": partial(files, lambda _: ESCAPED, []),
     "load-rejects": partial(files, lambda _: BAD_ROWS, ["--rejects", REJECTS, "--primary-key", "id", "--type", "n=smallint"], wrong=INTERNAL),
-    "load-workbooks": archives(WORKBOOK),
+    "load-workbooks": archives(WORKBOOK, "--totals", "skip"),
     "load-archives": archives(ARCHIVED),
     "load-arrow": partial(files, lambda _: ARROW, ["--dry-run"], change=binary_change, wrong=INTERNAL),
 }

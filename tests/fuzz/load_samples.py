@@ -19,14 +19,17 @@ WORKBOOK_PARTS = {
     ),
     "xl/sharedStrings.xml": f'<sst xmlns="{SPREADSHEET_ML}" count="3" uniqueCount="3"><si><t>id</t></si><si><t>name</t></si>'
     '<si><r><t>Lee, "Ann"</t></r><r><t>_x000A_&amp;&#233;</t></r></si></sst>',
-    "xl/styles.xml": f'<styleSheet xmlns="{SPREADSHEET_ML}"><numFmts><numFmt numFmtId="164" formatCode="[h]:mm:ss"/></numFmts>'
-    '<cellXfs><xf numFmtId="0"/><xf numFmtId="22"/><xf numFmtId="164"/></cellXfs></styleSheet>',
+    "xl/styles.xml": f'<styleSheet xmlns="{SPREADSHEET_ML}"><numFmts><numFmt numFmtId="164" formatCode="[h]:mm:ss"/>'
+    '<numFmt numFmtId="165" formatCode="[Red]000\\-00&quot;x&quot;"/></numFmts>'
+    '<cellXfs><xf numFmtId="0"/><xf numFmtId="22"/><xf numFmtId="164"/><xf numFmtId="165"/></cellXfs></styleSheet>',
     "xl/worksheets/sheet1.xml": f'<worksheet xmlns="{SPREADSHEET_ML}"><dimension ref="A1:D3"/><sheetData>'
     '<row r="1"><c r="A1" t="s"><v>0</v></c><c r="B1" t="s"><v>1</v></c>'
     '<c r="C1" t="inlineStr"><is><t>at</t></is></c><c r="D1" t="str"><v>took</v></c></row>'
     '<row r="2"><c r="A2"><v>1</v></c><c r="B2" t="s"><v>2</v></c><c r="C2" s="1"><v>45322.5</v></c><c r="D2" s="2"><v>1.25</v></c></row>'
     '<row r="3"><c r="A3"><f>A2+1</f><v>2.5E-3</v></c><c r="B3" t="b"><v>1</v></c><c r="C3" t="e"><v>#N/A</v></c></row>'
-    "</sheetData></worksheet>",
+    '<row r="4"><c r="A4"><v>7</v></c><c r="B4" s="3"><v>12</v></c></row>'
+    '<row r="5"><c r="A5"><f>SUM($A$2:A4)</f><v>9</v></c></row>'
+    '</sheetData><mergeCells count="1"><mergeCell ref="C2:C4"/></mergeCells></worksheet>',
 }
 WORKBOOK = {name: part.encode() for name, part in WORKBOOK_PARTS.items()}
 

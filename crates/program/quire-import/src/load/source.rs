@@ -16,7 +16,7 @@ use super::panics::contained;
 use super::progress::Progress;
 pub(super) use super::spool::Extent;
 use super::spool::{Appender, Spool};
-use super::{arrow_file, disk, parquet_footer, workbook};
+use super::{arrow_file, disk, other_formats, parquet_footer, workbook};
 
 /// The number of bytes to read from the start of a file to recognize its format or UTF-16.
 const HEAD_BYTES: u64 = 512;
@@ -30,7 +30,14 @@ pub(super) struct Source {
     place: Location,
     /// The name of the folder or archive that the user gave for this file.
     folder: Option<String>,
-    is_sheet: bool,
+    sheet: Option<Sheet>,
+}
+
+/// What a workbook says about its sheet, and the sheet's CSV does not.
+#[derive(Default)]
+struct Sheet {
+    /// The lines in which a formula sums up other rows, in ascending order.
+    lines_of_totals: Vec<u64>,
 }
 
 enum Location {
@@ -61,6 +68,7 @@ pub(super) fn find(args: &LoadArgs, progress: &Progress, notes: &mut Vec<String>
         sources.extend(contained(|| finder.readable(source, false)).context(name)?);
     }
     ensure!(args.sheet.is_none() || sources.iter().any(Source::is_sheet), "--sheet applies only to a workbook");
+    ensure!(args.merged_cells.is_none() || sources.iter().any(Source::is_sheet), "--merged-cells applies only to a workbook");
     Ok(sources)
 }
 
@@ -119,7 +127,7 @@ impl Finder<'_> {
         let (name, file) = (path.display().to_string(), File::open(path)?);
         let metadata = file.metadata()?;
         if metadata.is_file() {
-            Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()), folder: None, is_sheet: false })
+            Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()), folder: None, sheet: None })
         } else {
             Ok(Source::spooled(name, self.spool.add_all(file)?))
         }
@@ -135,6 +143,7 @@ impl Finder<'_> {
             "this is an old Excel file (.xls), a workbook with a password, or another Office file: save it as CSV, or as plain .xlsx"
         );
         ensure!(!has_magic(&start, b"FEA1"), "this is Feather version 1: write it as version 2, or as Parquet");
+        other_formats::refuse(&start)?;
         // These formats are not read from start to end, as a compressed stream must be.
         if (is_zip || is_parquet || is_arrow) && head(source.stored()?)? != start {
             let extent = self.spool.add_all(source.open(&Progress::hidden())?)?;
@@ -164,8 +173,12 @@ impl Finder<'_> {
         if archive.is_workbook()? {
             ensure!(args.format.is_none_or(|format| format == Format::Xlsx), "this is a workbook, which is not what --format says");
             archive.check_shared_texts()?;
-            let csv = self.converted(&source.name, |to, notes| workbook::to_csv(&stored, args.sheet.as_deref(), to, notes))?;
-            return Ok(vec![Source { is_sheet: true, ..source.replaced(csv) }]);
+            let mut sheet = Sheet::default();
+            let csv = self.converted(&source.name, |to, notes| {
+                sheet.lines_of_totals = workbook::to_csv(&stored, args.sheet.as_deref(), args.merged_cells, to, notes)?;
+                Ok(())
+            })?;
+            return Ok(vec![Source { sheet: Some(sheet), ..source.replaced(csv) }]);
         }
         ensure!(!is_member, "this is an archive inside an archive: unpack the outer one");
         let (mut filter, mut sources) = (Filter::default(), vec![]);
@@ -207,7 +220,7 @@ fn head(reader: impl Read) -> Result<Vec<u8>> {
 
 impl Source {
     fn spooled(name: String, extent: Extent) -> Source {
-        Source { name, bytes: extent.end - extent.start, place: Location::Spool(extent), folder: None, is_sheet: false }
+        Source { name, bytes: extent.end - extent.start, place: Location::Spool(extent), folder: None, sheet: None }
     }
 
     /// Returns this file with other contents.
@@ -217,7 +230,12 @@ impl Source {
 
     /// Whether this is a workbook's sheet, converted to CSV in UTF-8 with commas, doubled quotes and decimal points.
     pub(super) fn is_sheet(&self) -> bool {
-        self.is_sheet
+        self.sheet.is_some()
+    }
+
+    /// Whether this is a sheet whose row at this line has a formula that sums up other rows.
+    pub(super) fn has_formula_of_totals(&self, line: u64) -> bool {
+        self.sheet.as_ref().is_some_and(|sheet| sheet.lines_of_totals.binary_search(&line).is_ok())
     }
 
     fn file_name(&self) -> &str {

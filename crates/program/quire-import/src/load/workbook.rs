@@ -1,13 +1,21 @@
-//! Converts a sheet of an `.xlsx` workbook to CSV, cell by cell. Only the workbook's table of shared texts is held in memory.
+//! Converts a sheet of an `.xlsx` workbook to CSV, row by row. Only the workbook's shared texts and merged ranges are held in memory.
+
+mod rows;
+mod totals;
+mod zeros;
 
 use std::fmt::Write as _;
 use std::io::Write;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use calamine::{DataRef, ExcelDateTime, Reader, SheetType, Xlsx, XlsxError};
+use calamine::{DataRef, ExcelDateTime, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
+use clap::ValueEnum;
 
-use super::archive::{RATIO_MAX, unpacked_bytes_max};
+use self::rows::Rows;
+use self::totals::Totals;
+use self::zeros::Zeros;
+use super::archive::unpacked_bytes_max;
 use super::spool::Extent;
 use super::value::COLUMNS_MAX;
 use super::workbook_parts::{Guard, GuardedFile};
@@ -22,20 +30,62 @@ type Workbook = Xlsx<GuardedFile>;
 /// A cell's row and column, from zero.
 type Position = (u32, u32);
 
+/// Whether a cell that is merged over several rows gives its value to each of them, or only to the first.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum MergedCells {
+    Repeat,
+    Once,
+}
+
 /// Writes the named sheet, or the only one with data, as CSV. A row of the sheet is the line of the same number, unless a text above it
-/// has line breaks.
-pub(super) fn to_csv(bytes: &Extent, sheet: Option<&str>, out: &mut impl Write, notes: &mut Vec<String>) -> Result<()> {
+/// has line breaks. Returns the lines in which a formula sums up other rows.
+pub(super) fn to_csv(
+    bytes: &Extent,
+    sheet: Option<&str>,
+    merged: Option<MergedCells>,
+    out: &mut dyn Write,
+    notes: &mut Vec<String>,
+) -> Result<Vec<u64>> {
     let guard = Guard::new(bytes)?;
-    let converted = convert(bytes, &guard, sheet, out, notes);
+    let converted = Workbook::new(guard.file(bytes)).map_err(damaged).and_then(|mut workbook| {
+        guard.begin_sheets();
+        let sheet = choose(&mut workbook, sheet, notes)?;
+        let bytes_max = unpacked_bytes_max(bytes.end - bytes.start);
+        convert(&mut workbook, &sheet, merged, bytes_max, out, notes).with_context(|| format!("sheet {sheet:?}"))
+    });
     guard.refusal().map_or(converted, Err)
 }
 
-fn convert(bytes: &Extent, guard: &Guard, sheet: Option<&str>, out: &mut impl Write, notes: &mut Vec<String>) -> Result<()> {
-    let mut workbook = Workbook::new(guard.file(bytes)).map_err(damaged)?;
-    guard.begin_sheets();
-    let sheet = choose(&mut workbook, sheet)?;
-    let columns = survey(&mut workbook, &sheet, notes).with_context(|| format!("sheet {sheet:?}"))?;
-    write(&mut workbook, &sheet, columns, unpacked_bytes_max(bytes.end - bytes.start), out).with_context(|| format!("sheet {sheet:?}"))
+fn convert(
+    workbook: &mut Workbook,
+    sheet: &str,
+    merged: Option<MergedCells>,
+    bytes_max: u64,
+    out: &mut dyn Write,
+    notes: &mut Vec<String>,
+) -> Result<Vec<u64>> {
+    let mut totals = Totals::default();
+    let columns = survey(workbook, sheet, &mut totals, notes)?;
+    let mut rows = Rows::new(out, columns, totals.rows, bytes_max);
+    if merged != Some(MergedCells::Once) {
+        rows.repeat_merged(workbook.merge_cells_by_sheet_name(sheet).map_err(damaged)?, merged.is_none());
+    }
+    let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
+    let zeros = Zeros::of(cells.styles());
+    while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
+        if !has_value(cell.get_value()) {
+            continue;
+        }
+        let mut text = String::new();
+        write_value(cell.get_value(), &mut text)?;
+        let is_number = matches!(cell.get_value(), DataRef::Int(_) | DataRef::Float(_));
+        let zero_count = if is_number { zeros.count_before(&text, style) } else { 0 };
+        if zero_count > 0 {
+            text = format!("\"{}{text}\"", "0".repeat(zero_count));
+        }
+        rows.add(cell.get_position(), text, is_number && zero_count == 0)?;
+    }
+    rows.finish(notes)
 }
 
 /// The library's message already contains its cause.
@@ -43,29 +93,38 @@ fn damaged(error: XlsxError) -> anyhow::Error {
     anyhow!("this is not an .xlsx workbook, or it is damaged: {error}")
 }
 
-fn choose(workbook: &mut Workbook, wanted: Option<&str>) -> Result<String> {
+fn choose(workbook: &mut Workbook, wanted: Option<&str>, notes: &mut Vec<String>) -> Result<String> {
     let sheets = workbook.sheets_metadata().iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
-    let names: Vec<String> = sheets.map(|sheet| sheet.name.clone()).collect();
+    let names: Vec<String> = sheets.clone().map(|sheet| sheet.name.clone()).collect();
+    let are_visible: Vec<bool> = sheets.map(|sheet| sheet.visible == SheetVisible::Visible).collect();
     let listed = |names: &[String]| names.iter().map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
     if let Some(wanted) = wanted {
         // The names of a workbook's sheets differ in more than case.
         let found = names.iter().find(|name| name.to_lowercase() == wanted.to_lowercase());
         return found.cloned().with_context(|| format!("the workbook has no sheet {wanted:?}, but only {}", listed(&names)));
     }
-    let mut filled = vec![];
-    for name in names {
+    let mut visible: Vec<String> = vec![];
+    let mut hidden: Vec<String> = vec![];
+    for (name, is_visible) in names.into_iter().zip(are_visible) {
         let mut cells = workbook.worksheet_cells_reader(&name).map_err(damaged)?;
         while let Some(cell) = cells.next_cell().map_err(damaged)? {
             if has_value(cell.get_value()) {
+                let filled = if is_visible { &mut visible } else { &mut hidden };
                 filled.push(name.clone());
                 break;
             }
         }
     }
-    match &filled[..] {
-        [] => bail!("the workbook has no sheet with data"),
-        [only] => Ok(only.clone()),
-        several => bail!("the workbook has several sheets with data: choose one of {} with --sheet", listed(several)),
+    match (&visible[..], &hidden[..]) {
+        ([], []) => bail!("the workbook has no sheet with data"),
+        ([only], []) | ([], [only]) => Ok(only.clone()),
+        ([only], others) => {
+            notes.push(format!("the sheet {only:?} is loaded, and not the hidden {} (--sheet)", listed(others)));
+            Ok(only.clone())
+        }
+        (several, others) => {
+            bail!("the workbook has several sheets with data: choose one of {} with --sheet", listed(&[several, others].concat()))
+        }
     }
 }
 
@@ -79,7 +138,7 @@ fn has_value(value: &DataRef) -> bool {
 }
 
 /// Returns the range of the columns that have values, and adds notes on special cells. The size that a sheet declares is often wrong.
-fn survey(workbook: &mut Workbook, sheet: &str, notes: &mut Vec<String>) -> Result<RangeInclusive<u32>> {
+fn survey(workbook: &mut Workbook, sheet: &str, totals: &mut Totals, notes: &mut Vec<String>) -> Result<RangeInclusive<u32>> {
     let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
     let (mut first, mut last) = (u32::MAX, None::<Position>);
     let mut special: [(&str, u64, Position); 3] = [
@@ -88,6 +147,7 @@ fn survey(workbook: &mut Workbook, sheet: &str, notes: &mut Vec<String>) -> Resu
         ("durations are read as hours:minutes:seconds (--type COLUMN=interval makes them intervals)", 0, (0, 0)),
     ];
     while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
+        totals.observe(&cell);
         let kind = match &cell.value {
             DataRef::Error(_) => Some(0),
             DataRef::Empty if cell.formula.is_some() => Some(1),
@@ -109,35 +169,6 @@ fn survey(workbook: &mut Workbook, sheet: &str, notes: &mut Vec<String>) -> Resu
         notes.push(format!("{what}: {count}, first in {}", reference(example)));
     }
     Ok(first..=last.1)
-}
-
-fn write(workbook: &mut Workbook, sheet: &str, columns: RangeInclusive<u32>, bytes_max: u64, out: &mut impl Write) -> Result<()> {
-    let mut cells = workbook.worksheet_cells_reader(sheet).map_err(damaged)?;
-    let (first, last) = columns.into_inner();
-    let repeat = |text: &mut String, c: char, count: u32| text.extend(std::iter::repeat_n(c, count as usize));
-    let (mut text, mut written, mut previous) = (String::new(), 0, None::<Position>);
-    while let Some(cell) = cells.next_cell().map_err(damaged)? {
-        let (row, column) = cell.get_position();
-        if !has_value(cell.get_value()) {
-            continue;
-        }
-        let is_in_place = row < ROWS_MAX && (first..=last).contains(&column) && previous < Some((row, column));
-        ensure!(is_in_place, "the workbook is damaged: cell {} is out of order", reference((row, column)));
-        text.clear();
-        let (from_row, from_column) = previous.unwrap_or((0, first));
-        if row > from_row && previous.is_some() {
-            repeat(&mut text, ',', last - from_column);
-        }
-        repeat(&mut text, '\n', row - from_row);
-        repeat(&mut text, ',', column - if row == from_row { from_column } else { first });
-        write_value(cell.get_value(), &mut text)?;
-        // Many cells can refer to one long text.
-        written += text.len() as u64;
-        ensure!(written <= bytes_max, "it unpacks to more than {RATIO_MAX} times the workbook's size: save it as CSV");
-        out.write_all(text.as_bytes())?;
-        previous = Some((row, column));
-    }
-    Ok(writeln!(out, "{}", ",".repeat(previous.map_or(0, |(_, column)| last - column) as usize))?)
 }
 
 fn write_value(value: &DataRef, out: &mut String) -> std::fmt::Result {
@@ -219,7 +250,7 @@ mod tests {
             part,
         ]);
         let (mut csv, mut notes) = (Vec::<u8>::new(), vec![]);
-        to_csv(&Spool::default().add_all(&bytes[..])?, None, &mut csv, &mut notes)?;
+        to_csv(&Spool::default().add_all(&bytes[..])?, None, None, &mut csv, &mut notes)?;
         Ok((String::from_utf8(csv)?, notes))
     }
 

@@ -25,6 +25,8 @@ const KEPT_BYTES_MAX: u64 = 512 << 20;
 const ELEMENT_BYTES: u64 = 128;
 /// The memory that the reader keeps for a cell format, without its copies of a font's name and of a number format.
 const FORMAT_BYTES: u64 = 512;
+/// The most merged ranges in a sheet. The reader returns them all at once, in 16 bytes each.
+const MERGES_MAX: u64 = 1 << 22;
 
 /// The checks of one workbook's parts.
 #[derive(Clone)]
@@ -171,6 +173,7 @@ struct Outline {
     bytes: u64,
     elements: u64,
     formats: u64,
+    merges: u64,
     /// The length of the longest tag with a font's name or a number format, of which each cell format may keep a copy.
     copied_bytes: u64,
 }
@@ -186,6 +189,7 @@ impl Outline {
             tag => self.start(tag),
         }
         ensure!(self.open.len() <= OPEN_NAMES_BYTES_MAX, "its elements are nested too deeply");
+        ensure!(self.merges <= MERGES_MAX, "it has more than {MERGES_MAX} merged ranges: save the sheet as CSV");
         Ok(())
     }
 
@@ -195,6 +199,7 @@ impl Outline {
         self.elements += 1;
         match local {
             b"xf" => self.formats += 1,
+            b"mergeCell" => self.merges += 1,
             b"name" | b"numFmt" => self.copied_bytes = self.copied_bytes.max(tag.len() as u64),
             _ => {}
         }
@@ -264,6 +269,13 @@ mod tests {
         for piece in ["<c r='A1'><v>1</v></c>", "<c/>", "<si ><t a='>'>\"</t></si >", "<!-- ' -->", "<c><v><![CDATA[<c>]]></v></c>"] {
             assert!(is_accepted("<?xml version='1.0'?><a>*</a>", piece), "{piece}");
         }
+    }
+
+    #[test]
+    fn too_many_merged_ranges_are_refused() {
+        let mut outline = Outline { merges: MERGES_MAX - 1, ..Outline::default() };
+        assert!(outline.add(b"mergeCell ref='A1:A2'/>").is_ok());
+        assert!(outline.add(b"x:mergeCell ref='B1:B2'/>").is_err());
     }
 
     #[test]
