@@ -1,12 +1,16 @@
 //! Lists the files on disk that a glob matches or a folder holds.
 
-use std::collections::HashSet;
-use std::fs::DirEntry;
+use std::collections::{BTreeSet, HashSet};
+use std::fs::{DirEntry, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
+use super::args::LoadArgs;
+use super::delta::Part;
 use super::markers::Filter;
+use super::spool::Extent;
+use super::table_formats::{self, LOG_FOLDERS, Logs};
 
 /// Returns the data files below a folder, sorted by name.
 pub(super) fn below(root: &Path, filter: &mut Filter) -> Result<Vec<PathBuf>> {
@@ -78,4 +82,63 @@ fn check_listed_names(pattern: &Path, options: glob::MatchOptions) -> Result<()>
         parent.push(part);
     }
     Ok(())
+}
+
+/// Returns those of an argument's `files` that are to be loaded: all, unless the argument is the folder of a table with a log.
+pub(super) fn current(
+    argument: &Path,
+    files: Vec<PathBuf>,
+    args: &LoadArgs,
+    notes: &mut Vec<String>,
+) -> Result<Vec<(PathBuf, Option<Part>)>> {
+    let logs = Logs { prefix: "", files: log_files(argument)?, open: &open };
+    let root = argument.join("").display().to_string();
+    let current = logs.select(&root, files, |file: &PathBuf| file.display().to_string(), args, notes)?;
+    for (file, _) in current.iter().filter(|(_, part)| part.is_some()) {
+        let real = file.canonicalize().with_context(|| format!("cannot read {}", file.display()))?;
+        ensure!(
+            real.starts_with(argument.canonicalize()?),
+            "the log of {root} names {}, which a link leads out of that folder: copy the folder with cp -rL if you trust it",
+            file.display()
+        );
+    }
+    Ok(current)
+}
+
+/// Fails if one of these files, which no log has chosen, may have a table's deleted or replaced rows. A file that is named alone passes.
+pub(super) fn check_tables(files: &[&Path], args: &LoadArgs) -> Result<()> {
+    if args.ignore_log || matches!(&args.files[..], [only] if Path::new(only).is_file()) {
+        return Ok(());
+    }
+    let mut paths = vec![];
+    let mut folders = BTreeSet::new();
+    for file in files.iter().filter(|file| table_formats::is_data_file(&file.to_string_lossy())) {
+        let real = file.canonicalize()?;
+        folders.extend(real.ancestors().skip(1).map(Path::to_path_buf));
+        paths.push(real.display().to_string());
+    }
+    let mut logs = Logs { prefix: "", files: vec![], open: &open };
+    for folder in &folders {
+        logs.files.extend(log_files(folder)?);
+    }
+    logs.check(&paths)
+}
+
+/// Lists the folders in which a table at `root` would keep its log, each with a slash at its end, and their files.
+fn log_files(root: &Path) -> Result<Vec<String>> {
+    let mut paths = vec![];
+    for folder in LOG_FOLDERS.iter().map(|name| root.join(name)).filter(|folder| folder.is_dir()) {
+        // A log that cannot be listed is still found, and then refused.
+        paths.push(format!("{}/", folder.display()));
+        for entry in folder.read_dir().into_iter().flatten() {
+            paths.push(entry.with_context(|| format!("cannot read {}", folder.display()))?.path().display().to_string());
+        }
+    }
+    Ok(paths)
+}
+
+fn open(path: &str) -> Result<Extent> {
+    // Opening a pipe would wait for its writer.
+    ensure!(Path::new(path).is_file(), "it is no plain file");
+    Extent::whole(File::open(path)?)
 }

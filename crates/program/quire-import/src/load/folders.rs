@@ -13,6 +13,7 @@ const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 pub(super) const ADVICE: &str = "give --no-folder-columns to ignore the folders' names";
 
 /// A partition folder in a file's path, named `key=value`.
+#[derive(Clone)]
 pub(super) struct Folder {
     pub(super) key: String,
     value: Option<String>,
@@ -32,7 +33,7 @@ pub(super) fn of(path: &str, args: &LoadArgs) -> Result<Vec<Folder>> {
     for (key, value) in names.into_iter().filter_map(|name| name.split_once('=')).filter(|(key, _)| !key.is_empty()) {
         let (key, value) = (decoded(key)?, decoded(value)?);
         ensure!(!folders.iter().any(|outer| outer.is_named(&key)), "two folders name the column {key:?}: {ADVICE}");
-        folders.push(Folder { key, value: Some(value).filter(|value| value != NULL && !args.null.contains(value)) });
+        folders.push(Folder::new(key, Some(value), args));
     }
     Ok(folders)
 }
@@ -43,6 +44,10 @@ fn decoded(text: &str) -> Result<String> {
 }
 
 impl Folder {
+    pub(super) fn new(key: String, value: Option<String>, args: &LoadArgs) -> Folder {
+        Folder { key, value: value.filter(|value| value != NULL && !args.null.contains(value)) }
+    }
+
     pub(super) fn is_named(&self, column: &str) -> bool {
         self.key.eq_ignore_ascii_case(column)
     }

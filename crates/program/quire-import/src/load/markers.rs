@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Result, bail};
+
+use super::args::LoadArgs;
 use super::numbers::are_digits;
+use super::table_formats::{self, TableFormat};
 
 /// The most names that the note lists.
 const LISTED_MAX: usize = 5;
-const MARKERS: &[&str] = &["_SUCCESS", "_metadata", "_common_metadata", "_temporary", "_spark_metadata", "__MACOSX", ".DS_Store"];
-/// The folder in which a Delta Lake table records which of its files are current.
-const DELTA_LOG: &str = "_delta_log";
+const MARKERS: &[&str] =
+    &["_SUCCESS", "_metadata", "_common_metadata", "_temporary", "_spark_metadata", "_delta_log", "_change_data", "__MACOSX", ".DS_Store"];
 
 /// Whether a well-known program writes files or folders of this name beside its data.
 pub(super) fn is_marker(name: &str) -> bool {
@@ -24,15 +27,18 @@ pub(super) struct Filter<'a> {
     /// The glob that matched the files, or nothing for a folder.
     glob: &'a str,
     left_out: BTreeSet<String>,
+    /// The format of a table whose log is among the files.
+    table: Option<TableFormat>,
 }
 
 impl<'a> Filter<'a> {
     pub(super) fn for_glob(glob: &'a str) -> Filter<'a> {
-        Filter { glob, left_out: BTreeSet::new() }
+        Filter { glob, ..Filter::default() }
     }
 
     /// Whether a file is data. `path` is relative to the folder, or is the whole path that the glob matched.
     pub(super) fn keeps_file(&mut self, path: &str, bytes: u64) -> bool {
+        self.table = self.table.or(table_formats::of_log_file(path).map(|(_, format)| format));
         let (folders, name) = path.rsplit_once('/').unwrap_or(("", path));
         if !folders.split('/').all(|folder| self.keeps_folder(folder)) || is_marker(name) {
             return false;
@@ -68,7 +74,17 @@ impl<'a> Filter<'a> {
         self.glob.split('/').filter_map(start).any(|start| !start.is_empty() && name.starts_with(start))
     }
 
-    /// Adds the notes on what was left out of `argument`.
+    /// Fails if the files, which are the members of an archive, have a table's log among them.
+    pub(super) fn check_archive(&self, args: &LoadArgs) -> Result<()> {
+        match self.table {
+            Some(format) if !args.ignore_log => {
+                bail!("the archive has the log of a table in the format {}: unpack it, and name the table's folder", format.name())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the note on what was left out of `argument`.
     pub(super) fn report(self, argument: &str, notes: &mut Vec<String>) {
         if self.left_out.is_empty() {
             return;
@@ -78,9 +94,6 @@ impl<'a> Filter<'a> {
             names.push(format!("and {} more", self.left_out.len() - LISTED_MAX));
         }
         notes.push(format!("{argument}: left out, because they are empty or their names begin with _ or a dot: {}", names.join(", ")));
-        if self.left_out.contains(&format!("{DELTA_LOG}/")) {
-            notes.push(format!("{argument}: the log of this Delta Lake table is not read, so deleted and replaced rows may be loaded too"));
-        }
     }
 }
 
