@@ -64,8 +64,17 @@ def written_by_pyarrow(loader: Loader) -> None:
     loader.loads(pandas.read_parquet(path, engine="pyarrow"), path)
 
 
+def parts_with_a_null(loader: Loader) -> None:
+    """One NULL makes pandas write a part's integers as floats. The other part has an id that no float holds."""
+    (loader.folder / "t").mkdir()
+    for engine in ("pyarrow", "fastparquet"):
+        for number, ids in enumerate(([1, 2**53 + 1], [3, None])):
+            pandas.DataFrame({"id": ids}).to_parquet(loader.folder / "t" / f"{number}.parquet", engine=engine, index=False)
+        loader.loads(pandas.DataFrame({"id": [1, 2**53 + 1, 3, None]}, dtype=object), "t", note="bigint")
+
+
 def parquet(args: argparse.Namespace) -> str:
-    return run_cases(args, written_by_pyarrow, dictionary_page_at_zero, durations_of_fastparquet)
+    return run_cases(args, written_by_pyarrow, dictionary_page_at_zero, durations_of_fastparquet, parts_with_a_null)
 
 
 def feather(compression: str) -> Callable[[Loader], None]:

@@ -22,6 +22,8 @@ pub(super) struct Column {
     /// Whether the user has chosen the column's type, or has accepted that the type rounds or drops data.
     pub(super) allows_loss: bool,
     pub(super) is_in_parquet: bool,
+    /// The types that a new column has in Parquet files, each with the first such file.
+    pub(super) parquet_types: Vec<(String, String)>,
     /// The first Parquet file in which the column has a value with sub-microsecond precision.
     pub(super) nanoseconds_in: Option<String>,
 }
@@ -192,7 +194,22 @@ struct SharedFormats {
 impl Column {
     pub(super) fn new(name: String, declared: Option<String>) -> Column {
         let profile = Profile::new(declared.as_deref());
-        Column { name, declared, profile, long_name: None, allows_loss: false, is_in_parquet: false, nanoseconds_in: None }
+        Column {
+            name,
+            declared,
+            profile,
+            long_name: None,
+            allows_loss: false,
+            is_in_parquet: false,
+            parquet_types: vec![],
+            nanoseconds_in: None,
+        }
+    }
+
+    pub(super) fn observe_parquet_type(&mut self, sql_type: &str, file: &str) {
+        if !self.parquet_types.iter().any(|(known, _)| known == sql_type) {
+            self.parquet_types.push((sql_type.to_string(), file.to_string()));
+        }
     }
 
     fn full_name(&self) -> &str {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use arrow::array::{Array, AsArray};
-use arrow::datatypes::{DataType, Time64MicrosecondType, TimeUnit};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Float64Type, Time64MicrosecondType, TimeUnit};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use parquet::arrow::ProjectionMask;
 use parquet::basic::Type as Physical;
@@ -17,6 +18,8 @@ use super::parquet_file::{self, ParquetFile};
 
 /// The number of values that are read in one batch.
 const BATCH_ROWS: usize = 8 << 10;
+/// Below this size, a double keeps every integer apart from its neighbours.
+const EXACT_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Whether some values of the SQL type `from` would be rounded or truncated in a column of the type `to`, which is spelled as the server
@@ -48,6 +51,17 @@ pub(super) fn read(file: &ParquetFile, column: usize, each: &mut dyn FnMut(u64, 
         }
     }
     Ok(())
+}
+
+/// Whether all values of a column of numbers are the same as `bigint` and as `double precision`.
+pub(super) fn are_exact_integers(file: &ParquetFile, column: usize) -> Result<bool> {
+    for batch in file.batches(ProjectionMask::roots(file.footer.parquet_schema(), [column]))? {
+        let values = cast(batch?.column(0).as_ref(), &DataType::Float64)?;
+        if !values.as_primitive::<Float64Type>().iter().flatten().all(|value| value.fract() == 0.0 && value.abs() < EXACT_DOUBLE_MAX) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the indexes of the columns in which fastparquet has stored a duration as a time, though it is negative or longer than a day.
