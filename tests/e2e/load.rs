@@ -1,6 +1,9 @@
 //! `quire load` against a server. The spellings that it reads are in the unit tests of quire-import, and other programs'
 //! files in tests/files.
 
+mod again;
+mod tables;
+
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};

@@ -1,4 +1,4 @@
-//! `quire load`: creates a table for files and loads them in one transaction.
+//! `quire load`: creates a table for files, or adds to, replaces or merges into its rows ([`modes`]), in one transaction.
 //!
 //! Every input is first made a text or Parquet file ([`source`]). A first pass reads all files to their ends and decides the columns
 //! ([`plan`]). A second pass sends the rows ([`copy`]): text files in COPY's text format, Parquet files as Parquet. Where a guess would
@@ -16,6 +16,7 @@ mod copy;
 mod copy_text;
 mod dates;
 mod delimited;
+mod delta;
 mod disk;
 mod encoding;
 mod folders;
@@ -28,12 +29,16 @@ mod layout;
 mod lines;
 mod losses;
 mod markers;
+mod merge;
+mod modes;
 mod names;
 mod numbers;
+mod one_table;
 mod panics;
 mod parquet_constants;
 mod parquet_file;
 mod parquet_footer;
+mod parquet_types;
 mod parquet_values;
 mod plan;
 mod progress;
@@ -41,9 +46,11 @@ mod quoting;
 mod rejects;
 mod sample;
 mod sequences;
+mod skipped_rows;
 mod source;
 mod spool;
 mod survey;
+mod table_formats;
 #[cfg(test)]
 mod tests;
 mod text_file;
@@ -60,6 +67,7 @@ use tokio_postgres::Client;
 
 pub use self::args::LoadArgs;
 use self::columns::Column;
+use self::modes::Mode;
 use self::plan::Plan;
 use self::progress::Progress;
 use self::source::Source;
@@ -91,6 +99,7 @@ fn load(args: &LoadArgs) -> Result<()> {
     if has_vectors {
         plan.convert_vectors();
     }
+    let mode = client.as_ref().map_or(Ok(Mode::Append), |client| Mode::new(client, &plan, args, &mut notes))?;
     progress.clear();
     for note in notes.iter().chain(&plan.notes) {
         note!("note: {note}");
@@ -99,7 +108,7 @@ fn load(args: &LoadArgs) -> Result<()> {
         say!("{create};");
     }
     if let Some(client) = &client {
-        let rows = copy::load(client, &plan, &progress)?;
+        let rows = copy::load(client, &plan, &mode, &progress)?;
         progress.clear();
         say!("loaded {rows} {} into {}", if rows == 1 { "row" } else { "rows" }, plan.table);
     }

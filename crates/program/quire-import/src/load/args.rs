@@ -24,6 +24,21 @@ pub struct LoadArgs {
     /// Print the CREATE TABLE, and connect to no database
     #[arg(long)]
     pub(super) dry_run: bool,
+    /// Replace all rows of the table, if it exists
+    #[arg(long, conflicts_with = "merge")]
+    pub(super) replace: bool,
+    /// Update the table's rows that have the key of a loaded row, and insert the others
+    #[arg(long)]
+    pub(super) merge: bool,
+    /// Key of --merge, with commas between its columns; by default the primary key
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',', requires = "merge", conflicts_with = "replace")]
+    pub(super) key: Vec<String>,
+    /// Make one table also of files that each have columns which another lacks
+    #[arg(long)]
+    pub(super) one_table: bool,
+    /// Load all files of a Delta Lake, Iceberg or Hudi table, with deleted and replaced rows
+    #[arg(long)]
+    pub(super) ignore_log: bool,
     /// Primary key of the new table, with commas between its columns
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
     pub(super) primary_key: Vec<String>,
@@ -130,6 +145,11 @@ pub(super) enum RowChoice {
 pub(super) struct Separator(pub(super) Option<u8>);
 
 impl LoadArgs {
+    /// Whether the command is meant to run again on the table that it has created.
+    pub(super) fn loads_again(&self) -> bool {
+        self.replace || self.merge
+    }
+
     pub(super) fn has_header_option(&self) -> bool {
         self.header.is_some() || self.header_lines.is_some()
     }

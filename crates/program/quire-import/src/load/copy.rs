@@ -5,7 +5,7 @@ use std::io::Read;
 use std::ops::Range;
 use std::pin::pin;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::SinkExt;
 use parquet::arrow::ProjectionMask;
@@ -13,13 +13,14 @@ use quire_kit::task::wait;
 use tokio_postgres::Client;
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
+use super::modes::Mode;
 use super::parquet_file::{self, ParquetFile};
 use super::plan::{Input, Plan};
 use super::progress::Progress;
 use super::rejects::{self, BadRow, Refusal, Rejects};
-use super::sequences;
 use super::text_file::TextFile;
 use super::value::Row;
+use super::{merge, sequences};
 use crate::connect::explained;
 use crate::output::note;
 
@@ -31,16 +32,17 @@ const SIFTED_BYTES: usize = 16 << 20;
 
 /// Loads all input files into the target table in one transaction and returns the number of rows. After an error the transaction ends when
 /// the connection closes.
-pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<u64> {
-    let loader = Loader { client, plan, progress };
+pub(super) fn load(client: &Client, plan: &Plan, mode: &Mode, progress: &Progress) -> Result<u64> {
+    let loader = Loader { client, plan, mode, progress };
     loader.begin("loading")?;
-    let (mut rows, mut notes) = (0, vec![]);
-    if let Some(path) = plan.rejects {
-        rows = loader.send_good_rows(Rejects::create(path)?, &mut notes).context("nothing was loaded")?;
-    } else {
-        for input in &plan.inputs {
-            rows += loader.send(input).map_err(|error| loader.located(error, Some(input)).context("nothing was loaded"))?;
-        }
+    let mut notes = vec![];
+    let sent = match plan.rejects {
+        Some(path) => loader.send_good_rows(Rejects::create(path)?, &mut notes),
+        None => loader.send_all_rows(),
+    };
+    let rows = sent.context("nothing was loaded")?;
+    if let Some(merge) = mode.merge() {
+        loader.execute(&merge.drop_statement()).context("nothing was loaded")?;
     }
     match wait(client.batch_execute("COMMIT")) {
         Ok(()) => {
@@ -54,7 +56,7 @@ pub(super) fn load(client: &Client, plan: &Plan, progress: &Progress) -> Result<
             Ok(rows)
         }
         Err(error) if error.as_db_error().is_some_and(proves_rollback) => {
-            Err(loader.located(error.into(), None).context("nothing was loaded"))
+            Err(loader.located(error.into(), None, "COMMIT").context("nothing was loaded"))
         }
         Err(error) => Err(explained(error).context("either all rows were loaded or none: look at the table before you try again")),
     }
@@ -83,7 +85,7 @@ fn row_in_context(error: &DbError) -> Option<(u64, &str)> {
 
 /// Formats a server error's message and detail. Omits the context, whose line number does not refer to the file.
 fn described(error: &DbError) -> String {
-    [Some(error.message()), error.detail()].into_iter().flatten().collect::<Vec<_>>().join(": ")
+    merge::key_error(error).unwrap_or_else(|| [Some(error.message()), error.detail()].into_iter().flatten().collect::<Vec<_>>().join(": "))
 }
 
 /// The error that describes the row that the server rejected. It ends the pass that searches the files for the row.
@@ -114,6 +116,7 @@ struct Chunk {
 struct Loader<'a> {
     client: &'a Client,
     plan: &'a Plan<'a>,
+    mode: &'a Mode,
     progress: &'a Progress,
 }
 
@@ -125,12 +128,14 @@ impl Loader<'_> {
     fn begin(&self, phase: &'static str) -> Result<()> {
         self.progress.begin(phase, self.plan.inputs.iter().map(|input| input.source.bytes).sum());
         self.execute("BEGIN")?;
-        self.plan.create.iter().try_for_each(|create| self.execute(create))
+        self.plan.create.iter().try_for_each(|create| self.execute(create))?;
+        self.mode.begin(self.client, self.plan)
     }
 
     /// Runs one COPY with the chunks that `produce` sends, and returns the number of rows.
     fn copy(&self, input: &Input, produce: impl FnOnce(&mut dyn FnMut(Bytes) -> Result<()>) -> Result<()>) -> Result<u64> {
-        let mut sink = pin!(wait(self.client.copy_in(&self.plan.copy_statement(input))).map_err(explained)?);
+        let table = self.mode.merge().map_or(&self.plan.table, |merge| &merge.staging);
+        let mut sink = pin!(wait(self.client.copy_in(&self.plan.copy_statement(table, input))).map_err(explained)?);
         produce(&mut |chunk| Ok(wait(sink.send(chunk))?))?;
         Ok(wait(sink.finish())?)
     }
@@ -151,6 +156,25 @@ impl Loader<'_> {
         })
     }
 
+    /// In a merge, moves the rows that were sent into the target table. They have the columns of `input`.
+    fn move_staged_rows(&self, input: &Input) -> Result<()> {
+        let Some(merge) = self.mode.merge() else { return Ok(()) };
+        Ok(wait(self.client.batch_execute(&merge.move_statements(self.plan, input)))?)
+    }
+
+    /// Sends all files, and fails at a bad row. Returns the number of rows.
+    fn send_all_rows(&self) -> Result<u64> {
+        let mut rows = 0;
+        // A MERGE may read the whole table, so files with the same columns share one.
+        for inputs in self.plan.inputs.chunk_by(|a, b| a.column_set() == b.column_set()) {
+            for input in inputs {
+                rows += self.send(input).map_err(|error| self.located(error, Some(input), &input.source.name))?;
+            }
+            self.move_staged_rows(&inputs[0]).map_err(|error| self.located(error, None, "MERGE"))?;
+        }
+        Ok(rows)
+    }
+
     /// Sends all files, and sets their bad rows aside. Returns the number of rows that were loaded.
     fn send_good_rows(&self, mut rejects: Rejects, notes: &mut Vec<String>) -> Result<u64> {
         // A constraint that is checked only at the commit would refuse all rows.
@@ -167,13 +191,16 @@ impl Loader<'_> {
         if rejects.count > 0 && wait(self.client.query_opt(sql, &[&self.plan.table])).map_err(explained)?.is_some() {
             notes.push("the table refers to itself, so a row may be set aside only because it refers to a later row: load it again".into());
         }
-        notes.push(rejects.finish()?);
+        let has_rejects = rejects.count > 0;
+        let summary = rejects.finish()?;
+        ensure!(rows > 0 || !has_rejects, "every row is bad: {summary}, where the column error says why");
+        notes.push(summary);
         Ok(rows)
     }
 
     /// Ends an attempt to send rows: keeps them and adds their number to `loaded`, or takes them back if the server has refused one.
-    fn settle(&self, sent: Result<u64>, loaded: &mut u64) -> Result<Option<Refusal>> {
-        let failure = match sent {
+    fn settle(&self, input: &Input, sent: Result<u64>, loaded: &mut u64) -> Result<Option<Refusal>> {
+        let failure = match sent.and_then(|rows| self.move_staged_rows(input).map(|()| rows)) {
             Ok(rows) => {
                 *loaded += rows;
                 return self.execute("RELEASE attempt; SAVEPOINT attempt").map(|()| None);
@@ -195,7 +222,7 @@ impl Loader<'_> {
         let mut flush = |Chunk { rows, mut bad, .. }: Chunk| -> Result<()> {
             let refused = rejects::sift(rows.len(), &mut |range| {
                 let data: String = rows[range].iter().map(|(_, _, data)| data.as_str()).collect();
-                self.settle(self.copy(input, |send| send(data.into())), &mut loaded)
+                self.settle(input, self.copy(input, |send| send(data.into())), &mut loaded)
             })?;
             bad.extend(refused.into_iter().map(|(at, error)| BadRow { line: rows[at].0, error, text: rows[at].1.clone() }));
             rejects.add(&input.source.name, bad)
@@ -223,13 +250,13 @@ impl Loader<'_> {
     /// Sends a Parquet file as it is, and in parts only if the server refuses one of its rows.
     fn sift_parquet(&self, input: &Input, rejects: &mut Rejects) -> Result<u64> {
         let (mut loaded, mut first) = (0, 1);
-        let Some(whole) = self.settle(self.send(input), &mut loaded)? else { return Ok(loaded) };
+        let Some(whole) = self.settle(input, self.send(input), &mut loaded)? else { return Ok(loaded) };
         let batches = rejects::exact_batches(ParquetFile::open(self.plan.parquet(input)?)?).context(whole.error)?;
         for batch in batches {
             let (batch, mut bad) = (batch?, vec![]);
             let refused = rejects::sift(batch.num_rows(), &mut |range| {
                 let data = parquet_file::encode(&batch.slice(range.start, range.len()))?;
-                self.settle(self.copy(input, |send| send(data)), &mut loaded)
+                self.settle(input, self.copy(input, |send| send(data)), &mut loaded)
             })?;
             for (at, error) in refused {
                 bad.push(BadRow { line: first + at as u64, error, text: rejects::batch_text(&batch, at)? });
@@ -254,8 +281,8 @@ impl Loader<'_> {
         each(chunk, lines)
     }
 
-    /// Adds the file name to an error, and the line number if a row caused the error. `input` is `None` for an error of the COMMIT.
-    fn located(&self, error: anyhow::Error, input: Option<&Input>) -> anyhow::Error {
+    /// Adds to an error the file and the line of the row that caused it, or else `place`. `input` is the file if its COPY has failed.
+    fn located(&self, error: anyhow::Error, input: Option<&Input>, place: &str) -> anyhow::Error {
         let searched = refusal(&error).map_or(Ok(()), |refusal| match (input, row_in_context(refusal)) {
             (Some(input), Some((row, _))) => self.count_to(input, row, refusal),
             _ if is_about_a_row(refusal) && self.plan.rejects.is_none() => self.replay(refusal),
@@ -268,7 +295,7 @@ impl Loader<'_> {
             Ok(()) => {}
         }
         let error = error.downcast().map_or_else(|other| other, explained);
-        error.context(input.map_or("COMMIT", |input| &input.source.name).to_string())
+        error.context(place.to_string())
     }
 
     /// Finds the file's line for the row number `wanted` that the server reported, and fails with it as [`RejectedRow`].
@@ -316,7 +343,7 @@ impl Loader<'_> {
         let mut ranges = vec![(0, lines.len())];
         while let Some((start, end)) = ranges.pop() {
             self.execute("SAVEPOINT chunk")?;
-            if let Err(failure) = self.copy(input, |send| send(encode(start..end)?)) {
+            if let Err(failure) = self.copy(input, |send| send(encode(start..end)?)).and_then(|_| self.move_staged_rows(input)) {
                 let Some(error) = refusal(&failure).filter(|error| is_about_a_row(error) && start < end) else { return Err(failure) };
                 if end - start == 1 {
                     // A row that references a later row fails only here, where it is sent without that row.
