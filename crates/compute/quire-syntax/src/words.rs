@@ -31,6 +31,13 @@ pub(crate) fn words(span: Span, text: &str) -> Vec<TokenWithSpan> {
     text.split(' ').map(|w| if w == "*" { at(span, Token::Mul) } else { word(span, w) }).collect()
 }
 
+/// Returns the index of the word TABLE, if the statement is a CREATE TABLE with any modifiers.
+pub(crate) fn created_table(tokens: &[TokenWithSpan]) -> Option<usize> {
+    const MODIFIERS: [&str; 7] = ["OR", "REPLACE", "TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"];
+    let table = (1..tokens.len()).find(|at| !MODIFIERS.iter().any(|modifier| is_word(tokens.get(*at), modifier)))?;
+    (is_word(tokens.first(), "CREATE") && is_word(tokens.get(table), "TABLE")).then_some(table)
+}
+
 /// Returns the index of the parenthesis that closes the one at `open`.
 pub(crate) fn closing_parenthesis(tokens: &[TokenWithSpan], open: usize) -> Option<usize> {
     let mut depth = 0usize;

@@ -11,7 +11,7 @@ use quire_types::{
     Catalog, CatalogChange, ColumnDef, ColumnId, Rights, RightsTarget, SchemaDef, SchemaId, SqlType, TableDef, TableId, TypeId, ViewDef,
     ViewRead,
 };
-use sqlparser::ast::{self, CreateTable, CreateView, Ident, SchemaName, ViewColumnDef};
+use sqlparser::ast::{self, CreateTable, CreateView, Ident, ObjectName, SchemaName, ViewColumnDef};
 
 use crate::SqlError;
 use crate::base::builtin::{TEMP_ALIAS, TEMP_SCHEMA};
@@ -19,6 +19,8 @@ use crate::base::oids;
 use crate::ddl::access::new_owner::transfer_ownership;
 use crate::ddl::access::role_access::role_named;
 use crate::ddl::collation_level::{fit_collations_to_level, fit_partition_key_to_level};
+use crate::ddl::dropping::drop_tables::drop_tables;
+use crate::ddl::dropping::object_dependents::drop_users_of_rows;
 use crate::ddl::relation_checks::{check_creates_in, check_row_type};
 use crate::ddl::tables::column_types::ColumnType;
 use crate::ddl::tables::expressions::check_computable;
@@ -29,7 +31,7 @@ use crate::ddl::tables::row_type_columns::use_row_types;
 use crate::ddl::tables::{plain_table, table_builder};
 use crate::ddl::types::type_checks::check_column_type;
 use crate::ddl::views;
-use crate::dml::batches::insert::insert_query;
+use crate::dml::batches::insert::{insert_query, insert_stream};
 use crate::dml::modifying_ctes::changes_rows;
 use crate::dml::response::Response;
 use crate::dml::write_context::WriteContext;
@@ -38,7 +40,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::lower::kernels::refuse_missing;
 use crate::names::required_rights;
 use crate::names::user_types::domain_default;
-use crate::planner::query;
+use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::state::Transaction;
@@ -69,7 +71,8 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
     if create.on_commit.is_some() && schema.id != TEMP_SCHEMA {
         return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, "ON COMMIT can only be used on temporary tables"));
     }
-    if transaction.catalog().name_taken(schema.id, &name) {
+    let replaced = cx.resolver(transaction, &path).replaced_by(&create);
+    if replaced.is_none() && transaction.catalog().name_taken(schema.id, &name) {
         if create.if_not_exists {
             cx.notice("NOTICE", sqlstate::DUPLICATE_TABLE, format!("relation \"{name}\" already exists, skipping"));
             return Ok(Response::Complete(if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" }.into()));
@@ -78,7 +81,11 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
     }
     check_row_type(transaction.catalog(), schema.id, &name)?;
     if create.query.is_some() {
-        return create_table_as(cx, create, schema.id, name, transaction).await;
+        return Box::pin(create_table_as(cx, create, schema.id, name, replaced, transaction)).await;
+    }
+    if let Some(old) = replaced {
+        Box::pin(drop_replaced(cx, old, transaction)).await?;
+        cx.cell.set(transaction.scope());
     }
     let resolver = cx.resolver(transaction, &path);
     let mut new = table_builder::create_table(&create, schema.id, name, &resolver, &cx.cell)?;
@@ -116,20 +123,55 @@ pub(crate) async fn create_table(cx: &mut WriteContext, create: CreateTable, tra
     Ok(Response::Complete("CREATE TABLE".into()))
 }
 
+/// Drops the old table of a CREATE OR REPLACE TABLE, as DROP TABLE does without CASCADE.
+async fn drop_replaced(cx: &mut StatementContext, old: ObjectName, transaction: &mut Transaction) -> Result<(), SqlError> {
+    let before = transaction.catalog().clone();
+    drop_tables(cx, &[old], false, false, transaction)?;
+    drop_users_of_rows(cx, &before, false, transaction).await
+}
+
 async fn create_table_as(
     cx: &mut WriteContext,
     create: CreateTable,
     schema: SchemaId,
     name: String,
+    replaced: Option<ObjectName>,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let Some(source) = create.query else { return Err(SqlError::internal("CREATE TABLE AS without a query")) };
     let names: Vec<String> = create.columns.iter().map(|column| fold(&column.name)).collect();
-    let (table, rows) = table_of_query(cx, &source, &names, schema, name, TABLE_AS, transaction).await?;
+    let (table, rows) = match replaced {
+        None => table_of_query(cx, &source, &names, schema, name, TABLE_AS, transaction).await?,
+        Some(old) => {
+            let (def, query) = plan_table(cx, &source, &names, schema, name, TABLE_AS, transaction).await?;
+            Box::pin(replace_by_query(cx, old, def, query, transaction)).await?
+        }
+    };
     if let Some(on_commit) = create.on_commit {
         transaction.on_commit(table.id, on_commit);
     }
     Ok(Response::Complete(format!("SELECT {rows}")))
+}
+
+/// Replaces the table `old` by one that holds a query's rows. Returns the new table and the number of rows.
+///
+/// The query starts before the drop. One that calls volatile functions has then run to its end, and any other reads the statement's scope.
+/// So the query and its functions see the old table throughout.
+async fn replace_by_query(
+    cx: &mut WriteContext,
+    old: ObjectName,
+    def: TableDef,
+    query: Query,
+    transaction: &mut Transaction,
+) -> Result<(Arc<TableDef>, u64), SqlError> {
+    transaction.check_writable(TABLE_AS)?;
+    let (plan, stream) = Box::pin(cx.start_distributed(&query, transaction)).await?;
+    cx.work.plan = Some(plan);
+    Box::pin(drop_replaced(cx, old, transaction)).await?;
+    let table = add_table(cx, def, TABLE_AS, transaction)?;
+    let order = (0..table.columns.len()).collect();
+    let rows = insert_stream(cx, &table, order, stream, TABLE_AS, transaction).await?;
+    Ok((table, rows))
 }
 
 /// Creates a table with a query's columns and fills it with the query's rows. Returns the table and the number of rows.
@@ -142,6 +184,23 @@ pub(crate) async fn table_of_query(
     what: &str,
     transaction: &mut Transaction,
 ) -> Result<(Arc<TableDef>, u64), SqlError> {
+    let (def, query) = plan_table(cx, source, names, schema, name, what, transaction).await?;
+    let table = add_table(cx, def, what, transaction)?;
+    let order = (0..table.columns.len()).collect();
+    let rows = insert_query(cx, &table, order, query, what, transaction).await?;
+    Ok((table, rows))
+}
+
+/// Plans a query, and builds the definition of a table with its columns.
+async fn plan_table(
+    cx: &mut WriteContext,
+    source: &ast::Query,
+    names: &[String],
+    schema: SchemaId,
+    name: String,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<(TableDef, Query), SqlError> {
     cx.fetch_rights(transaction).await?;
     let bound = cx.bind_query(source)?;
     if changes_rows(&bound.statement) {
@@ -166,15 +225,17 @@ pub(crate) async fn table_of_query(
     }
     fit_collations_to_level(cx, &mut columns).await?;
     let query = query::plan(&cx.context, &cx.cell, query).await?;
-    let def = plain_table::plain_table(schema, name, columns)?;
+    Ok((plain_table::plain_table(schema, name, columns)?, query))
+}
+
+/// Adds the table of a query to the catalog, and permits the statement to fill it.
+fn add_table(cx: &StatementContext, def: TableDef, what: &str, transaction: &mut Transaction) -> Result<Arc<TableDef>, SqlError> {
     use_row_types(what, &def, transaction)?;
     let id = def.id;
     transaction.change(what, CatalogChange::CreateTable(def))?;
     let table = transaction.catalog().tables.get(&id).cloned().ok_or_else(|| SqlError::internal("the new table is gone"))?;
     cx.cell.permits.add_owned(id);
-    let order = (0..table.columns.len()).collect();
-    let rows = insert_query(cx, &table, order, query, what, transaction).await?;
-    Ok((table, rows))
+    Ok(table)
 }
 
 /// Binds the query of a new view, and locks the relations that it reads. `kind` is `views` or `materialized views`.

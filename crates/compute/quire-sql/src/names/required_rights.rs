@@ -134,7 +134,9 @@ pub(crate) fn creation(name: &ObjectName, temporary: bool, resolver: &Resolver<'
 
 fn of_create_table(create: &CreateTable, resolver: &Resolver<'_>) -> Result<Vec<Privilege>, SqlError> {
     let mut privileges: Vec<Privilege> = creation(&create.name, create.temporary, resolver).into_iter().collect();
-
+    if let Some(old) = resolver.replaced_by(create) {
+        privileges.extend(owned_relation(&old, resolver)?);
+    }
     if let Some(CreateTableLikeKind::Parenthesized(like) | CreateTableLikeKind::Plain(like)) = &create.like {
         privileges.extend(relation(&like.name, resolver)?.map(|on| Privilege::whole(on, Rights::SELECT)));
     }

@@ -6,9 +6,10 @@ use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{missing_relation, not_a, split};
 use quire_types::{Catalog, Collation, SchemaDef, SequenceDef, SqlType, TableDef, TypeDef, ViewDef};
-use sqlparser::ast::ObjectName;
+use sqlparser::ast::{CreateTable, Ident, ObjectName};
 
 use crate::SqlError;
+use crate::base::builtin::TEMP_ALIAS;
 use crate::names::materialized_views;
 
 /// Resolves the names of objects in a catalog through a search path.
@@ -98,6 +99,22 @@ impl Resolver<'_> {
             table.or_else(view).or_else(sequence).or_else(index)
         };
         Ok(self.schemas(schema.as_deref()).iter().find_map(of_schema))
+    }
+
+    /// Returns the qualified name of the relation that a CREATE OR REPLACE TABLE drops, if there is one. Only the new table's schema is
+    /// searched, so a table of that name elsewhere on the path stays.
+    pub(crate) fn replaced_by(&self, create: &CreateTable) -> Option<ObjectName> {
+        if !create.or_replace {
+            return None;
+        }
+        let (schema, name) = split(&create.name).ok()?;
+        let schema = match schema {
+            Some(schema) => schema,
+            None if create.temporary => TEMP_ALIAS.to_string(),
+            None => self.target_schema(None).ok()?.name.clone(),
+        };
+        let name = ObjectName::from(vec![Ident::with_quote('"', schema), Ident::with_quote('"', name)]);
+        matches!(self.find_relation(&name), Ok(Some(_))).then_some(name)
     }
 
     fn table_or_materialized_view(&self, table: Arc<TableDef>) -> Relation {

@@ -21,7 +21,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         dynamic,
         // GLOBAL and LOCAL before TEMPORARY have no effect in PostgreSQL either.
         global: _,
-        if_not_exists: _,
+        if_not_exists,
         transient,
         volatile,
         iceberg,
@@ -82,7 +82,7 @@ pub(super) fn create_table(create: &CreateTable) -> Result<(), SqlError> {
         with_data,
     } = create;
     refuse(&[
-        (*or_replace, "TABLE"),
+        (*or_replace && *if_not_exists, "IF"),
         (*temporary && *unlogged, "UNLOGGED"),
         (*external, "EXTERNAL"),
         (*dynamic, "DYNAMIC"),

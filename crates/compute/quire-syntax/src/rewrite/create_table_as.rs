@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::marks::{NO_DATA, UNTYPED};
 use crate::rewrite::like;
-use crate::words::{at, closing_parenthesis, is, is_word, keyword, word, words};
+use crate::words::{at, closing_parenthesis, created_table, is, is_word, keyword, word, words};
 
 /// Rewrites these parts of CREATE TABLE and CREATE MATERIALIZED VIEW: UNLOGGED, LIKE, columns without types and WITH [NO] DATA.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
@@ -19,14 +19,8 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     if is_word(tokens.get(1), "UNLOGGED") && keyword(tokens.get(2)) == Keyword::TABLE {
         tokens.remove(1);
     }
-    let mut i = 1;
-    while ["TEMP", "TEMPORARY", "UNLOGGED", "LOCAL", "GLOBAL"].iter().any(|w| is_word(tokens.get(i), w)) {
-        i += 1;
-    }
-    if keyword(tokens.get(i)) != Keyword::TABLE {
-        return Ok(());
-    }
-    i += 1;
+    let Some(table) = created_table(tokens) else { return Ok(()) };
+    let mut i = table + 1;
     if keyword(tokens.get(i)) == Keyword::IF {
         i += 3;
     }

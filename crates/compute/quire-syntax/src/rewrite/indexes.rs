@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::edits::Edits;
 use crate::marks::{COLLATED, COLLATED_IN, INDEX_ON_ONLY};
 use crate::rewrite::views;
-use crate::words::{at, closing_parenthesis, is, is_word, keyword, split_at_commas};
+use crate::words::{at, closing_parenthesis, created_table, is, is_word, keyword, split_at_commas};
 
 /// Rewrites a CREATE statement for an index, table or view into the form that sqlparser accepts. Other statements are returned unchanged.
 pub(crate) fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
@@ -37,7 +37,7 @@ fn without_tablespace(tokens: &mut Vec<TokenWithSpan>) {
 fn unique_columns(tokens: &mut Vec<TokenWithSpan>) {
     let is_unique = |at: usize, tokens: &[TokenWithSpan]| is_word(tokens.get(at), "UNIQUE") && is_word(tokens.get(at + 1), "NULLS");
     // Most statements have no such constraint.
-    if !tokens.iter().take(5).any(|token| is_word(Some(token), "TABLE")) || !(0..tokens.len()).any(|at| is_unique(at, tokens)) {
+    if created_table(tokens).is_none() || !(0..tokens.len()).any(|at| is_unique(at, tokens)) {
         return;
     }
     let open = tokens.iter().position(|t| t.token == Token::LParen);

@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::rewrite;
 use crate::statements::alter_table::deferrable;
 use crate::statements::reader::TokenReader;
-use crate::words::{closing_parenthesis, is_word, split_at_commas, word};
+use crate::words::{closing_parenthesis, created_table, is_word, split_at_commas, word};
 
 /// A parsed EXCLUDE constraint.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct CreateTableWithExclusions {
 
 /// Parses a CREATE TABLE that has EXCLUDE constraints. Returns `None` for other statements.
 pub(crate) fn create_table(tokens: &[TokenWithSpan]) -> Result<Option<CreateTableWithExclusions>, SqlError> {
-    let Some(table) = tokens.iter().take(5).position(|token| is_word(Some(token), "TABLE")) else { return Ok(None) };
+    let Some(table) = created_table(tokens) else { return Ok(None) };
     let open = tokens[table..].iter().position(|token| token.token == Token::LParen).map(|at| table + at);
     let Some((open, close)) = open.and_then(|open| Some((open, closing_parenthesis(tokens, open)?))) else { return Ok(None) };
     let (mut exclusions, mut others) = (vec![], vec![]);

@@ -31,6 +31,7 @@ pub(crate) fn leave_out(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>
     if !reader.word("CREATE") {
         return Ok(tokens);
     }
+    reader.words(&["OR", "REPLACE"]);
     while KINDS.iter().any(|kind| reader.word(kind)) {}
     let is_view = reader.words(&["MATERIALIZED", "VIEW"]);
     if !is_view && !reader.word("TABLE") {

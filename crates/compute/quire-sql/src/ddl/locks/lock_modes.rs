@@ -264,9 +264,11 @@ impl Collector<'_> {
         let is_taken = |(schema, name): (Option<String>, String)| {
             self.resolver.target_schema(schema.as_deref()).is_ok_and(|schema| self.resolver.catalog.name_taken(schema.id, &name))
         };
-        // Applications repeat CREATE TABLE IF NOT EXISTS whenever they start.
-        if split(&create.name).is_ok_and(is_taken) {
-            return;
+        match self.resolver.replaced_by(create) {
+            Some(old) => self.drop_relation(&old, false),
+            // Applications repeat CREATE TABLE IF NOT EXISTS whenever they start.
+            None if split(&create.name).is_ok_and(is_taken) => return,
+            None => {}
         }
         if let Some(name) = &create.partition_of {
             self.owned(name, AccessExclusive, Descendants::Nothing);
