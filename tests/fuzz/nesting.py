@@ -25,6 +25,7 @@ EXPRESSIONS = [
 RELATIONS = [
     *("(SELECT * FROM @) t", "((SELECT * FROM @)) t", "((SELECT * FROM @) t CROSS JOIN u)", "(@ CROSS JOIN u)", "(u JOIN @ ON true)"),
     *("u JOIN @ ON true", "(TABLE u UNION SELECT * FROM @) t", "LATERAL (SELECT * FROM @) t", "((VALUES (1) UNION SELECT 1 FROM @)) t"),
+    *("(SELECT * EXCLUDE (a) FROM @ QUALIFY (a > 1)) t", "(u ASOF JOIN (SELECT * FROM @) t MATCH_CONDITION (a >= b))"),
 ]
 # The innermost part: its start, a piece that is repeated, and its end.
 OPERANDS = [("f(", "1,", "1)"), ("a::t(", "1,", "1)"), ("'", "x", "'"), ("$$", "x", "$$"), ("f(", "inet '1' ISNULL,", "1)"), ("a", "", "")]

@@ -1,5 +1,7 @@
 //! The sqlparser dialect for PostgreSQL, with hooks that correct its parsing of expressions.
 
+pub(crate) mod aliases;
+
 use std::any::TypeId;
 use std::cell::Cell;
 
@@ -25,7 +27,7 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// (`json_object('a': 1)`, since PostgreSQL 16), sqlparser parses each argument twice, and an argument inside 20 nested calls a million
 /// times.
 ///
-/// Syntax that Quire rewrites, parses itself or lacks stays off, such as ONLY, EXCLUDE, ORDER BY … USING and data after COPY.
+/// Syntax that Quire rewrites, parses itself or lacks stays off, such as ONLY, EXCLUDE constraints, ORDER BY … USING and data after COPY.
 #[derive(Debug)]
 pub struct PgDialect {
     pub(crate) rule: OperatorRule,
@@ -79,13 +81,19 @@ impl Dialect for PgDialect {
 
     /// Whether a keyword may be a column alias without AS. FOR, ON and WINDOW may not, as in `SELECT 1 FOR UPDATE`.
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-        !matches!(keyword, Keyword::FOR | Keyword::ON | Keyword::WINDOW)
-            && (POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser))
+        match keyword {
+            Keyword::FOR | Keyword::ON | Keyword::WINDOW => false,
+            Keyword::QUALIFY => aliases::is_alias(ahead(parser)),
+            _ => POSTGRES.is_column_alias(keyword, parser) || is_free_word(*keyword, parser),
+        }
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
         work_limit::observe(parser);
-        !RESERVED_FOR_TABLE_ALIAS.contains(keyword) || is_free_word(*keyword, parser)
+        match keyword {
+            Keyword::QUALIFY => aliases::is_alias(ahead(parser)),
+            _ => !RESERVED_FOR_TABLE_ALIAS.contains(keyword) || is_free_word(*keyword, parser),
+        }
     }
 
     /// Any word may name a table here, since a stored definition may have a reserved word without quotes.
@@ -192,6 +200,10 @@ impl Dialect for PgDialect {
 
     /// Allows VALUE as a spelling of VALUES, as in `INSERT INTO t (a) VALUE (1)`.
     fn supports_singular_value_keyword(&self) -> bool {
+        true
+    }
+
+    fn supports_select_wildcard_exclude(&self) -> bool {
         true
     }
 
@@ -313,7 +325,7 @@ fn is_free_word(word: Keyword, parser: &Parser) -> bool {
     use Keyword as K;
     let is_free = matches!(word, K::TOP | K::VIEW | K::SORT | K::CLUSTER | K::DISTRIBUTE | K::GLOBAL | K::OUTPUT | K::SETTINGS | K::FORMAT)
         || matches!(word, K::START | K::CONNECT | K::SAMPLE | K::OPEN | K::PARTITION | K::EXPLAIN | K::PIVOT | K::EXCLUDE)
-        || matches!(word, K::SEMI | K::ANTI | K::ASOF | K::QUALIFY | K::MINUS | K::PREWHERE | K::UNPIVOT);
+        || matches!(word, K::SEMI | K::ANTI | K::MINUS | K::PREWHERE | K::UNPIVOT);
     is_free && !parser.peek_keyword(K::BY)
 }
 

@@ -71,7 +71,7 @@ fn selects_constants(query: &Query) -> bool {
     };
     let has_no_clause = select.into.is_none() && select.selection.is_none() && select.having.is_none() && select.distinct.is_none();
     let has_no_groups = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty()) && select.named_window.is_empty();
-    select.from.is_empty() && has_no_clause && has_no_groups && select.projection.iter().all(is_constant)
+    select.from.is_empty() && select.qualify.is_none() && has_no_clause && has_no_groups && select.projection.iter().all(is_constant)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quire_error::SqlError;
+use quire_error::{SqlError, sqlstate};
 use quire_types::Catalog;
 use sqlparser::ast::Statement;
 use sqlparser::tokenizer::{Span, TokenWithSpan};
@@ -10,6 +10,7 @@ use sqlparser::tokenizer::{Span, TokenWithSpan};
 use crate::errors::parser_error;
 use crate::parser::parse_tree;
 use crate::precedence::OperatorRule;
+use crate::rewrite::asof_joins;
 use crate::source_text::SourceText;
 use crate::statements::{Command, CreateSchemaWithElements, PgStatement};
 use crate::tokens::StatementGroup;
@@ -115,7 +116,11 @@ fn commands(sql: &str, piece: StatementGroup, from: TextSource) -> Result<Vec<Co
 fn sql_statements(sql: &str, tokens: Vec<TokenWithSpan>, from: TextSource) -> Result<Vec<Statement>, SqlError> {
     depth_limit::check(&tokens)?;
     let rule = if from == TextSource::Definition { OperatorRule::Earlier } else { OperatorRule::Postgres };
-    let statements = parse_tree(tokens, rule, &mut |parser| parser.parse_statements()).map_err(|e| parser_error(&e, sql))?;
+    let lacks_condition = asof_joins::lacks_condition(&tokens);
+    let statements = parse_tree(tokens, rule, &mut |parser| parser.parse_statements()).map_err(|error| {
+        let error = parser_error(&error, sql);
+        if lacks_condition && error.code == sqlstate::SYNTAX_ERROR { error.with_hint(asof_joins::HINT) } else { error }
+    })?;
     for statement in &statements {
         if from != TextSource::User && reads_or_changes_rows(statement) {
             clauses::check_stored(statement)?;

@@ -1,6 +1,7 @@
 //! The clauses of queries: WITH, SELECT, FROM, joins, ORDER BY and the limits.
 //!
-//! The binder carries out a few forms that PostgreSQL does not have: QUALIFY, GROUP BY ALL, UNION BY NAME, and semi and anti joins. They pass.
+//! The binder carries out a few forms that PostgreSQL does not have: QUALIFY, `* EXCLUDE`, GROUP BY ALL, UNION BY NAME, and ASOF, semi and
+//! anti joins. They pass.
 
 use quire_error::SqlError;
 use sqlparser::ast::{
@@ -155,11 +156,10 @@ pub(super) fn select_item(item: &SelectItem) -> Result<(), SqlError> {
 
 fn wildcard(options: &WildcardAdditionalOptions) -> Result<(), SqlError> {
     // The alias of `t.* AS a` has no effect in PostgreSQL either.
-    let WildcardAdditionalOptions { wildcard_token: _, opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias: _ } =
-        options;
+    let WildcardAdditionalOptions { wildcard_token: _, opt_ilike, opt_exclude, opt_except, opt_replace, opt_rename, opt_alias } = options;
     refuse(&[
         (opt_ilike.is_some(), "ILIKE"),
-        (opt_exclude.is_some(), "EXCLUDE"),
+        (opt_exclude.is_some() && opt_alias.is_some(), "AS"),
         (opt_except.is_some(), "EXCEPT"),
         (opt_replace.is_some(), "REPLACE"),
         (opt_rename.is_some(), "RENAME"),
@@ -182,7 +182,8 @@ pub(super) fn joins(TableWithJoins { relation: _, joins }: &TableWithJoins) -> R
             | JoinOperator::LeftSemi(constraint)
             | JoinOperator::RightSemi(constraint)
             | JoinOperator::LeftAnti(constraint)
-            | JoinOperator::RightAnti(constraint) => match constraint {
+            | JoinOperator::RightAnti(constraint)
+            | JoinOperator::AsOf { match_condition: _, constraint } => match constraint {
                 JoinConstraint::Using(columns) => refuse(&[(columns.iter().any(|column| column.0.len() > 1), ".")])?,
                 // `rewrite::queries` has moved the alias into a list of plain names.
                 JoinConstraint::UsingAlias(_, _) => return Err(syntax_error("AS")),

@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::clauses::syntax_error;
 use crate::errors::AtSpan;
-use crate::words::{is_word, keyword};
+use crate::words::{is, is_word, keyword};
 
 /// Rejects the words in a statement that sqlparser would drop, or that would be mistaken for Quire's internal encoding of syntax that
 /// sqlparser lacks. Runs before the tokens are rewritten.
@@ -25,7 +25,7 @@ pub(crate) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     } else {
         None
     };
-    refused.map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
+    refused.or_else(|| label_of_star(tokens)).map_or(Ok(()), |token| Err(syntax_error(&token.token).at_span(token.span)))
 }
 
 /// Rejects WITH ORDINALITY after a table's name in a user's statement. There it is Quire's internal encoding of ONLY, which only stored
@@ -42,6 +42,17 @@ pub(crate) fn check_ordinality(tokens: &[TokenWithSpan]) -> Result<(), SqlError>
     };
     let mut places = tokens.iter().enumerate().skip(1).map(|(at, _)| at);
     places.find(follows_a_name).map_or(Ok(()), |at| Err(syntax_error(&tokens[at].token).at_span(tokens[at].span)))
+}
+
+/// Returns the word or string after the star in `count(* a)`, which sqlparser would read as a label and drop.
+fn label_of_star(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
+    let opens = |at: usize| is(tokens.get(at), &Token::LParen);
+    let begins_arguments = |at: usize| opens(at) || keyword(tokens.get(at)) == Keyword::ALL && opens(at.wrapping_sub(1));
+    let is_label = |token: &TokenWithSpan| {
+        matches!(token.token, Token::Word(_) | Token::SingleQuotedString(_)) && keyword(Some(token)) != Keyword::ORDER
+    };
+    let mut triples = tokens.windows(3).enumerate();
+    triples.find(|(at, triple)| triple[1].token == Token::Mul && begins_arguments(*at) && is_label(&triple[2]))?.1.last()
 }
 
 /// Returns a modifier after CREATE that is invalid for the kind of object, as in `CREATE TEMP INDEX`.

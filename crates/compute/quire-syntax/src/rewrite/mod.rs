@@ -3,6 +3,7 @@
 //!
 //! Tokens keep their positions in the text, so that errors still point at what the user wrote.
 
+pub(crate) mod asof_joins;
 pub(crate) mod collations;
 mod conflict_target;
 mod create_table_as;
@@ -55,7 +56,7 @@ pub(crate) fn rewrite_fragment(part: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 }
 
 fn queries_and_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let tokens = locking::rewrite(only::rewrite(table::rewrite(tokens)));
+    let tokens = locking::rewrite(only::rewrite(table::rewrite(asof_joins::rewrite(tokens))));
     expressions::rewrite(subscripts::rewrite(queries::rewrite(tokens)))
 }
 

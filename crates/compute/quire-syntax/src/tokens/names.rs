@@ -62,7 +62,7 @@ fn is_always_name(word: Keyword) -> bool {
         || matches!(word, K::MFINALFUNC_EXTRA | K::MFINALFUNC_MODIFY | K::MINITCOND | K::MINVFUNC | K::MSFUNC | K::MSSPACE | K::MSTYPE)
         || matches!(word, K::OVERRIDING | K::PARSER | K::PROC | K::PROCEDURES | K::PUT | K::READ_WRITE | K::ROUTINE | K::ROUTINES)
         || matches!(word, K::SCALAR | K::SERIALFUNC | K::SFUNC | K::SHAREABLE | K::SORTOP | K::SSPACE | K::STYPE | K::TEMPLATE | K::TYPES)
-        || matches!(word, K::VALIDATOR | K::ZEROFILL)
+        || matches!(word, K::VALIDATOR | K::ZEROFILL | K::ASOF | K::MATCH_CONDITION)
 }
 
 pub(crate) fn remove_keyword(token: &mut Token) {
@@ -131,6 +131,8 @@ fn is_in_place_of_name(word: Keyword, before: &[TokenWithSpan], after: &[TokenWi
         (.., K::UNNEST | K::ENUM) => !is(next, &Token::LParen),
         // With a parenthesis, it is a type of another database.
         (.., K::OBJECT) => is(next, &Token::LParen),
+        // Without columns after it, it is the label in `t.* exclude`.
+        (.., K::EXCLUDE) if is(back(1), &Token::Mul) => ends_item(next) || is_reserved_word(next),
         // No assignment and no setting follows.
         (.., K::SET) => {
             let is_join = matches!(keyword(next), K::JOIN | K::LEFT | K::RIGHT | K::FULL | K::INNER | K::CROSS | K::NATURAL);
@@ -139,7 +141,7 @@ fn is_in_place_of_name(word: Keyword, before: &[TokenWithSpan], after: &[TokenWi
             ends_item(next) || is(next, &Token::LBracket) || is(back(1), &Token::DoubleColon) || is_clause && !is_assigned
         }
         // Only other databases have these keywords, and a name may stand wherever they do.
-        (.., K::MATCH_CONDITION | K::MATCH_RECOGNIZE | K::OPENJSON | K::DATETIME64 | K::ENUM8 | K::ENUM16 | K::FIXEDSTRING) => true,
+        (.., K::MATCH_RECOGNIZE | K::OPENJSON | K::DATETIME64 | K::ENUM8 | K::ENUM16 | K::FIXEDSTRING) => true,
         _ => false,
     }
 }
