@@ -1,25 +1,71 @@
 //! Forms that PostgreSQL does not have, in terms of those that it has: QUALIFY, UNION BY NAME, and semi and anti joins.
 
+use std::collections::{HashMap, HashSet};
+
 use sqlparser::ast::{self, JoinOperator};
 
 use super::joins::Sides;
 use super::named_values;
-use crate::scope::Visibility;
-use crate::tree::{Body, Column, Expr, ExprKind, FromItem, Join, JoinKind, Query, Select, SubqueryKind};
+use crate::scope::{Item, Visibility};
+use crate::tree::walk::replacing;
+use crate::tree::{Body, Column, Expr, ExprKind, FromItem, Id, Join, JoinKind, Query, Select, SubqueryKind};
 use crate::{Binder, Clause, Result, Type};
 
 impl Binder<'_> {
-    /// Binds QUALIFY by making its condition one more target of a subquery, on which an outer SELECT filters.
+    /// Binds QUALIFY as a subquery that computes the groups and windows, and an outer SELECT that filters its rows. The outer SELECT also
+    /// computes the targets, so that they are evaluated only for the rows that pass.
     pub(super) fn qualified_select(&mut self, mut select: Select, condition: &ast::Expr) -> Result<Body> {
         select.targets.push(self.condition(condition, Clause::Select, "QUALIFY")?);
+        self.complete_select(&mut select)?;
         let distinct = select.distinct.take();
-        let columns =
-            select.targets.iter().enumerate().map(|(place, target)| self.result_column(format!("column{place}"), target)).collect();
-        let inner = Query::new(self.finish_select(select)?, columns);
-        let rows = self.resolve_columns(inner).map(|inner| self.subquery_relation(inner))?;
-        let mut targets: Vec<Expr> = rows.columns.iter().map(Column::expr).collect();
-        let (filter, from) = (targets.pop(), vec![FromItem::Relation(Box::new(rows))]);
+        let mut targets = std::mem::take(&mut select.targets);
+        let defined = self.defined_ids(&select);
+        let mut columns: Vec<Column> = vec![];
+        for target in &mut targets {
+            target.walk_mut(&mut replacing(|part| {
+                self.is_defined(part, &defined).then(|| self.passed_column(part, &mut select, &mut columns))
+            }));
+        }
+        let ids: Vec<Id> = columns.iter().map(|column| column.id).collect();
+        let rows = self.subquery_relation(Query::new(Body::Select(Box::new(select)), columns));
+        let values: HashMap<Id, Expr> = ids.into_iter().zip(rows.columns.iter().map(Column::expr)).collect();
+        let mut targets: Vec<Expr> = targets.iter().map(|target| target.with_columns(&values)).collect();
+        let filter = targets.pop();
+        let from = vec![FromItem::Relation(Box::new(rows))];
         Ok(Body::Select(Box::new(Select { from, filter, targets, distinct, ..Select::default() })))
+    }
+
+    /// Returns the ids of the current SELECT's relations, grouping keys, aggregates and window calls.
+    fn defined_ids(&self, select: &Select) -> HashSet<Id> {
+        let mut ids: HashSet<Id> = self.scope.level().items.iter().filter_map(Item::id).collect();
+        if let Some(grouping) = &select.grouping {
+            ids.extend(grouping.keys.iter().chain(&grouping.determined).map(|(id, _)| *id));
+            ids.extend(grouping.aggregates.iter().map(|(id, _)| *id));
+        }
+        ids.extend(select.windows.iter().flat_map(|window| &window.calls).map(|(id, _)| *id));
+        ids
+    }
+
+    /// Whether this node itself, not a child, reads one of the `defined` ids or a column of such a relation.
+    fn is_defined(&self, part: &Expr, defined: &HashSet<Id>) -> bool {
+        match &part.kind {
+            ExprKind::Column(id) => defined.contains(&self.scope.info(*id).relation.unwrap_or(*id)),
+            ExprKind::Grouping(keys) => keys.iter().any(|key| defined.contains(key)),
+            _ => false,
+        }
+    }
+
+    /// Returns the result column through which a SELECT passes a value on, and adds the column if it is missing.
+    fn passed_column(&mut self, value: &Expr, select: &mut Select, columns: &mut Vec<Column>) -> Expr {
+        let is_same = |target: &Expr| target.as_column().is_some() && target.as_column() == value.as_column() && target.ty == value.ty;
+        if let Some(place) = select.targets.iter().position(is_same) {
+            return columns[place].expr();
+        }
+        let column = self.result_column(format!("column{}", columns.len()), value);
+        let passed = column.expr();
+        select.targets.push(value.clone());
+        columns.push(column);
+        passed
     }
 
     /// Aligns the operands of UNION BY NAME: both queries get the columns of either, with NULL for those that one lacks.

@@ -11,7 +11,7 @@ use crate::tree::walk::replacing;
 use crate::tree::{Body, Expr, ExprKind, Function, Grouping, Position, Query, Volatility};
 use crate::{Binder, Clause, Result, SqlError, Type};
 
-/// A result column that a name in HAVING, or in a sort or grouping key, may refer to.
+/// A result column that a name in HAVING or QUALIFY, or in a sort or grouping key, may refer to.
 #[derive(Clone)]
 pub(crate) struct NamedResult {
     name: String,
@@ -28,20 +28,9 @@ impl Binder<'_> {
         let distinct = if let Some(ast::Distinct::On(keys)) = &select.distinct { keys.as_slice() } else { &[] };
         let is_plain = |key: &ast::Expr| matches!(key, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) | ast::Expr::Value(_));
         let are_plain = select.having.is_none() && order.iter().map(|key| &key.expr).chain(grouped).chain(distinct).all(is_plain);
-        if are_plain || !self.allows(Leniency::ResultName) {
-            return;
+        if !are_plain && self.allows(Leniency::ResultName) {
+            self.scope.level_mut().named_results = named_results(select, targets);
         }
-        let written = |name: &str| {
-            select.projection.iter().find_map(|item| match item {
-                SelectItem::ExprWithAlias { expr, alias } if fold(alias) == name => Some(expr.clone()),
-                _ => None,
-            })
-        };
-        let named = targets.columns.iter().zip(&targets.values).filter_map(|(column, value)| {
-            let written = if value.has_subquery() { Some(written(&column.name)?) } else { None };
-            Some(NamedResult { name: column.name.clone(), value: value.clone(), written })
-        });
-        self.scope.level_mut().named_results = named.collect();
     }
 
     /// Returns a copy of the expression of the result column with this name, for a name that is neither a column nor a variable.
@@ -51,9 +40,7 @@ impl Binder<'_> {
         if found.any(|other| !other.value.is_same(&value)) {
             return Err(at.error(sqlstate::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous")));
         }
-        // A copy of `random()` would not have the value that the result shows.
-        let is_drawn = |function: &Function| !matches!(function, Function::User(_)) && function.volatility() == Volatility::Volatile;
-        if value.any(&mut |part| matches!(&part.kind, ExprKind::Call(call) if is_drawn(&call.function))) {
+        if is_drawn(&value) {
             return Ok(None);
         }
         self.allow_copies(&value, 1)?;
@@ -142,6 +129,26 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+pub(super) fn named_results(select: &ast::Select, targets: &TargetList) -> Vec<NamedResult> {
+    let written = |name: &str| {
+        select.projection.iter().find_map(|item| match item {
+            SelectItem::ExprWithAlias { expr, alias } if fold(alias) == name => Some(expr.clone()),
+            _ => None,
+        })
+    };
+    let named = targets.columns.iter().zip(&targets.values).filter_map(|(column, value)| {
+        let written = if value.has_subquery() { Some(written(&column.name)?) } else { None };
+        Some(NamedResult { name: column.name.clone(), value: value.clone(), written })
+    });
+    named.collect()
+}
+
+/// Whether a result calls a volatile built-in function. A copy of `random()` would not have the value that the result shows.
+pub(super) fn is_drawn(value: &Expr) -> bool {
+    let is_volatile = |function: &Function| !matches!(function, Function::User(_)) && function.volatility() == Volatility::Volatile;
+    value.any(&mut |part| matches!(&part.kind, ExprKind::Call(call) if is_volatile(&call.function)))
 }
 
 pub(super) fn unselected_key(at: Position) -> SqlError {

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, idents, syntax_error, without_parentheses};
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
-use super::results::unselected_key;
+use super::results::{is_drawn, named_results, unselected_key};
 use crate::expr::start;
 use crate::leniency::Leniency;
 use crate::tree::{Body, Column, Distinct, Expr, ExprKind, Position, Query, Select, SortKey};
@@ -28,7 +28,9 @@ impl Binder<'_> {
         let mut targets = self.select_list(&written.projection, Clause::Select)?;
         let filter = written.selection.as_ref().map(|filter| self.condition(filter, Clause::Where, "WHERE")).transpose()?;
         if written.qualify.is_some() || self.options.is_stored {
-            let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| !value.has_subquery());
+            let is_stored = self.options.is_stored;
+            let may_be_copied = |value: &Expr| !value.has_subquery() && (is_stored || !is_drawn(value));
+            let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| may_be_copied(value));
             self.scope.level_mut().results = results.map(|(column, value)| (column.name.clone(), value.clone())).collect();
         }
         self.name_results(written, order, &targets);
@@ -48,8 +50,8 @@ impl Binder<'_> {
             }
             Some(ast::Distinct::On(keys)) => Some(self.distinct_on(keys, &sort_keys, &mut targets)?),
         };
+        self.scope.level_mut().named_results = if written.qualify.is_some() { named_results(written, &targets) } else { vec![] };
         let TargetList { mut values, columns } = targets;
-        self.scope.level_mut().named_results.clear();
         let (results, kept) = (if later_keys.is_empty() { vec![] } else { values.clone() }, values.len());
         for (place, key) in grouped_targets.into_iter().filter(|(place, _)| *place < kept) {
             values[place] = Expr::column(key, values[place].ty).at(values[place].at);
@@ -59,16 +61,21 @@ impl Binder<'_> {
             Some(condition) => self.qualified_select(select, condition)?,
             None => self.finish_select(select)?,
         };
+        self.scope.level_mut().named_results.clear();
         let query = Query::new(body, columns);
         let query = if later_keys.is_empty() { query } else { self.with_sort_keys(query, &results, later_keys)? };
         Ok(Query { order: sort_keys, ..query })
     }
 
-    /// Completes a SELECT with the windows and aggregates that its expressions registered in the query level, and checks its grouping.
     pub(super) fn finish_select(&mut self, mut select: Select) -> Result<Body> {
-        select.windows = std::mem::take(&mut self.scope.level_mut().windows);
-        self.check_grouping(&mut select)?;
+        self.complete_select(&mut select)?;
         Ok(Body::Select(Box::new(select)))
+    }
+
+    /// Completes a SELECT with the windows and aggregates that its expressions registered in the query level, and checks its grouping.
+    pub(super) fn complete_select(&mut self, select: &mut Select) -> Result<()> {
+        select.windows = std::mem::take(&mut self.scope.level_mut().windows);
+        self.check_grouping(select)
     }
 
     /// Binds a target list such as RETURNING, and returns its values and result columns.
@@ -87,15 +94,18 @@ impl Binder<'_> {
                     (None, SelectItem::ExprWithAlias { alias, .. }) => vec![(fold(alias), self.expr(expr)?)],
                     (None, _) => self.expr(expr).map(|value| vec![(self.target_name(expr, &value), value)])?,
                 },
-                SelectItem::Wildcard(options) => self.all_columns(options.wildcard_token.0.span.into())?,
+                SelectItem::Wildcard(options) => self.all_columns(options.wildcard_token.0.span.into(), excluded_names(item))?,
                 SelectItem::QualifiedWildcard(Qualifier::ObjectName(name), _) => {
-                    self.relation_columns(&idents(name).cloned().collect::<Vec<_>>())?
+                    self.relation_columns_except(&idents(name).cloned().collect::<Vec<_>>(), excluded_names(item))?
                 }
                 SelectItem::QualifiedWildcard(Qualifier::Expr(row), _) => self.expr(row).and_then(|row| self.expand_row(row))?,
                 SelectItem::ExprWithAliases { .. } => return Err(syntax_error(&"(")),
             };
             values.extend(expanded);
             check_width(values.len())?;
+        }
+        if values.is_empty() && items.iter().any(|item| !excluded_names(item).is_empty()) {
+            return Err(SqlError::syntax("EXCLUDE leaves no column in the result"));
         }
         self.set_clause(outer);
         Ok(self.target_list(values))
@@ -257,6 +267,16 @@ impl Binder<'_> {
             columns.push(Column { id: self.new_id(), name: format!("column{}", place + 1), ty, origin: None, collation: None });
         }
         Ok(Query::new(Body::Values(rows), columns))
+    }
+}
+
+/// Returns the names after the EXCLUDE of `*` or `t.*`.
+fn excluded_names(item: &SelectItem) -> &[ast::ObjectName] {
+    let (SelectItem::Wildcard(options) | SelectItem::QualifiedWildcard(_, options)) = item else { return &[] };
+    match &options.opt_exclude {
+        Some(ast::ExcludeSelectItem::Single(name)) => std::slice::from_ref(name),
+        Some(ast::ExcludeSelectItem::Multiple(names)) => names.as_slice(),
+        None => &[],
     }
 }
 

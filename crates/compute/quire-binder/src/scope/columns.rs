@@ -1,9 +1,9 @@
 //! Resolves a name in an expression to a column, a whole row or a variable.
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::{fold, refuse_reserved};
+use quire_syntax::identifiers::{self, fold, refuse_reserved};
 use quire_types::WHOLE_ROW;
-use sqlparser::ast::Ident;
+use sqlparser::ast::{Ident, ObjectName};
 
 use super::{Item, Level, Visibility, VisibleItems};
 use crate::names::schema_named;
@@ -71,18 +71,25 @@ impl Binder<'_> {
 
     /// Expands `t.*` in a list into the names and values of its columns.
     pub fn relation_columns(&mut self, idents: &[Ident]) -> Result<Vec<(String, Expr)>> {
+        self.relation_columns_except(idents, &[])
+    }
+
+    /// Expands `t.* EXCLUDE (…)` in a select list into the names and values of the remaining columns.
+    pub(crate) fn relation_columns_except(&mut self, idents: &[Ident], excluded: &[ObjectName]) -> Result<Vec<(String, Expr)>> {
         let (name, at) = folded(idents)?;
         if let Some(place) = self.find_item(&name, at)?
             && !(self.item_at(place).is_implicit && self.is_variable(&name, at)?)
         {
-            return self.expand_item(place, at);
+            let columns = self.expand_item(place, at)?;
+            return self.read_except(columns, excluded);
         }
         let variable = self.whole_row(idents)?;
-        self.expand_row(variable)
+        let fields = self.expand_row(variable)?;
+        self.read_except(fields, excluded)
     }
 
-    /// Expands `*` in a select list into the names and values of all visible columns.
-    pub(crate) fn all_columns(&mut self, at: Position) -> Result<Vec<(String, Expr)>> {
+    /// Expands `*` in a select list into the names and values of all visible columns that are not `excluded`.
+    pub(crate) fn all_columns(&mut self, at: Position, excluded: &[ObjectName]) -> Result<Vec<(String, Expr)>> {
         let (level, mut columns) = (self.scope.depth(), vec![]);
         if self.scope.level().items.is_empty() {
             return Err(at.error(sqlstate::SYNTAX_ERROR, "SELECT * with no tables specified is not valid"));
@@ -92,7 +99,43 @@ impl Binder<'_> {
                 columns.extend(self.expand_item((level, place), at)?);
             }
         }
-        Ok(columns)
+        self.read_except(columns, excluded)
+    }
+
+    /// Removes the `excluded` columns from those of a star, and records that the others are read.
+    fn read_except(&mut self, columns: Vec<(String, Expr)>, excluded: &[ObjectName]) -> Result<Vec<(String, Expr)>> {
+        let mut is_kept = vec![true; columns.len()];
+        for written in excluded {
+            quire_kit::cancel::check()?;
+            let parts: Vec<Ident> = identifiers::idents(written).cloned().collect();
+            let (name, at) = folded(&parts)?;
+            let places = self.places_named(&columns, &name, at)?;
+            let name = name.join(".");
+            if places.is_empty() {
+                return Err(at.error(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" in EXCLUDE list does not exist")));
+            }
+            for place in places {
+                if !std::mem::replace(&mut is_kept[place], false) {
+                    return Err(at.error(sqlstate::DUPLICATE_COLUMN, format!("column \"{name}\" appears more than once in EXCLUDE list")));
+                }
+            }
+        }
+        let kept: Vec<(String, Expr)> =
+            columns.into_iter().zip(is_kept).filter_map(|(column, is_kept)| is_kept.then_some(column)).collect();
+        kept.iter().for_each(|(_, value)| self.note_reads(value));
+        Ok(kept)
+    }
+
+    /// Returns the indexes of the columns of a star that `a` or `t.a` names. An unqualified name may match a column of each FROM item.
+    fn places_named(&self, columns: &[(String, Expr)], name: &[String], at: Position) -> Result<Vec<usize>> {
+        let Some((column, qualifier)) = name.split_last() else { return Ok(vec![]) };
+        let places = (0..columns.len()).filter(|place| columns[*place].0 == *column);
+        if qualifier.is_empty() {
+            return Ok(places.collect());
+        }
+        let Some(item) = self.find_item(qualifier, at)? else { return Err(self.missing_item(qualifier, at)) };
+        let own = &self.item_at(item).columns;
+        Ok(places.filter(|place| own.iter().any(|(name, value)| name == column && value.is_same(&columns[*place].1))).collect())
     }
 
     /// Resolves a name with `find` in the query or as a variable, following the rule for conflicts between the two.
@@ -252,10 +295,7 @@ impl Binder<'_> {
     fn expand_item(&mut self, place: ItemPlace, at: Position) -> Result<Vec<(String, Expr)>> {
         self.use_item(place, at)?;
         let mut columns = self.item_at(place).expanded().to_vec();
-        for (_, value) in &mut columns {
-            value.at = at;
-            self.note_reads(value);
-        }
+        columns.iter_mut().for_each(|(_, value)| value.at = at);
         Ok(columns)
     }
 

@@ -64,7 +64,7 @@ pub(crate) struct Level {
     pub(crate) windows: Vec<Window>,
     /// The result columns that a name may refer to if it is no column of FROM. Set only for QUALIFY and for definitions from the catalog.
     pub(crate) results: Vec<(String, Expr)>,
-    /// The result columns that a name in HAVING, or in a sort or grouping key, may refer to if it means nothing else.
+    /// The result columns that a name in HAVING or QUALIFY, or in a sort or grouping key, may refer to if it means nothing else.
     pub(crate) named_results: Vec<NamedResult>,
     /// Whether result column names take precedence over the columns of FROM, as in a HAVING that would otherwise read an ungrouped column.
     pub(crate) prefers_results: bool,
