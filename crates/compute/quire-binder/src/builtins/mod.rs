@@ -81,6 +81,16 @@ pub struct Signature {
     pub oid: u32,
     /// Whether the function came with PostgreSQL 16 or later. A trusted user's function may win over it.
     pub is_later: bool,
+    /// Whether the function takes only the calls that no user's function can take, whoever owns that.
+    pub always_yields: bool,
+}
+
+impl Signature {
+    /// Whether the function is newer than the databases that may have a user's function of its name. The bare name then does not prove that
+    /// the built-in one is meant.
+    pub fn is_late_addition(&self) -> bool {
+        self.is_later || self.always_yields
+    }
 }
 
 /// One overload of a built-in operator, as a row of `pg_operator` describes it.
@@ -265,6 +275,7 @@ fn read_function([name, arguments, result, flags, variadic, names, defaults, col
         extension: listed(extension).next(),
         oid: oid.parse().unwrap_or(0),
         is_later: false,
+        always_yields: flags.contains('?'),
     }
 }
 

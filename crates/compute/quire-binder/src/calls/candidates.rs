@@ -81,8 +81,9 @@ impl Binder<'_> {
     /// path hides the others, and a non-variadic function hides a variadic one.
     pub(super) fn candidates(&self, name: &QualifiedName, args: &Arguments, among: FunctionSet) -> Vec<Candidate> {
         let overloads = builtins::functions_named(&name.name);
-        // The search path of a reader must not change what a stored definition calls.
-        let is_stored_builtin = self.options.is_stored && name.schema.is_none() && !overloads.is_empty();
+        // The search path of a reader must not change what a stored definition calls. Functions that always yield are stored qualified.
+        let is_stored_builtin =
+            self.options.is_stored && name.schema.is_none() && overloads.iter().any(|signature| !signature.always_yields);
         let is_builtin = among == FunctionSet::Builtin || is_stored_builtin && among == FunctionSet::Defined;
         let of_users = self.user_functions(name).into_iter().filter(|_| !is_builtin);
         let mut all: Vec<Candidate> = of_users

@@ -1,6 +1,7 @@
 //! Calls that PostgreSQL refuses and [`crate::leniency`] accepts.
 
 use super::candidates::{Candidate, FunctionSet};
+use super::selection::Mismatch;
 use super::{Arguments, CallResolution, QualifiedName};
 use crate::builtins::{self, Operator};
 use crate::leniency::{Leniency, Overload, Usage};
@@ -11,9 +12,19 @@ use crate::{Binder, Result, Type};
 const BIN_ORIGIN: &str = "1970-01-01 00:00:00+00";
 
 impl Binder<'_> {
-    /// If no overload accepts a call's arguments, tries conversions that PostgreSQL lacks, and applies them if an overload then matches.
-    /// Returns whether it changed the arguments.
-    pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<bool> {
+    /// Applies conversions that PostgreSQL lacks if a user's function then takes a call whose name is that of a built-in function that
+    /// always yields. The built-in function might otherwise take the arguments as they are.
+    pub(super) fn fit_to_namesake(&mut self, name: &QualifiedName, args: &mut Arguments) -> Result<()> {
+        let yields = name.schema.is_none() && builtins::functions_named(&name.name).iter().any(|signature| signature.always_yields);
+        if yields && matches!(self.meaning_among(name, args, FunctionSet::Defined), Err(Mismatch::None)) {
+            self.fit_arguments(name, args, FunctionSet::Defined)?;
+        }
+        Ok(())
+    }
+
+    /// If no overload accepts a call's arguments, tries conversions that PostgreSQL lacks, and applies them if an overload of the set
+    /// `among` then matches. Returns whether it changed the arguments.
+    pub(super) fn fit_arguments(&mut self, name: &QualifiedName, args: &mut Arguments, among: FunctionSet) -> Result<bool> {
         let means_function = |binder: &Self, types: &[Type]| {
             let values = types.iter().map(|ty| Expr::null(*ty)).collect();
             let trial = Arguments { values, names: args.names.clone(), is_variadic: args.is_variadic, is_call: args.is_call };
@@ -32,7 +43,7 @@ impl Binder<'_> {
             Function::Builtin(_) => Usage::BuiltinFunction,
             _ => Usage::UserFunction,
         };
-        let candidates = self.candidates(name, args, FunctionSet::All);
+        let candidates = self.candidates(name, args, among);
         let overloads: Vec<Overload<'_>> = candidates.iter().map(|one| Overload { taken: &one.taken, usage: usage(one) }).collect();
         let Some(types) = self.lenient_types(&args.values, &overloads).filter(|types| means_function(self, types)) else {
             return Ok(false);

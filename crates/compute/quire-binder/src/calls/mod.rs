@@ -80,7 +80,7 @@ impl Binder<'_> {
             self.add_out_arguments(&name, &mut args);
         }
         if matches!(self.meaning(&name, &args), Err(Mismatch::None)) {
-            self.fit_arguments(&name, &mut args)?;
+            self.fit_arguments(&name, &mut args, FunctionSet::All)?;
         }
         match self.meaning(&name, &args) {
             Ok(CallResolution::Function(candidate)) if candidate.function.is_procedure() => {
@@ -118,6 +118,7 @@ impl Binder<'_> {
 
     fn resolve_call(&mut self, name: &QualifiedName, mut args: Arguments) -> Result<ResolvedCall> {
         self.check_qualifier(name)?;
+        self.fit_to_namesake(name, &mut args)?;
         let (mut meaning, mut has_fitted_float) = (self.meaning(name, &args), false);
         // Earlier releases stored calls of users' functions without the word VARIADIC, and with a `text` for a `uuid`.
         if meaning.is_err()
@@ -135,7 +136,7 @@ impl Binder<'_> {
             meaning = self.meaning(name, &args);
         } else if matches!(meaning, Err(Mismatch::None)) {
             let has_float = args.values.iter().any(|value| self.is_float(value));
-            if self.fit_arguments(name, &mut args)? {
+            if self.fit_arguments(name, &mut args, FunctionSet::All)? {
                 has_fitted_float = has_float && !args.values.iter().any(|value| self.is_float(value));
                 meaning = self.meaning(name, &args);
             }

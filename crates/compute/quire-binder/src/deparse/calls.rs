@@ -94,7 +94,8 @@ impl<'a> Printer<'a> {
             Function::Builtin(signature) if signature.name.starts_with("_pg_") => Some("information_schema".into()),
             // Without its schema, a user's function of the same name would take the call when the text is read again.
             Function::Builtin(signature)
-                if signature.is_later && (self.is_stored() || self.catalog.functions.0.values().any(|def| def.name == signature.name)) =>
+                if signature.is_late_addition()
+                    && (self.is_stored() || self.catalog.functions.0.values().any(|def| def.name == signature.name)) =>
             {
                 Some("pg_catalog".into())
             }
