@@ -136,11 +136,7 @@ impl Binder<'_> {
             kind = FunctionKind::Aggregate;
         }
         clauses.check(name, kind, !call.args.is_empty())?;
-        if matches!(call.function, Function::Builtin(signature) if matches!(signature.name, "min" | "max"))
-            && ty.element(self.catalog) == Some(Type::JSON)
-        {
-            self.require_comparison("<", ty)?;
-        }
+        self.check_compared_argument(&mut call, ty)?;
         let keys = match kind {
             FunctionKind::Scalar => return self.scalar_call(call, ty, name.at),
             _ if !call.form.named.is_empty() && clauses.over.is_none() => {
@@ -163,6 +159,23 @@ impl Binder<'_> {
         match clauses.over {
             Some(window) => self.add_window_call(aggregate, window, name.at),
             None => self.add_aggregate(aggregate, name.at),
+        }
+    }
+
+    /// Checks that a polymorphic aggregate, whose result has the type `ty`, can compare the argument that it compares.
+    fn check_compared_argument(&mut self, call: &mut Call, ty: Type) -> Result<()> {
+        let Function::Builtin(signature) = call.function else { return Ok(()) };
+        match (signature.name, &mut call.args[..]) {
+            ("min" | "max", _) if ty.element(self.catalog) == Some(Type::JSON) => self.require_comparison("<", ty),
+            ("approx_count_distinct", [value]) => {
+                *value = self.resolve_unknown(value.take())?;
+                self.require_equality(value)
+            }
+            ("arg_min" | "arg_max", [_, key]) => {
+                *key = self.resolve_unknown(key.take())?;
+                self.require_order(key)
+            }
+            _ => Ok(()),
         }
     }
 

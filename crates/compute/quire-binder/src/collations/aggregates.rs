@@ -120,7 +120,7 @@ impl Binder<'_> {
             }
             _ => {
                 order.iter_mut().try_for_each(|order| self.collate_key(&mut order.key, Purpose::Order))?;
-                self.collate_all(&mut call.args.iter_mut())?
+                self.collate_aggregated(name, &mut call.args)?
             }
         };
         let is_of_user = matches!(call.function, Function::User(_));
@@ -143,6 +143,19 @@ impl Binder<'_> {
         let is_of_other_row = is_of_user && matches!(derivation, Derivation::Fields(_));
         self.collations.columns.insert(id, if is_of_other_row { Derivation::Default } else { derivation });
         Ok(())
+    }
+
+    /// Applies collations to the arguments of a plain aggregate or window function, and returns the derivation of its result. An argument
+    /// that is only compared becomes its collation key.
+    fn collate_aggregated(&mut self, name: &str, args: &mut [Expr]) -> Result<Derivation> {
+        match (name, args) {
+            ("approx_count_distinct", [value]) => self.collate_key(value, Purpose::Equality).map(|()| Derivation::Default),
+            ("arg_min" | "arg_max", [value, key]) => {
+                self.collate_key(key, Purpose::Order)?;
+                self.collate_expr(value)
+            }
+            (_, args) => self.collate_all(&mut args.iter_mut()),
+        }
     }
 
     /// Replaces each direct argument of a hypothetical-set aggregate, and the sort key that it is compared with, by collation keys.

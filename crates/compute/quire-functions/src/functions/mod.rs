@@ -64,6 +64,7 @@ impl Default for Functions {
                 .chain(vectors::udafs())
                 .chain([
                     every,
+                    aggregates::approximate_quantile::udaf(),
                     aggregates::array_agg::array_agg(),
                     aggregates::string_agg::string_agg(),
                     sum().as_ref().clone(),

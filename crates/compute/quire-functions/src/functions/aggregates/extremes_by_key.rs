@@ -1,10 +1,11 @@
-//! `min` and `max` of types that Arrow orders differently from PostgreSQL: intervals (Arrow compares months first), and arrays of enums and
-//! of JSON documents.
+//! `arg_min` and `arg_max`. They also compute `min` and `max` of types that Arrow orders differently from PostgreSQL: intervals (Arrow
+//! compares months first), and arrays of enums and of JSON documents.
 
 use std::slice;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
+use arrow::buffer::NullBuffer;
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use arrow::row::{RowConverter, SortField};
@@ -16,7 +17,8 @@ use quire_types::with_own_items;
 use crate::functions::base::fold::{Fold, OwnedValue, Rows, grouped, single};
 use crate::functions::comparison::canonical::as_compared;
 
-/// Returns an aggregate for `min` or `max` of its first argument, ordered by the [comparison form](as_compared) of its last argument.
+/// Returns an aggregate for `min` or `max` of its first argument, ordered by the [comparison form](as_compared) of its last argument. It
+/// ignores the rows in which either is NULL.
 pub fn extreme_by_key(greatest: bool) -> Arc<AggregateUDF> {
     Arc::new(AggregateUDF::from(Extreme { greatest, signature: Signature::variadic_any(Volatility::Immutable) }))
 }
@@ -92,7 +94,8 @@ impl Fold for ExtremeFold {
         let compared = as_compared(&with_own_items(&values[values.len() - 1])?)?;
         let order = SortField::new_with_options(compared.data_type().clone(), SortOptions { descending: false, nulls_first: false });
         let keys = RowConverter::new(vec![order])?.convert_columns(slice::from_ref(&compared))?;
-        rows.each(compared.nulls(), |found, row| {
+        let nulls = NullBuffer::union(values[0].nulls(), compared.nulls());
+        rows.each(nulls.as_ref(), |found, row| {
             let (key, known) = (keys.row(row).data(), found.key.as_slice());
             // Among equal keys, the last row wins.
             let is_as_far = if self.greatest { key >= known } else { key <= known };
@@ -102,9 +105,13 @@ impl Fold for ExtremeFold {
             }
             Ok(())
         })?;
-        rows.each(compared.nulls(), |found, _| {
+        rows.each(nulls.as_ref(), |found, _| {
             if let Some(row) = found.row.take() {
-                found.arguments = values.iter().map(|column| OwnedValue::of(column, row)).collect::<Result<_>>()?;
+                found.arguments.clear();
+                found.arguments.reserve_exact(values.len());
+                for column in values {
+                    found.arguments.push(OwnedValue::of(column, row)?);
+                }
             }
             Ok(())
         })

@@ -2,6 +2,7 @@
 
 use datafusion::logical_expr::ScalarUDF;
 
+pub(crate) mod approximate_quantile;
 pub(crate) mod array_agg;
 pub(crate) mod bits;
 mod distinct_count;
@@ -12,6 +13,7 @@ pub(crate) mod float_extremes;
 pub(crate) mod gathered_in_order;
 mod hypothetical;
 pub(crate) mod string_agg;
+mod value_hashes;
 mod window_counts;
 
 pub(crate) mod interval_sums;
@@ -22,6 +24,7 @@ pub(crate) mod regression;
 pub(crate) mod selection;
 pub(crate) mod variance;
 
+pub use approximate_quantile::APPROXIMATE_QUANTILE;
 pub use array_agg::{array_agg_once, array_agg_unordered, ranked_values};
 pub use distinct_count::distinct_count;
 pub use extremes_by_key::extreme_by_key;
@@ -29,6 +32,7 @@ pub use first_value::first_value;
 pub use float_extremes::float_extreme;
 pub use interval_sums::{INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 pub use ranking::{Picker, Ranking};
+pub use value_hashes::VALUE_HASH;
 pub use window_counts::with_any_count;
 
 pub use distinct_rows::{of_distinct, of_distinct_intervals};
@@ -36,7 +40,7 @@ pub use moving_frames::over_frames;
 
 /// Returns the scalar functions that prepare the input of aggregates or finish their results.
 pub(super) fn udfs() -> Vec<ScalarUDF> {
-    let mut all = vec![];
+    let mut all = vec![value_hashes::udf()];
     all.extend(interval_sums::udfs());
     all.extend(hypothetical::udfs());
     all.extend(ordered_set_aggregates::of_unsorted());

@@ -8,6 +8,7 @@ pub(crate) mod date_arithmetic;
 pub(crate) mod extract;
 pub(crate) mod intervals;
 pub(crate) mod series;
+mod time_buckets;
 pub(crate) mod timestamps;
 pub(crate) mod to_char;
 mod zoned_addition;
@@ -30,6 +31,7 @@ pub(super) fn udfs() -> Vec<ScalarUDF> {
     all.extend(clock::udfs());
     all.extend(timestamps::udfs());
     all.extend(zoned_addition::udfs());
+    all.push(time_buckets::udf());
     all.extend(extract::udfs());
     all.extend(to_char::udfs());
     all

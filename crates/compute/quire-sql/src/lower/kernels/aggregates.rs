@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::ScalarValue;
+use datafusion::functions_aggregate::approx_distinct::approx_distinct_udaf;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, lit, when};
 use quire_binder::collations::{KEY_FUNCTION, is_distinct_by_order};
 use quire_binder::tree::{self, Aggregate, Function, SortKey};
 use quire_binder::{Result, SqlError, Type};
+use quire_error::sqlstate;
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::varies;
@@ -39,6 +42,10 @@ pub(super) enum Aggregation {
     IntervalSum,
     VectorSum,
     Extreme,
+    /// The aggregate returns its first argument from the row in which the second is least or greatest.
+    AtExtreme,
+    ApproximateCount,
+    ApproximateQuantile,
     /// The aggregate is computed as `all(array_agg(each(arguments)))`, where the scalar functions `each` and `all` are optional.
     Gathered {
         each: Option<(&'static str, Type)>,
@@ -107,6 +114,9 @@ impl Lowering<'_> {
             Aggregation::VectorSum => self.vector_sum(input),
             Aggregation::Extreme if aggregate.call.args.len() > 1 => self.collated_extreme(input),
             Aggregation::Extreme => self.min_or_max(input),
+            Aggregation::AtExtreme => self.value_at_extreme(input),
+            Aggregation::ApproximateCount => self.approximate_count(input),
+            Aggregation::ApproximateQuantile => self.approximate_quantile(input),
             Aggregation::Gathered { each, all } => self.gathering_aggregate(input, each, all),
             Aggregation::Joined => self.string_agg(input),
             Aggregation::OrderedSet => self.ordered_set(input),
@@ -260,6 +270,39 @@ impl Lowering<'_> {
         self.convert(value.with_expr(found), *ty)
     }
 
+    /// Lowers `arg_min` or `arg_max`, whose result DISTINCT cannot change.
+    fn value_at_extreme(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, .. } = input.aggregate;
+        let value = self.aggregated_value(input, &call.args[0])?;
+        let by = self.aggregated_value(input, &call.args[1])?;
+        let key = self.key(&by, KeyKind::Order)?.unwrap_or(by.expr);
+        let function = kernels::extreme_by_key(call.function.name() == "arg_max");
+        let found = input.emit(function, vec![value.expr.clone(), key], false, vec![], value.field.clone())?;
+        self.convert(value.with_expr(found), *ty)
+    }
+
+    /// Lowers `approx_count_distinct`, whose result DISTINCT cannot change.
+    fn approximate_count(&mut self, input: &mut Input) -> Result<Value> {
+        let value = self.aggregated_values(input)?.remove(0);
+        let key = self.key_value(&value, KeyKind::Equality)?.unwrap_or(value);
+        let hash = self.kernel(kernels::VALUE_HASH, vec![key], Type::INT8)?;
+        input.call(approx_distinct_udaf(), vec![hash], false, vec![])
+    }
+
+    /// Lowers `approx_quantile`. Numerics are summarized as floats, and the result is rounded to their declared scale.
+    fn approximate_quantile(&mut self, input: &mut Input) -> Result<Value> {
+        let Aggregate { call, ty, distinct, .. } = input.aggregate;
+        let fraction = checked_fraction(call.function.name(), self.evaluate(&call.args[1])?)?;
+        let value = self.expr(&call.args[0])?;
+        let value = input.guarded(if ty.is(Type::NUMERIC) { self.convert(value, Type::FLOAT8)? } else { value })?;
+        let function = self.aggregate_named(kernels::APPROXIMATE_QUANTILE)?;
+        let function = if *distinct { kernels::of_distinct(function, SortOptions::default()) } else { function };
+        let found = input.call(function, vec![value, fraction], false, vec![])?;
+        let Some(SqlType::Numeric { scale, .. }) = call.args[0].ty.sql_type(&self.catalog) else { return Ok(found) };
+        let number = self.produced_value(found.expr, &DataType::Float64, *ty)?;
+        self.kernel("round", vec![number, Value::int4(scale.into())], *ty)
+    }
+
     /// Collects a value over the aggregate's rows into an array, in the aggregate's order. With DISTINCT, rows with equal sort keys count
     /// once.
     fn gathered(&mut self, input: &mut Input, value: Value) -> Result<Value> {
@@ -330,6 +373,19 @@ impl Lowering<'_> {
         args.insert(0, input.call(kernels::array_agg_unordered(), vec![self.row(columns, Type::RECORD)?], false, vec![])?);
         self.kernel(&format!("quire_{}", call.function.name()), args, *ty)
     }
+}
+
+/// Returns the fraction of an approximate quantile as a literal. `constant` is its value, or `None` if it is not constant.
+fn checked_fraction(function: &str, constant: Option<ScalarValue>) -> Result<Value> {
+    let (code, problem) = match constant {
+        Some(ScalarValue::Float64(Some(fraction))) if (0.0..=1.0).contains(&fraction) => {
+            return Ok(Value::scalar(ScalarValue::Float64(Some(fraction)), Type::FLOAT8));
+        }
+        Some(fraction) if fraction.is_null() => (sqlstate::NULL_VALUE_NOT_ALLOWED, "must not be null"),
+        Some(_) => (sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "must be between 0 and 1"),
+        None => (sqlstate::INVALID_PARAMETER_VALUE, "must be a constant or a parameter"),
+    };
+    Err(SqlError::new(code, format!("the fraction of {function} {problem}")))
 }
 
 /// Gathers the values of a percentile or `mode`, and returns the arguments of its kernel. If the fractions are constant, the aggregation

@@ -222,6 +222,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     // Dates and times
     ("now current_date current_time current_timestamp localtime localtimestamp statement_timestamp transaction_timestamp", Session),
     ("extract", Rust(special::extract)),
+    ("time_bucket", Named("quire_time_bucket")),
     ("date_part(text,date)", Sql("date_part($1, $2::timestamp)")),
     ("date_add(timestamptz,interval)", Sql("$1 + $2")),
     ("date_subtract(timestamptz,interval)", Sql("$1 - $2")),
@@ -395,6 +396,9 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("sum(halfvec) sum(vector) avg(halfvec) avg(vector)", Aggregate(A::VectorSum)),
     ("sum avg", Aggregate(A::Sum)),
     ("min max", Aggregate(A::Extreme)),
+    ("arg_min arg_max", Aggregate(A::AtExtreme)),
+    ("approx_count_distinct", Aggregate(A::ApproximateCount)),
+    ("approx_percentile approx_quantile", Aggregate(A::ApproximateQuantile)),
     ("array_agg", Aggregate(A::Gathered { each: None, all: None })),
     ("quire_sql_json_returned", Rust(crate::lower::sql_json::returned)),
     ("quire_sql_json_arrayagg", Aggregate(A::Gathered { each: Some(("quire_sql_json_element", Type::TEXT)), all: Some("quire_sql_json_elements") })),
