@@ -34,6 +34,7 @@ mod searching_join;
 mod sort;
 mod spill;
 mod window;
+pub use window::carried;
 
 pub mod fresh_operators;
 pub mod guarded_operators;

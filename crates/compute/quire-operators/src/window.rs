@@ -8,6 +8,7 @@ mod aggregates;
 mod backlog;
 mod best_keys;
 mod calls;
+mod carried;
 mod frames;
 mod growing;
 mod partitions;
@@ -36,6 +37,8 @@ use crate::spill::Spill;
 use aggregates::Accumulator;
 use backlog::Backlog;
 use calls::{Call, Function};
+use carried::Carried;
+pub use carried::carried;
 use frames::Boundaries;
 use growing::GrowingFrame;
 use partitions::ByPartition;
@@ -117,6 +120,7 @@ struct State {
     accumulator: Accumulator,
     growing: GrowingFrame,
     by_partition: ByPartition,
+    carried: Carried,
     rank: usize,
 }
 
@@ -207,11 +211,12 @@ impl WindowRun {
         let places = self.boundaries.places(self.emitted..self.emitted + batch.num_rows());
         self.emitted += batch.num_rows();
         let mut columns = batch.columns().to_vec();
-        for (call, State { arguments, accumulator, growing, by_partition, rank }) in self.window.calls.iter().zip(&mut self.states) {
+        for (call, State { arguments, accumulator, growing, by_partition, carried, rank }) in self.window.calls.iter().zip(&mut self.states) {
             columns.push(match &call.function {
                 Function::Ranking(ranking) => rankings::ranks(*ranking, &places, rank),
                 Function::Share(share) => rankings::shares(*share, &places),
                 Function::Value { pick, default } => values::picked(*pick, default, call.frame, &places, arguments)?,
+                Function::Carried => carried.evaluate(&places, arguments)?,
                 Function::Aggregate(aggregate, ty) => accumulator.evaluate(*aggregate, ty, call.frame, &places, arguments)?,
                 Function::Growing(aggregate) => growing.evaluate(aggregate, call.frame, &places, arguments, &self.reserved)?,
                 Function::ByPartition(call) => by_partition.evaluate(call.as_ref(), &places, arguments, &self.reserved)?,

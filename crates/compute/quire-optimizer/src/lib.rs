@@ -60,6 +60,9 @@ pub use volatile_expressions::{OncePlanner, USER_FUNCTION, copy_of, is_fence, is
 mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};
 
+mod as_of_joins;
+pub use as_of_joins::CARRIED;
+
 mod barrier;
 mod conditions;
 mod cross_joins;

@@ -13,6 +13,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
 use quire_walk::{PlanWalk, Walk};
 
+use crate::as_of_joins::LeftRowsOfAsOfJoins;
 use crate::contains::contains_expression;
 use crate::dependent_keys::DependentKeys;
 use crate::distinct_counts::DistinctCounts;
@@ -110,6 +111,7 @@ fn in_our_terms(rule: Rule, tables: &Arc<dyn TableStatistics>) -> Rule {
 /// Returns Quire's join rules in order: a pushed-down semi join leaves one relation less to restrict, and a magic set adds one to order.
 fn own_rules(tables: &Arc<dyn TableStatistics>) -> Vec<Rule> {
     vec![
+        Arc::new(LeftRowsOfAsOfJoins),
         Arc::new(excluded_partitions::ExcludedTables(tables.clone())),
         Arc::new(ExcludedBranches),
         Arc::new(SemiJoinPushdown::new(tables.clone())),

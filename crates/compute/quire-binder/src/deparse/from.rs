@@ -27,13 +27,10 @@ impl<'a> Printer<'a> {
             }
             FromItem::Join(join) => join,
         };
-        let comparisons = match &join.condition {
-            Some(Expr { kind: ExprKind::And(all), .. }) => all.as_slice(),
-            one => one.as_slice(),
-        };
+        let comparisons = join.condition.as_ref().map_or(&[][..], Expr::conjuncts);
         let shared: Vec<Shared<'a>> = join.using.iter().map(|(name, _)| name).zip(comparisons).chain(shared.iter().copied()).collect();
         self.declare(&join.left, &shared, is_optional || matches!(join.kind, JoinKind::Right | JoinKind::Full));
-        self.declare(&join.right, &shared, is_optional || matches!(join.kind, JoinKind::Left | JoinKind::Full));
+        self.declare(&join.right, &shared, is_optional || matches!(join.kind, JoinKind::Left | JoinKind::Full | JoinKind::AsOf));
     }
 
     pub(super) fn declare_relation(&mut self, relation: &'a Relation, shared: &[Shared<'a>]) {
@@ -107,11 +104,13 @@ impl<'a> Printer<'a> {
             JoinKind::Left => "LEFT JOIN",
             JoinKind::Right => "RIGHT JOIN",
             JoinKind::Full => "FULL JOIN",
+            JoinKind::AsOf => "ASOF JOIN",
         };
         let (left, right) = (self.source(&join.left), self.source(&join.right));
         let right = if self.style != Style::Plain && matches!(join.right, FromItem::Join(_)) { format!("({right})") } else { right };
         let condition = match &join.condition {
             None => when(!is_cross, " ON TRUE").to_string(),
+            Some(condition) if join.kind == JoinKind::AsOf => self.as_of_conditions(join, condition),
             Some(condition) if join.using.is_empty() || self.style == Style::Legacy => {
                 let text = self.without_implicit_casts(condition);
                 format!(" ON {}", self.enclosed(text))
@@ -119,6 +118,18 @@ impl<'a> Printer<'a> {
             Some(_) => format!(" USING ({})", self.list(&join.using, ", ", |printer, (name, _)| printer.name(name))),
         };
         self.enclosed(format!("{left}{}{right}{condition}", self.keyword(word, 4)))
+    }
+
+    fn as_of_conditions(&mut self, join: &'a Join, condition: &'a Expr) -> String {
+        let (closeness, equalities) = condition.conjuncts().split_last().expect("an ASOF join has a comparison");
+        let closeness = format!(" MATCH_CONDITION ({})", self.without_implicit_casts(closeness));
+        if equalities.is_empty() {
+            closeness
+        } else if join.using.is_empty() || self.style == Style::Legacy {
+            format!("{closeness} ON {}", self.list(equalities, " AND ", |printer, equality| printer.without_implicit_casts(equality)))
+        } else {
+            format!("{closeness} USING ({})", self.list(&join.using, ", ", |printer, (name, _)| printer.name(name)))
+        }
     }
 
     fn relation(&mut self, relation: &'a Relation) -> String {

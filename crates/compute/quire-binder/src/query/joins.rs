@@ -51,13 +51,14 @@ impl Binder<'_> {
                 (JoinKind::Right, constraint)
             }
             Op::FullOuter(constraint) => (JoinKind::Full, constraint),
+            Op::AsOf { constraint, .. } => (JoinKind::AsOf, constraint),
             _ => return Err(syntax_error(written)),
         };
         let middle = self.scope.level().items.len();
         let refuse_lateral = |binder: &mut Self, refuses: bool| {
             binder.scope.level_mut().items[first..middle].iter_mut().for_each(|item| item.refuses_lateral = refuses)
         };
-        refuse_lateral(self, matches!(kind, JoinKind::Right | JoinKind::Full));
+        refuse_lateral(self, matches!(kind, JoinKind::Right | JoinKind::Full | JoinKind::AsOf));
         let right = self.source(&written.relation)?;
         refuse_lateral(self, false);
         self.check_item_names(first, middle)?;
@@ -65,6 +66,7 @@ impl Binder<'_> {
         let mut join = Join { kind, left, right, condition: None, using: vec![] };
         match &written.join_operator {
             Op::CrossJoin(_) => {}
+            Op::AsOf { match_condition, .. } => self.constrain_as_of_join(&mut join, match_condition, constraint, sides)?,
             Op::LeftSemi(_) | Op::RightSemi(_) | Op::LeftAnti(_) | Op::RightAnti(_) => {
                 join = self.semi_join(join, written, constraint, sides)?
             }
@@ -146,7 +148,7 @@ impl Binder<'_> {
         };
         match kind {
             JoinKind::Inner if left.ty != ty && right.ty == ty => converted(right),
-            JoinKind::Inner | JoinKind::Left => converted(left),
+            JoinKind::Inner | JoinKind::Left | JoinKind::AsOf => converted(left),
             JoinKind::Right => converted(right),
             JoinKind::Full => Ok(Expr::new(ExprKind::Choice(Choice::Coalesce, vec![converted(left)?, converted(right)?]), ty)),
         }

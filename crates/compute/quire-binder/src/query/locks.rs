@@ -81,6 +81,7 @@ impl Binder<'_> {
         match item {
             FromItem::Relation(relation) if locking.of.is_none_or(|id| id == relation.id) => self.lock_relation(relation, locking),
             FromItem::Relation(_) => Ok(()),
+            FromItem::Join(join) if join.kind == JoinKind::AsOf => Err(locking.refusal("is not allowed with ASOF JOIN")),
             FromItem::Join(join) => {
                 let kind = join.kind;
                 let side =

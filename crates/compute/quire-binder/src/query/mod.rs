@@ -1,6 +1,7 @@
 //! Binds queries. This file binds the clauses around a query's body: WITH, ORDER BY, limits and locking clauses.
 
 mod aggregates;
+mod as_of_joins;
 mod extensions;
 mod from;
 mod functions;

@@ -97,7 +97,7 @@ pub(super) fn reads(cte: Id, walk: &dyn Fn(&mut Visit<'_>)) -> bool {
 fn reads_on_nullable_side(item: &FromItem, cte: Id) -> bool {
     let FromItem::Join(join) = item else { return false };
     [(&join.left, JoinKind::Right), (&join.right, JoinKind::Left)].into_iter().any(|(side, nulling)| {
-        if [nulling, JoinKind::Full].contains(&join.kind) {
+        if [nulling, JoinKind::Full, JoinKind::AsOf].contains(&join.kind) {
             reads(cte, &|visit| side.walk(visit))
         } else {
             reads_on_nullable_side(side, cte)

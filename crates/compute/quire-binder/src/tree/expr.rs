@@ -314,6 +314,11 @@ impl Expr {
         if let ExprKind::Constant(constant) = &self.kind { Some(constant) } else { None }
     }
 
+    /// Returns the operands of an AND, or else this expression alone.
+    pub fn conjuncts(&self) -> &[Expr] {
+        if let ExprKind::And(all) = &self.kind { all } else { std::slice::from_ref(self) }
+    }
+
     pub fn as_column(&self) -> Option<Id> {
         if let ExprKind::Column(id) = self.kind { Some(id) } else { None }
     }

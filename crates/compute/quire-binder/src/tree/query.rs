@@ -2,7 +2,7 @@
 
 use quire_types::{LockMode, SequenceDef, TableDef, ViewDef};
 
-use super::{Call, Column, DefinitionRef, Expr, Id, Statement};
+use super::{Call, Column, DefinitionRef, Expr, ExprKind, Id, Statement};
 use crate::Type;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -191,6 +191,28 @@ pub enum JoinKind {
     Left,
     Right,
     Full,
+    /// A left join in which each left row has only its closest partner. [`AsOfConditions`] reads its condition.
+    AsOf,
+}
+
+/// The condition of an ASOF join: equalities, and then the comparison of MATCH_CONDITION.
+pub struct AsOfConditions<'a> {
+    /// The operands of each of these conditions. Both have one type; the first reads the left side, and the second the right side.
+    pub operands: Vec<&'a [Expr]>,
+    /// The operator of the last condition: `>=`, `>`, `<=` or `<`.
+    pub comparison: &'static str,
+}
+
+impl<'a> AsOfConditions<'a> {
+    pub fn of(condition: &'a Expr) -> Option<AsOfConditions<'a>> {
+        let mut found = AsOfConditions { operands: vec![], comparison: "" };
+        for part in condition.conjuncts() {
+            let ExprKind::Operator(operator, operands) = &part.kind else { return None };
+            found.operands.push(operands);
+            found.comparison = operator.name;
+        }
+        Some(found)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

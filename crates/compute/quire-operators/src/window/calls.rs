@@ -14,6 +14,7 @@ use datafusion::physical_expr::expressions::{Column, Literal, lit};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr, WindowExpr};
 use datafusion::physical_plan::windows::WindowUDFExpr;
+use quire_optimizer::CARRIED;
 use quire_types::rows_with_few_buffers;
 
 use super::aggregates::{Aggregate, integer_width};
@@ -30,6 +31,8 @@ pub(super) enum Function {
         pick: Pick,
         default: ArrayRef,
     },
+    /// The value of the last marked row, for an ASOF join.
+    Carried,
     /// A count, sum, minimum or maximum of integer-like values, with its result type.
     Aggregate(Aggregate, DataType),
     /// An aggregate that DataFusion's accumulator computes, over frames that start at the partition's first row.
@@ -60,6 +63,7 @@ impl Call {
             "percent_rank" => share(Share::PercentRank),
             "cume_dist" => share(Share::CumeDist),
             "ntile" => share(Share::Tile(positive(call.args().first()?.downcast_ref::<Literal>()?.value())?)),
+            CARRIED => return Some(Call { function: Function::Carried, arguments: Some(call.args().to_vec()), frame: Frame::of_one_row(0) }),
             _ => return value(expr, call, input),
         };
         Some(Call { function, arguments: None, frame })

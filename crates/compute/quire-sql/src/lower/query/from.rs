@@ -9,6 +9,7 @@ use quire_binder::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, R
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{guarded, with_true_dependencies, without_dependencies};
 
+use super::as_of_joins::Side;
 use super::correlation::{as_subquery, expr_has_subquery};
 use super::limits::{fenced, is_fence};
 use super::nodes::{self, List};
@@ -96,8 +97,17 @@ impl Lowering<'_> {
             }
             _ => self.lateral(right)?,
         };
+        if kind == JoinKind::AsOf {
+            let plan = self.as_of_join(self.side(left.plan, &left.relations), self.side(right.plan, &right.relations), on)?;
+            return Ok(JoinedItems { plan, relations: [left.relations, right.relations].concat() });
+        }
         left.relations.extend(right.relations);
         Ok(JoinedItems { plan: self.join_node([left.plan, right.plan], kind, on)?, relations: left.relations })
+    }
+
+    fn side<'t>(&self, plan: LogicalPlan, relations: &[&'t Relation]) -> Side<'t> {
+        let columns = relations.iter().flat_map(|relation| columns_of(relation)).filter(|(id, _)| self.context.read.contains(id));
+        Side { plan, columns: columns.collect() }
     }
 
     fn join_node(&mut self, [left, right]: [LogicalPlan; 2], kind: JoinKind, on: Option<&Expr>) -> Result<LogicalPlan> {
@@ -106,6 +116,7 @@ impl Lowering<'_> {
             JoinKind::Left => JoinType::Left,
             JoinKind::Right => JoinType::Right,
             JoinKind::Full => JoinType::Full,
+            JoinKind::AsOf => return Err(SqlError::internal("an ASOF join has no join node")),
         };
         let Some(on) = on else { return nodes::join(left, right, kind, kind.is_outer().then(|| lit(true))) };
         if kind == JoinType::Inner && on.is_volatile() {

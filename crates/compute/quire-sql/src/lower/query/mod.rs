@@ -1,5 +1,6 @@
 //! Lowers bound queries. Each clause takes the plan of the clauses before it, and defines the values of the ids that it provides.
 
+mod as_of_joins;
 mod columns;
 pub(crate) mod correlation;
 mod frames;

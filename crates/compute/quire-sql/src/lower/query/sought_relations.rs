@@ -160,6 +160,8 @@ impl<'a> InnerJoin<'a> {
                     self.add_item(&join.right);
                     self.nullable.push((&join.left, join.condition.as_ref()));
                 }
+                // Leaving out a right row would give its left rows other partners.
+                JoinKind::AsOf => self.add_item(&join.left),
                 JoinKind::Full => self.nullable.extend([(&join.left, None), (&join.right, None)]),
             },
         }

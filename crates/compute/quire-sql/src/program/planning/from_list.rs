@@ -84,6 +84,7 @@ impl Planner<'_> {
                 self.add_item(list, right)?;
                 return self.add_conditions(list, conjuncts(condition));
             }
+            JoinKind::AsOf => return None,
             JoinKind::Left => (left, right),
             JoinKind::Right => (right, left),
             JoinKind::Full => return self.full_join(vec![left, right], condition?).map(|item| list.items.push(item)),
