@@ -71,6 +71,10 @@ impl CopyDecoder {
             CopyFormat::Json => Format::Json(Box::new(JsonDecoder::new(&options, &columns)?)),
             CopyFormat::Parquet => Format::Parquet(Box::new(ParquetDecoder::new(&options)?)),
             CopyFormat::Text | CopyFormat::Csv => Format::Text(Box::new(text)),
+            CopyFormat::Arrow => {
+                let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY FROM does not support FORMAT arrow");
+                return Err(error.with_hint("Load Arrow files and streams with \"quire load\", or send the rows as FORMAT parquet."));
+            }
         };
         let schema = Schema::new(columns.iter().map(|c| c.ty.field(&c.name, true)).collect::<Vec<_>>());
         let builders = columns.iter().map(|c| ColumnBuilder::new(c.ty)).collect();

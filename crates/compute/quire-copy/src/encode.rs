@@ -13,24 +13,14 @@ use quire_values::encodings::Encoding;
 use quire_values::{Output, Printer, Style, TimeContext};
 
 use crate::decode_binary::SIGNATURE;
+use crate::encode_arrow::ArrowEncoder;
 use crate::encode_parquet::ParquetEncoder;
 use crate::options::{CopyFormat, CopyOptions, Dialect, Header, positions};
+use crate::part::{COPY_DATA, CopyPart, part};
 use crate::source::UTF8_MARK;
 
-/// The type byte of a CopyData message.
-const COPY_DATA: u8 = b'd';
 /// The end-of-data marker: a reader of COPY data stops at a line that has only this.
 const END_OF_DATA: &[u8] = b"\\.";
-
-/// One part of the output of COPY TO STDOUT.
-pub struct CopyPart {
-    /// Whole CopyData messages, a row each, as clients expect them.
-    pub messages: Vec<u8>,
-    /// The total size of the messages' bodies, without their headers.
-    pub data_bytes: usize,
-    /// The number of rows that the encoder has consumed for this chunk of COPY output.
-    pub rows: usize,
-}
 
 /// Encodes batches of one schema in a format of COPY TO.
 pub struct CopyEncoder {
@@ -43,6 +33,7 @@ pub struct CopyEncoder {
     force_quote: Vec<bool>,
     time_context: TimeContext<'static>,
     parquet: Option<Box<ParquetEncoder>>,
+    arrow: Option<Box<ArrowEncoder>>,
     style: Style,
     /// The encoding that the client wants, or `None` for UTF-8.
     encoding: Option<Encoding>,
@@ -55,15 +46,17 @@ impl CopyEncoder {
         let names: Vec<String> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let types: Vec<SqlType> = schema.fields().iter().map(|f| SqlType::of_field(f).unwrap_or(SqlType::Text)).collect();
         let columns: Vec<ColumnDef> = names.iter().zip(&types).map(|(name, ty)| ColumnDef::new(ColumnId(0), name, *ty)).collect();
-        let has_names = matches!(options.format, CopyFormat::Json | CopyFormat::Parquet);
+        let has_names = matches!(options.format, CopyFormat::Json | CopyFormat::Parquet | CopyFormat::Arrow);
         if let Some(at) = (0..names.len()).find(|at| has_names && names[..*at].contains(&names[*at])) {
             return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{}\" specified more than once", names[at])));
         }
         let parquet = (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?;
+        let arrow = (options.format == CopyFormat::Arrow).then(|| ArrowEncoder::new(&names, &types).map(Box::new)).transpose()?;
         let dialect = Dialect::new(&options)?;
         Ok(CopyEncoder {
             time_context,
             parquet,
+            arrow,
             format: options.format,
             numerals_are_plain: numerals_are_plain(&dialect),
             dialect,
@@ -77,8 +70,11 @@ impl CopyEncoder {
         })
     }
 
-    /// Encodes the header line of COPY output, with the columns' names. The result is empty without the HEADER option.
+    /// Encodes what precedes the rows: the schema of an Arrow stream, or the line that the HEADER option asks for. It may be empty.
     pub fn header(&mut self) -> Result<CopyPart, SqlError> {
+        if let Some(arrow) = &mut self.arrow {
+            return arrow.header();
+        }
         let mut out = Output::default();
         if self.header {
             let body = out.begin_message(COPY_DATA);
@@ -99,6 +95,9 @@ impl CopyEncoder {
         let rows = batch.num_rows();
         if let Some(parquet) = &mut self.parquet {
             return pieces(&parquet.encode(batch)?, rows);
+        }
+        if let Some(arrow) = &mut self.arrow {
+            return arrow.encode(batch);
         }
         if self.format == CopyFormat::Json {
             return self.objects(batch);
@@ -182,10 +181,13 @@ impl CopyEncoder {
         Ok(part(out, batch.num_rows(), batch.num_rows()))
     }
 
-    /// Encodes the end of the data: the binary trailer, or the rest of a Parquet file.
+    /// Encodes the end of the data: the binary trailer, or the rest of a Parquet file or an Arrow stream.
     pub fn finish(&mut self) -> Result<CopyPart, SqlError> {
         if let Some(parquet) = self.parquet.take() {
             return pieces(&parquet.finish()?, 0);
+        }
+        if let Some(arrow) = self.arrow.take() {
+            return arrow.finish();
         }
         let (mut out, has_trailer) = (Output::default(), self.format == CopyFormat::Binary);
         if has_trailer {
@@ -282,10 +284,6 @@ fn pieces(bytes: &[u8], rows: usize) -> Result<CopyPart, SqlError> {
         out.end_message(body)?;
     }
     Ok(part(out, count, rows))
-}
-
-fn part(out: Output, message_count: usize, rows: usize) -> CopyPart {
-    CopyPart { data_bytes: out.end() - message_count * Output::HEADER_BYTES, messages: out.into_bytes(), rows }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The formats of COPY: text, CSV, binary, JSON Lines and Parquet.
+//! The formats of COPY: text, CSV, binary, JSON Lines, Parquet and, for output, Arrow.
 //!
 //! [`CopyDecoder`] turns a client's bytes into Arrow columns, and [`CopyEncoder`] turns batches into CopyData messages. This crate reads and
 //! writes no table.
@@ -12,12 +12,15 @@ mod decode_json;
 mod decode_parquet;
 mod decode_text;
 mod encode;
+mod encode_arrow;
 mod encode_parquet;
+mod file_columns;
 mod lines;
 mod options;
 mod parquet_process;
 mod parquet_reader;
 mod parquet_values;
+mod part;
 mod skipped_rows;
 mod source;
 mod split;
@@ -25,7 +28,8 @@ mod split;
 mod tests;
 
 pub use decode::CopyDecoder;
-pub use encode::{CopyEncoder, CopyPart};
+pub use encode::CopyEncoder;
 pub use options::{CopyError, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
 pub use parquet_process::READ_PARQUET;
 pub use parquet_reader::read_parquet;
+pub use part::CopyPart;

@@ -18,12 +18,14 @@ pub enum CopyFormat {
     Json,
     /// One Parquet file.
     Parquet,
+    /// An Arrow IPC stream, which only COPY TO has.
+    Arrow,
 }
 
 impl CopyFormat {
     /// Whether the format is binary, so that clients must not convert its bytes.
     pub fn is_binary(self) -> bool {
-        matches!(self, CopyFormat::Binary | CopyFormat::Parquet)
+        matches!(self, CopyFormat::Binary | CopyFormat::Parquet | CopyFormat::Arrow)
     }
 }
 
@@ -113,7 +115,7 @@ impl CopyOptions {
         }
     }
 
-    /// Checks the options that only COPY FROM of text or CSV has.
+    /// Checks the options that only COPY FROM of text or CSV has, and that no ENCODING is given for a format that has only UTF-8.
     pub fn check_input_options(&self, is_from: bool) -> Result<(), SqlError> {
         let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         let (is_text, skips_rows) = (matches!(self.format, CopyFormat::Text | CopyFormat::Csv), self.on_error == Some(OnError::Ignore));
@@ -137,6 +139,9 @@ impl CopyOptions {
             if !is_from && columns.iter().any(|column| column == "*") {
                 return invalid(&format!("COPY {name} cannot be used with COPY TO"));
             }
+        }
+        if self.encoding.is_some() && matches!(self.format, CopyFormat::Parquet | CopyFormat::Arrow) {
+            return Err(SqlError::syntax(format!("cannot specify ENCODING in {} mode", mode())));
         }
         Ok(())
     }

@@ -42,9 +42,6 @@ pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Resul
     let mut options = options(&copy.options)?;
     options.check_input_options(copy.is_from)?;
     options.skips_other_columns = matches!(&copy.what, CopySubject::Table { columns, .. } if !columns.is_empty());
-    if options.format == CopyFormat::Parquet && options.encoding.is_some() {
-        return Err(SqlError::syntax("cannot specify ENCODING in PARQUET mode"));
-    }
     if options.encoding.is_none()
         && let Some(client) = &cx.in_force().encoding
     {
@@ -234,6 +231,7 @@ fn format_of(name: &str) -> Result<CopyFormat, SqlError> {
         "binary" => Ok(CopyFormat::Binary),
         "json" | "jsonl" => Ok(CopyFormat::Json),
         "parquet" => Ok(CopyFormat::Parquet),
+        "arrow" => Ok(CopyFormat::Arrow),
         other => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("COPY format \"{other}\" not recognized"))),
     }
 }
