@@ -9,6 +9,7 @@ from .buckets import buckets
 from .catalog import catalog
 from .encryption import encryption
 from .files import files
+from .frames import frames
 from .numerics import numerics
 from .partitions import partitions
 from .snapshots import expiry, many_tables, snapshots
@@ -21,4 +22,4 @@ if __name__ == "__main__":
     harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
     harness.option(parser, "iceberg-jar", None, type=pathlib.Path, help=f"a copy of {RUNTIME}, which Spark otherwise downloads")
     tables = (types, numerics, vectors, partitions, tpch, released, freshness, snapshots, expiry, many_tables)
-    parts.run(parser, *tables, catalog, files, buckets, encryption, spark)
+    parts.run(parser, *tables, catalog, files, frames, buckets, encryption, spark)
