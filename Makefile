@@ -140,13 +140,13 @@ lints:
 # Short parts of the suites, with the program that was built last. They mostly wait, so several run at once, the longest first.
 # A slice has no prerequisite, or make would start it last.
 SLICES := console-slice contention-slice packages-slice elastic-slice migrate-slice replication-slice fuzz-slice files-slice \
-	distributed-slice applications-slice isolation-slice python-tests
+	distributed-slice applications-slice isolation-slice analysts-slice python-tests
 
 slices:
 	@$(TIMED) slices $(SIDE_BY_SIDE) --jobs 3 $(SLICES)
 
 python-tests:
-	@$(TIMED) units $(SUITE) unittest --buffer test_layout growth.test_growth $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
+	@$(TIMED) units $(SUITE) unittest --buffer test_layout growth.test_growth analysts.test_judge $(subst /,.,$(patsubst benches/%.py,%,$(wildcard benches/test_*.py benches/*/test_*.py)))
 	@cd scripts && python3 -m unittest --buffer test_nightly
 
 clippy: checkout rocksdb ## run the lints alone, while editing
@@ -228,15 +228,21 @@ fuzz: setup-tests release #: send broken input to each parser
 fuzz-slice:
 	@$(TIMED) fuzz $(SUITE) fuzz --cases 50 messages copy-csv dates documents regular-expressions statements load-text storage-scans
 
-random-queries: setup-tests release #: compare the answers to random statements, and how their times grow, with PostgreSQL's
-ifneq ($(FAMILY),growth)
+random-queries: setup-tests release #: compare the answers to random statements, and how their times grow, with PostgreSQL's and DuckDB's
+ifeq ($(filter growth analysts,$(FAMILY)),)
 	@QUIRE_SEED=$(SEED) QUIRE_RANDOM_COUNT=$(COUNT) QUIRE_RANDOM_SECONDS=$(or $(SECONDS),$(if $(COUNT),,100)) QUIRE_RANDOM_GAPS=$(GAPS) \
 		cargo test $(BUILD) --test random $(FAMILY) -- --nocapture --test-threads=1
 endif
-# This family is in Python, and starts no workers.
+# These families are in Python, and start no workers.
+ifeq ($(filter-out analysts,$(FAMILY))$(QUIRE_TEST_WORKERS),)
+	@$(SUITE) analysts $(or $(SECONDS_FLAG),$(if $(COUNT),,--seconds 100))
+endif
 ifeq ($(filter-out growth,$(FAMILY))$(QUIRE_TEST_WORKERS),)
 	@$(SUITE) growth $(or $(SECONDS_FLAG),$(if $(COUNT),,--seconds 100))
 endif
+
+analysts-slice:
+	@$(TIMED) analysts $(SUITE) analysts --seed 4 --count 80
 
 contention: setup-tests release #: run contended loads over three compute nodes, without retries
 	@$(SUITE) contention $(SECONDS_FLAG)
@@ -329,10 +335,11 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick commits clicks joins keys kinds links load memory planning ssb start tpcds tpch-versions views
+BENCHES := quick analysts commits clicks joins keys kinds links load memory planning ssb start tpcds tpch-versions views
 BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
+BENCH_analysts := asof_frames
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
 BENCH_log-store := log_store $(if $(FROM),--before $(abspath $(FROM)))

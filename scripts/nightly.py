@@ -44,6 +44,7 @@ SUITES = (
     Suite("pauses", 25, "pauses SEED={SEED}"),
     Suite("fuzz", 20, "fuzz SEED={SEED} SECONDS=10"),
     Suite("random-queries", 25, "random-queries SEED={SEED} SECONDS=20"),
+    Suite("analysts", 10, "random-queries FAMILY=analysts SEED={SEED} SECONDS=240"),
     Suite("distributed-sql", 55, "distributed-sql SEED={SEED} SECONDS=5"),
     Suite("distributed", 15, "distributed SEED={SEED} KILLS=20"),
     Suite("contention", 25, "contention SEED={SEED}"),
