@@ -41,6 +41,8 @@ JSON_SHAPES = [
     b'[["id","name"],\n[1,"a"],\n[2,null]]',
 ]
 ESCAPED = [b'id,said\n1,"say \\"hi\\", Bo"\n2,"C:\\\\"\n3,"a\nb"\n', b'"a","b"\n"1",1,"\\""\n"2",2,"x"\n\n(2 rows affected)\n']
+DIALECTS = [b"id,name,n\n1,'O\\'Brien, Bo',3\n2,Nestl\x82,7,x\n4\n,All,10\n", b"r\x01n\nTotal N\x0110\na\x013\nb\x017\n"]
+DIALECT_OPTIONS = ["--single-quotes", "--ragged-rows", "--escape", "everywhere", "--encoding", "cp850", "--totals", "skip"]
 BAD_ROWS = [
     b'id,n,name\n1,1,a\n1,2,"b\nc"\n2,99999,d\n3\n4,x,e\n,5,f\n6,6,g,h\n7,7,i\n8,8,j\n',
     b'{"id":1,"n":1}\n{"id":1}\n{"id":\n{"id":2,"n":99999}\n[3]\n{"id":4,"n":4}\n',
@@ -172,13 +174,44 @@ def folders(quire: pathlib.Path, work: pathlib.Path, _: pathlib.Path) -> Iterato
     yield run
 
 
+DELTA_COMMIT = rb"""{"protocol":{"minReaderVersion":3,"readerFeatures":["deletionVectors"]}}
+{"metaData":{"schemaString":"{\"fields\":[{\"name\":\"k\",\"type\":\"decimal(5,2)\"}]}","partitionColumns":["k"]}}
+{"add":{"path":"a%20b.parquet","partitionValues":{"k":"1.50"},"deletionVector":{"cardinality":0}}}
+{"remove":{"path":"old.parquet"}}
+"""
+
+
+@contextmanager
+def delta_logs(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> Iterator[Case]:
+    with strict_node(quire, work, log) as server, closing(Connection(server.port, ANSWER_SECONDS_MAX)) as connection:
+        (work / "loaded" / "_delta_log").mkdir(parents=True)
+        (work / "loaded" / "a b.parquet").write_bytes(parquet_samples(connection)[0])
+
+        def load(commit: bytes) -> tuple[int, bytes]:
+            (work / "loaded" / "_delta_log" / f"{0:020}.json").write_bytes(commit)
+            done = run_command([str(quire), "load", str(work / "loaded"), "--dry-run"], work, {})
+            return done.returncode, done.stderr
+
+        def run(rng: random.Random) -> tuple[bytes, str | None]:
+            commit = any_change([DELTA_COMMIT], rng)
+            status, errors = load(commit)
+            return commit, None if status in (0, 1) else f"exit status {status}: {errors!r}"
+
+        status, errors = load(DELTA_COMMIT)
+        if status != 0:
+            raise Failed(f"the sample does not load: {errors!r}")
+        yield run
+
+
 LOAD_TARGETS: dict[str, Target] = {
     "load-text": partial(files, text_samples, []),
     "load-folders": folders,
+    "load-delta-logs": delta_logs,
     "load-parquet-footers": partial(files, parquet_samples, ["--dry-run"]),
     "load-json-arrays": partial(files, lambda _: JSON_ARRAYS, []),
     "load-json-shapes": partial(files, lambda _: JSON_SHAPES, []),
     "load-escapes": partial(files, lambda _: ESCAPED, []),
+    "load-dialects": partial(files, lambda _: DIALECTS, DIALECT_OPTIONS),
     "load-rejects": partial(files, lambda _: BAD_ROWS, ["--rejects", REJECTS, "--primary-key", "id", "--type", "n=smallint"], wrong=INTERNAL),
     "load-workbooks": archives(WORKBOOK, "--totals", "skip"),
     "load-archives": archives(ARCHIVED),

@@ -2,7 +2,9 @@
 
 import argparse
 import gzip
+import json
 import os
+import pathlib
 import subprocess
 import time
 
@@ -38,6 +40,7 @@ LOADS: list[tuple[list[str], str, object]] = [
     (["s3://quire/in/large.csv"], "SELECT count(DISTINCT id), sum(length(name)) FROM large", [(LARGE_ROWS, 100 * LARGE_ROWS)]),
     (["s3://quire/in/days/*.csv*", "--table", "days"], "TABLE days ORDER BY id", [(1, "a"), (2, "b"), (3, "c")]),
     (["s3://quire/in/sales/"], "SELECT amount, year, country FROM sales ORDER BY 1", SALES),
+    (["s3://quire/in/delta"], "TABLE delta", [(2, "7")]),
 ]
 # Each refusal has its URL, its changes to the environment, and a text that the error must have.
 REFUSALS = [
@@ -46,9 +49,28 @@ REFUSALS = [
     ("s3://quire/in/absent.csv", {}, "absent.csv"),
     ("s3://quire/in/*.absent", {}, "*.absent"),
     ("s3://quire/in/unfinished/", {}, "unfinished"),
+    ("s3://quire/in/delta/**/*.parquet", {}, "no current file"),
+    ("s3://quire/in/delta/code=7/", {}, "no current file"),
+    ("s3://quire/in/iceberg", {}, "Iceberg table"),
+    ("s3://quire/in/iceberg/data/", {}, "Iceberg table"),
     ("s3://no-such-bucket/one.csv", {}, "no-such-bucket"),
     ("s3://no-such-bucket/*.csv", {}, "no-such-bucket"),
 ]
+
+
+def write_tables(folder: pathlib.Path) -> None:
+    """Writes a Delta Lake table whose second file has replaced the first, and a folder that looks like an Iceberg table."""
+    fields = [{"name": "id", "type": "long"}, {"name": "code", "type": "string"}]
+    metadata = {"schemaString": json.dumps({"fields": fields}), "partitionColumns": ["code"]}
+    old, new = ({"path": f"code=7/{id}.parquet", "partitionValues": {"code": "7"}} for id in (1, 2))
+    first: list[object] = [{"protocol": {"minReaderVersion": 1}}, {"metaData": metadata}, {"add": old}]
+    for name in ("delta/_delta_log", "delta/code=7", "iceberg/metadata", "iceberg/data"):
+        (folder / name).mkdir(parents=True)
+    (folder / f"delta/_delta_log/{0:020}.json").write_text("\n".join(map(json.dumps, first)))
+    (folder / f"delta/_delta_log/{1:020}.json").write_text(f"{json.dumps({'remove': old})}\n{json.dumps({'add': new})}")
+    (folder / "iceberg/metadata/v1.metadata.json").write_text("{}")
+    for id, name in enumerate(("delta/code=7/1", "delta/code=7/2", "iceberg/data/3"), 1):
+        pyarrow.parquet.write_table(pyarrow.table({"id": [id]}), folder / f"{name}.parquet")
 
 
 def fill(args: argparse.Namespace, lake: Lake) -> None:
@@ -58,6 +80,7 @@ def fill(args: argparse.Namespace, lake: Lake) -> None:
         (folder / name).write_bytes(content)
     sales = pyarrow.Table.from_pylist([dict(zip(("amount", "year", "country"), sale, strict=True)) for sale in SALES])
     pyarrow.parquet.write_to_dataset(sales, folder / "sales", ["year", "country"], basename_template="part-{i}.parquet")
+    write_tables(folder)
     upload(folder, lake.s3_address, "quire/in")
 
 
@@ -85,4 +108,4 @@ def buckets(args: argparse.Namespace) -> str:
             require(ran.returncode == 0, f"{arguments}: {ran.stderr}")
             found = quire.execute(query).fetchall()
             require(found == rows, f"{arguments} gives {found}")
-    return f"objects, a glob and a partitioned folder load; {len(REFUSALS)} loads with wrong keys or names are refused"
+    return f"objects, a glob, a partitioned folder and a Delta table load; {len(REFUSALS)} loads with wrong keys or names are refused"

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
-use encoding_rs::Encoding;
 
+use super::charsets::Charset;
 use super::dates::DateOrder;
+use super::json_file::JsonObject;
 use super::numbers::DecimalMark;
+use super::workbook::MergedCells;
 
 /// The arguments of `quire load`.
 #[derive(Args, Clone, Debug)]
@@ -54,13 +56,22 @@ pub struct LoadArgs {
     /// Sheet to load from a workbook
     #[arg(long, value_name = "NAME")]
     pub(super) sheet: Option<String>,
+    /// Whether a cell that is merged over several rows gives its value to each, or only to the first
+    #[arg(long)]
+    pub(super) merged_cells: Option<MergedCells>,
+    /// Key of the array that has the rows, in a JSON file that is one object
+    #[arg(long, value_name = "KEY", conflicts_with = "json_object")]
+    pub(super) json_rows: Option<String>,
+    /// What a JSON file's only object is: one row, or a table whose columns or rows (index) its keys name
+    #[arg(long)]
+    pub(super) json_object: Option<JsonObject>,
     /// Format of the files; by default their contents tell
     #[arg(long)]
     pub(super) format: Option<Format>,
-    /// Encoding of files without a byte order mark, such as utf-8, windows-1252 or shift_jis
+    /// Encoding of files without a byte order mark, such as utf-8, windows-1252, cp850 or shift_jis
     #[arg(long, value_name = "NAME", value_parser = encoding)]
-    pub(super) encoding: Option<&'static Encoding>,
-    /// Separator of fields: a character, tab, or none for a single column
+    pub(super) encoding: Option<Charset>,
+    /// Separator of fields: a character, tab, a code such as \x01, or none for a single column
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     pub(super) separator: Option<Separator>,
     /// Read double quotes as enclosing fields, also where they could be ordinary characters
@@ -69,7 +80,10 @@ pub struct LoadArgs {
     /// Read double quotes as ordinary characters
     #[arg(long)]
     pub(super) no_quotes: bool,
-    /// What stands before a quote inside a quoted field; by default the contents tell
+    /// Read single quotes as enclosing fields, and double quotes as ordinary characters
+    #[arg(long, conflicts_with_all = ["quotes", "no_quotes"])]
+    pub(super) single_quotes: bool,
+    /// What stands before a quote inside a quoted field, or a backslash everywhere; by default the contents tell
     #[arg(long, conflicts_with = "no_quotes")]
     pub(super) escape: Option<Escape>,
     /// Whether the first row has the names of the columns
@@ -84,7 +98,10 @@ pub struct LoadArgs {
     /// Lines to skip at the end of each file
     #[arg(long, value_name = "N")]
     pub(super) skip_footer: Option<u16>,
-    /// What to do with a last row that begins with "Total"
+    /// Take rows with fewer or more fields than the header: missing last fields are NULL, and further values get columns
+    #[arg(long)]
+    pub(super) ragged_rows: bool,
+    /// What to do with rows that have the sums of other rows, or a last row labelled "Total"
     #[arg(long)]
     pub(super) totals: Option<RowChoice>,
     /// What to do with rows that have no value
@@ -126,6 +143,8 @@ pub(super) enum Format {
 pub(super) enum Escape {
     Quote,
     Backslash,
+    // A backslash escapes both kinds of quotes, also in fields that are not quoted.
+    Everywhere,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -161,6 +180,8 @@ impl LoadArgs {
             ("--quotes", self.quotes),
             ("--no-quotes", self.no_quotes),
             ("--escape", self.escape.is_some()),
+            ("--single-quotes", self.single_quotes),
+            ("--ragged-rows", self.ragged_rows),
             ("--skip-footer", self.skip_footer.is_some()),
             ("--header", self.header.is_some()),
             ("--header-lines", self.header_lines.is_some()),
@@ -177,12 +198,20 @@ impl LoadArgs {
             ("--escape", self.escape.is_some()),
             ("--quotes", self.quotes),
             ("--no-quotes", self.no_quotes),
+            ("--single-quotes", self.single_quotes),
+            ("--ragged-rows", self.ragged_rows),
         ])
+    }
+
+    /// Returns the name of the first given command-line option that applies only to JSON.
+    pub(super) fn json_option(&self) -> Option<&'static str> {
+        first_given(&[("--json-rows", self.json_rows.is_some()), ("--json-object", self.json_object.is_some())])
     }
 
     /// Returns the name of the first given command-line option that does not apply to Parquet.
     pub(super) fn text_option(&self) -> Option<&'static str> {
-        self.delimited_option().or(first_given(&[("--encoding", self.encoding.is_some()), ("--skip", self.skip.is_some())]))
+        let of_format = self.delimited_option().or(self.json_option());
+        of_format.or(first_given(&[("--encoding", self.encoding.is_some()), ("--skip", self.skip.is_some())]))
     }
 
     /// Returns the name of the first given command-line option about how text values are parsed. For a Parquet file, such options apply
@@ -215,14 +244,15 @@ fn column_type(text: &str) -> Result<(String, String)> {
     Ok((column.to_string(), sql_type))
 }
 
-fn encoding(label: &str) -> Result<&'static Encoding> {
-    Encoding::for_label_no_replacement(label.as_bytes()).context("expected a name such as utf-8, utf-16le, windows-1252, gbk or shift_jis")
+fn encoding(label: &str) -> Result<Charset> {
+    Charset::for_label(label).context("expected a name such as utf-8, utf-16le, windows-1252, cp850, macintosh, gbk or shift_jis")
 }
 
 fn separator(text: &str) -> Result<Separator> {
     match text.as_bytes() {
         b"none" => Ok(Separator(None)),
         b"tab" | b"\\t" => Ok(Separator(Some(b'\t'))),
+        [b'\\', b'x', b'0'..=b'7', _] => separator(&char::from(u8::from_str_radix(&text[2..], 16)?).to_string()),
         [byte] if !b"\"\r\n".contains(byte) => Ok(Separator(Some(*byte))),
         _ => bail!("expected tab, none, or one ASCII character other than a quote or a line end"),
     }

@@ -255,6 +255,9 @@ impl Column {
             let advice = "if it is a decimal comma, give --decimal-mark comma";
             notes.extend(profile.marks.undecided().map(|example| format!("is read with a comma between thousands in {example}; {advice}")));
         }
+        if self.declared.is_none() && self.class() == Class::Number {
+            notes.extend(profile.note_on_spelling(conversion.mark));
+        }
         let is_named_as_date = snake_case(&self.name).split('_').any(|word| ["date", "day", "at", "datetime", "timestamp"].contains(&word));
         if self.declared.is_none() && is_named_as_date && profile.may_be_serial_dates(conversion.mark) {
             notes.push("has numbers; if they are a spreadsheet's serial dates, format them as dates and export again".into());

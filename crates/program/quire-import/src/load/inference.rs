@@ -10,6 +10,7 @@ use super::dates::{self, DateOrder, Timestamp};
 use super::json_lines;
 use super::number_codes::NumberCodes;
 use super::numbers::{self, DecimalMark, Number};
+use super::text_numbers::TextNumbers;
 use super::value::{Cell, Class, excerpt, is_missing, is_one_of};
 
 /// The years for which a two-digit year is treated as ambiguous: it more often means a year of birth, a century earlier.
@@ -205,6 +206,7 @@ pub(super) struct Profile {
     /// An example of a number or boolean that is meant as text, such as a postal code, with the reason.
     code: Option<String>,
     number_codes: NumberCodes,
+    text_numbers: TextNumbers,
     /// Whether some number in the column is not written like a phone code, such as `+44` or `(212)`.
     has_plain_number: bool,
     /// Whether some text value in the column is anything other than a number with a unit.
@@ -276,6 +278,11 @@ impl Profile {
             _ => {}
         }
         self.classes.entry(class).or_insert_with(|| (0, example())).0 += 1;
+    }
+
+    /// Records whether a sheet stores a value as text. [`Profile::observe`] must get the value too.
+    pub(super) fn observe_in_sheet(&mut self, cell: &Cell, origin: &Origin) {
+        self.text_numbers.observe(cell, &|| origin.example(cell.text().trim()));
     }
 
     fn observe_number(&mut self, cell: &Cell, origin: &Origin, example: &impl Fn() -> String) -> bool {
@@ -353,7 +360,7 @@ impl Profile {
     fn code(&self) -> Option<String> {
         let signed = self.example_of(Class::Number).filter(|_| !self.has_plain_number);
         let signed = signed.map(|example| format!("{example} looks like a code, and so do all other numbers"));
-        self.code.clone().or(signed).or_else(|| self.number_codes.reason_for_text())
+        self.code.clone().or(signed).or_else(|| self.number_codes.reason_for_text()).or_else(|| self.text_numbers.code())
     }
 
     /// Returns a note with one example if a column of numbers would lose something in case they are codes. It completes a sentence that
@@ -361,7 +368,8 @@ impl Profile {
     pub(super) fn note_on_spelling(&self, mark: DecimalMark) -> Option<String> {
         let respelled = self.digits(mark).respelled.as_ref().map(|change| format!("reads {change}; if it is a code or a list"));
         let version = self.number_codes.possible_version().map(|example| format!("reads {example} as a number; if it is a version"));
-        Some(respelled.or(version)? + ", give --type COLUMN=text")
+        let stored = self.text_numbers.first.as_ref().map(|example| format!("reads the text {example} as a number; if it is a code"));
+        Some(respelled.or(version).or(stored)? + ", give --type COLUMN=text")
     }
 
     /// Returns the decimal point, in the form of [`Interpretations::common`], if the column's doubtful numbers are all in comma-separated

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use super::archive::Archive;
 use super::args::{Format, LoadArgs};
 use super::bucket::Bucket;
+use super::delta::Part;
 use super::markers::{self, Filter};
 use super::panics::contained;
 use super::progress::Progress;
@@ -30,6 +31,8 @@ pub(super) struct Source {
     place: Location,
     /// The name of the folder or archive that the user gave for this file.
     folder: Option<String>,
+    /// What the log says about the file, if it is one of a Delta Lake table.
+    pub(super) part: Option<Part>,
     sheet: Option<Sheet>,
 }
 
@@ -60,6 +63,7 @@ pub(super) fn find(args: &LoadArgs, progress: &Progress, notes: &mut Vec<String>
         }
     }
     ensure!(!found.is_empty(), "the files are markers, and none has data");
+    disk::check_tables(&found.iter().filter_map(Source::path_without_log).collect::<Vec<_>>(), args)?;
     let (mut names, mut sources) = (HashSet::new(), vec![]);
     for source in found {
         let path = if let Location::Disk(path) = &source.place { path.canonicalize()? } else { source.name.clone().into() };
@@ -85,16 +89,17 @@ impl Finder<'_> {
         let (bucket, progress) = (Bucket::open(scheme, name)?, self.progress);
         let mut filter = if is_glob(pattern) { Filter::for_glob(pattern) } else { Filter::default() };
         // The library's messages already contain their causes.
-        let objects = bucket.find(pattern, &mut filter).map_err(|error| anyhow!("cannot read {argument}: {error}"))?;
+        let listing = bucket.find(pattern, &mut filter).map_err(|error| anyhow!("cannot read {argument}: {error}"))?;
         filter.report(argument, self.notes);
-        progress.begin("downloading", objects.iter().map(|object| object.size).sum());
+        let objects = bucket.current(listing, self.args, self.notes)?;
+        progress.begin("downloading", objects.iter().map(|(object, _)| object.size).sum());
         let mut sources = vec![];
-        for object in objects {
+        for (object, part) in objects {
             let url = format!("{scheme}://{name}/{}", object.location);
             let extent = self.spool.add(|to| bucket.download(&object, to, progress)).with_context(|| format!("cannot copy {url}"))?;
             let is_in_folder = !is_glob(pattern) && url != argument;
             let folder = rest.trim_end_matches('/').rsplit('/').next().filter(|_| is_in_folder).map(String::from);
-            sources.push(Source { folder, ..Source::spooled(url, extent) });
+            sources.push(Source { folder, part, ..Source::spooled(url, extent) });
         }
         Ok(sources)
     }
@@ -116,9 +121,9 @@ impl Finder<'_> {
         };
         filter.report(argument, self.notes);
         let mut sources = vec![];
-        for path in paths {
+        for (path, part) in disk::current(path, paths, self.args, self.notes)? {
             let source = self.file(&path).with_context(|| format!("cannot read {}", path.display()))?;
-            sources.push(Source { folder: folder.clone(), ..source });
+            sources.push(Source { folder: folder.clone(), part, ..source });
         }
         Ok(sources)
     }
@@ -127,7 +132,7 @@ impl Finder<'_> {
         let (name, file) = (path.display().to_string(), File::open(path)?);
         let metadata = file.metadata()?;
         if metadata.is_file() {
-            Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()), folder: None, sheet: None })
+            Ok(Source { name, bytes: metadata.len(), place: Location::Disk(path.into()), folder: None, part: None, sheet: None })
         } else {
             Ok(Source::spooled(name, self.spool.add_all(file)?))
         }
@@ -183,6 +188,7 @@ impl Finder<'_> {
         ensure!(!is_member, "this is an archive inside an archive: unpack the outer one");
         let (mut filter, mut sources) = (Filter::default(), vec![]);
         let members = archive.members(&mut filter)?;
+        filter.check_archive(self.args)?;
         filter.report(&source.name, self.notes);
         let folder = source.folder.as_deref().unwrap_or(source.file_name());
         self.progress.begin("unpacking", members.iter().map(|member| member.bytes).sum());
@@ -220,12 +226,12 @@ fn head(reader: impl Read) -> Result<Vec<u8>> {
 
 impl Source {
     fn spooled(name: String, extent: Extent) -> Source {
-        Source { name, bytes: extent.end - extent.start, place: Location::Spool(extent), folder: None, sheet: None }
+        Source { name, bytes: extent.end - extent.start, place: Location::Spool(extent), folder: None, part: None, sheet: None }
     }
 
     /// Returns this file with other contents.
     fn replaced(self, extent: Extent) -> Source {
-        Source { folder: self.folder, ..Source::spooled(self.name, extent) }
+        Source { folder: self.folder, part: self.part, ..Source::spooled(self.name, extent) }
     }
 
     /// Whether this is a workbook's sheet, converted to CSV in UTF-8 with commas, doubled quotes and decimal points.
@@ -236,6 +242,14 @@ impl Source {
     /// Whether this is a sheet whose row at this line has a formula that sums up other rows.
     pub(super) fn has_formula_of_totals(&self, line: u64) -> bool {
         self.sheet.as_ref().is_some_and(|sheet| sheet.lines_of_totals.binary_search(&line).is_ok())
+    }
+
+    /// Returns the file's path if it is on disk, and no table's log has chosen it.
+    fn path_without_log(&self) -> Option<&Path> {
+        match &self.place {
+            Location::Disk(path) if self.part.is_none() => Some(path.as_path()),
+            _ => None,
+        }
     }
 
     fn file_name(&self) -> &str {

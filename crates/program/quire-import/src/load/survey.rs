@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, bail, ensure};
 
 use super::args::{Format, LoadArgs};
-use super::columns::{Column, Columns};
+use super::columns::Columns;
 use super::folders::{self, Folder};
 use super::inference::{Origin, Position};
-use super::parquet_file::{self, ParquetFile};
+use super::parquet_file::ParquetFile;
 use super::parquet_values;
 use super::plan::Input;
 use super::progress::Progress;
@@ -21,7 +21,10 @@ pub(super) fn survey<'a>(
     progress: &Progress,
     notes: &mut Vec<String>,
 ) -> Result<Input<'a>> {
-    let folders = folders::of(&source.name, args)?;
+    let mut folders = folders::of(&source.name, args)?;
+    if let Some(part) = &source.part {
+        folders = part.folders(folders);
+    }
     let looks_like_parquet = source.is_parquet()? || source.name.ends_with(".parquet");
     let is_parquet = args.format.map_or(looks_like_parquet, |format| matches!(format, Format::Parquet | Format::Arrow));
     let (text, (names, indexes)) = if is_parquet && !source.is_sheet() {
@@ -85,6 +88,10 @@ fn survey_text(
         let origin = Origin { file: &source.name, position: Position::Line(row.line), implies_decimal_point };
         for (cell, index) in row.cells.iter().zip(&indexes) {
             columns.list[*index].profile.observe(cell, &origin);
+            // With `--decimal-mark`, the user has said that texts are numbers.
+            if source.is_sheet() && args.decimal_mark.is_none() {
+                columns.list[*index].profile.observe_in_sheet(cell, &origin);
+            }
         }
         Ok(())
     };
@@ -120,7 +127,7 @@ fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, ar
         let (Some(here), column) = (here, &mut columns.list[indexes[at]]) else { continue };
         column.is_in_parquet = true;
         if !columns.table_exists {
-            widen(column, &here, args)?;
+            column.observe_parquet_type(&here, &source.name);
         } else if column.declared.as_ref().is_some_and(|declared| parquet_values::may_lose(&here, declared)) {
             parquet_values::read(&file, at, &mut |row, value| {
                 let origin = Origin { file: &source.name, position: Position::Row(row), implies_decimal_point: true };
@@ -133,15 +140,4 @@ fn survey_parquet(source: &Source, folders: &[Folder], columns: &mut Columns, ar
         columns.list[indexes[at]].nanoseconds_in.get_or_insert_with(|| source.name.clone());
     }
     Ok((names, indexes))
-}
-
-/// Widens a new column's type so that it also holds the type `here` of one more Parquet file.
-fn widen(Column { name, declared, .. }: &mut Column, here: &str, args: &LoadArgs) -> Result<()> {
-    if !args.types.iter().any(|(given, _)| given.to_lowercase() == name.to_lowercase()) {
-        let before = declared.as_deref().unwrap_or(here);
-        let wider = parquet_file::wider(before, here);
-        *declared =
-            Some(wider.with_context(|| format!("column {name:?} is {here} here and {before} in an earlier file: give --type"))?.into());
-    }
-    Ok(())
 }

@@ -297,7 +297,7 @@ fn no_value_changes_by_a_guess() {
     );
     check(&[("name", "text"), ("NAME", "text")], &[("Name,name\nx,y", "--header yes", "x|y")]);
     let long = |end: &str| format!("id,{}{end}\n1,2", "x".repeat(63));
-    let found = outcome(&[long("a").as_bytes(), long("b").as_bytes(), long("b").as_bytes()], "", &[]);
+    let found = outcome(&[long("a").as_bytes(), long("b").as_bytes(), long("b").as_bytes()], "--one-table", &[]);
     assert!(found.starts_with(&format!("id bigint, {} bigint, {}_2 bigint / ", "x".repeat(63), "x".repeat(61))), "{found}");
 }
 

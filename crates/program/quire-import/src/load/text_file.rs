@@ -9,6 +9,7 @@ use super::args::{Escape, Format, LoadArgs, RowChoice};
 use super::charsets::Charset;
 use super::delimited::{Record, given_quote};
 use super::folders::Folder;
+use super::json_file::Shape;
 use super::layout::Layout;
 use super::lines::Lines;
 use super::progress::Progress;
@@ -16,7 +17,7 @@ use super::quoting::{self, Quoting};
 use super::source::Source;
 use super::totals::{Found, Totals};
 use super::value::{Cell, Reject, Row, excerpt, is_one_of};
-use super::{encoding, footer, json_array, json_lines, rejects, sample};
+use super::{encoding, footer, rejects, sample};
 
 /// The labels that make a last row look like totals, whatever its values are.
 const TOTALS: &[&str] = &["total", "totals", "grand total", "sum", "summe", "gesamt", "totale", "totaal", "Итого", "合计", "合計"];
@@ -37,7 +38,8 @@ pub(super) struct TextFile<'a> {
     encoding: Charset,
     /// The layout of a delimited file. `None` for JSON.
     layout: Option<Layout>,
-    is_json_array: bool,
+    /// Where the rows are, if the file is JSON.
+    shape: Shape,
     /// The number of the last line above those that `--skip-footer` leaves out.
     last_line: u64,
     /// The ascending lines of the rows that `--totals skip` leaves out because of their sums.
@@ -61,17 +63,19 @@ impl<'a> TextFile<'a> {
         let encoding = if source.is_sheet() { Charset::Standard(UTF_8) } else { encoding::detect(source, args.encoding, progress, notes)? };
         let whole = || anyhow::Ok(encoding.read_lines(source.open(&Progress::hidden())?));
         let mut file =
-            TextFile { args, encoding, layout: None, is_json_array: false, last_line: u64::MAX, totals: vec![], guessed_escape: None };
+            TextFile { args, encoding, layout: None, shape: Shape::Lines, last_line: u64::MAX, totals: vec![], guessed_escape: None };
         let skip = args.skip.unwrap_or(0);
         let start = first_characters(whole()?.skip(skip)?)?;
         let begins_as_json = matches!(start[..], [b'{' | b'['] | [b'{', b'"' | b'}'] | [b'[', b'{']);
-        let looks_like_json = source.has_extension(&["json", "jsonl", "ndjson"]) || begins_as_json;
+        // The first field of a delimited file may be a matrix, or a link of a wiki.
+        let begins_as_arrays = start == b"[[" && !source.has_extension(&["csv", "tsv", "txt"]);
+        let looks_like_json = source.has_extension(&["json", "jsonl", "ndjson"]) || begins_as_json || begins_as_arrays;
         if !source.is_sheet() && args.format.map_or(looks_like_json, |format| format == Format::Jsonl) {
-            if let Some(option) = args.delimited_option() {
-                bail!("{option} does not apply to JSON");
-            }
-            file.is_json_array = start.starts_with(b"[");
+            file.shape = Shape::detect(&|| whole()?.skip(skip), source, args, table, notes)?;
             return Ok(file);
+        }
+        if let Some(option) = args.json_option() {
+            bail!("{option} applies only to JSON");
         }
         if let Some(count) = args.skip_footer {
             file.last_line = whole()?.skip(u64::MAX)?.number.saturating_sub(u64::from(count));
@@ -159,7 +163,12 @@ impl<'a> TextFile<'a> {
     /// Calls `each` for every row, and `reject` for every line that should be a row but is malformed. Returns notes on what was skipped.
     pub(super) fn read(&self, source: &Source, progress: &Progress, each: &mut Each<'_>, reject: &mut Reject<'_>) -> Result<Vec<String>> {
         let lines = self.open(source, progress)?;
-        let mut with_nulls = |mut row: Row, text: &str| {
+        let mut with_nulls = |mut row: Row, text: &str| -> Result<()> {
+            if source.has_formula_of_totals(row.line) && self.args.totals != Some(RowChoice::Keep) {
+                let cause = "looks like a row of totals, because a formula in it sums up other rows";
+                ensure!(self.args.totals.is_some(), "line {} {cause}: give --totals skip or --totals keep", row.line);
+                return Ok(());
+            }
             self.replace_nulls(&mut row);
             each(row, text)
         };
@@ -171,11 +180,7 @@ impl<'a> TextFile<'a> {
             with_nulls(row, &text)
         };
         let lines = lines.skip(self.args.skip.unwrap_or(0))?;
-        if self.is_json_array {
-            json_array::read(lines.into_reader(), &mut with_text, reject)?;
-        } else {
-            json_lines::read(lines, &mut with_text, reject)?;
-        }
+        self.shape.read(lines, &mut with_text, reject)?;
         Ok(vec![])
     }
 
