@@ -62,6 +62,22 @@ async fn a_spilling_join_serves_a_grouping_in_key_order_and_a_limit() -> Result<
     quire.stop().await
 }
 
+/// Each of the 300,000 groups has three rows that lie far apart, so its states are merged from several spilled runs.
+#[tokio::test]
+async fn the_aggregates_for_analysts_spill() -> Result<()> {
+    let (mut quire, client) = start("64MiB").await?;
+    client.batch_execute("CREATE TABLE t AS SELECT i, i::int8 * 7919 % 300000 AS k FROM generate_series(0, 899999) i").await?;
+    until_sealed(&client, "t").await?;
+    let calls = "min(i) AS low, approx_count_distinct(i / 600000) AS kinds, approx_quantile(i, 0.5) AS mid, arg_max(i::text, i) AS high";
+    let is_right = "kinds = 2 AND mid = low + 300000 AND high = (low + 600000)::text";
+    let query = format!("SELECT count(*), bool_and({is_right}) FROM (SELECT {calls} FROM t GROUP BY k) q");
+    assert_eq!(lines(&client, &query).await?, ["300000|t"]);
+    // No metric counts the groupings that spill.
+    client.batch_execute("SET temp_file_limit = '1MB'").await?;
+    assert_eq!(quire_tests::sqlstate(&client, &query).await?, "53400");
+    quire.stop().await
+}
+
 /// Sorts, groups and joins 100 MB of texts of `bytes` bytes each, in batches of the size that the node chooses.
 async fn sort_group_and_join(bytes: usize) -> Result<()> {
     let (mut quire, client) = start("64MiB").await?;

@@ -90,6 +90,8 @@ async fn answers_are_those_of_one_node_with_deltas_deletes_and_own_writes() -> R
         "SELECT to_char(at, 'YYYY-MM-DD'), min(at::text), count(*) FROM t WHERE k < 9 GROUP BY 1 ORDER BY 1",
         "SELECT k, rank() OVER (ORDER BY sum(price), k) FROM t GROUP BY k ORDER BY 2",
         "SELECT count(*) FROM t, (SELECT k FROM t LIMIT 10) some",
+        "SELECT k, approx_count_distinct(note), approx_quantile(price, 0.9), arg_min(note, at), arg_max(id, price) FROM t GROUP BY k ORDER BY k",
+        "SELECT time_bucket('1 week', at, 'Europe/Berlin'), approx_count_distinct(price) FROM t GROUP BY 1 ORDER BY 1",
         "SELECT 'rows', count(*) FROM t WHERE k > 1 UNION ALL SELECT 'names', count(DISTINCT name) FROM few",
     ];
     let changes = [

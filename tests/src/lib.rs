@@ -10,7 +10,7 @@
 #![allow(clippy::disallowed_methods)]
 
 // Only test programs use these. As dev-dependencies they would change the features of libraries, which would then be built twice.
-use {proptest as _, sqllogictest as _};
+use {arrow as _, proptest as _, sqllogictest as _};
 
 mod dev;
 pub use dev::{Quire, QuireBuilder, connect, connect_with};

@@ -101,7 +101,7 @@ const FLOORS: &[(&str, u8, &[&str])] = &[
             "quire-optimizer",
         ],
     ),
-    ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-operators", "quire-table"]),
+    ("quire-copy", 6, &["quire-error", "quire-kit", "quire-values", "quire-functions", "quire-operators"]),
     (
         "quire-changes",
         6,

@@ -211,7 +211,8 @@ impl WindowRun {
         let places = self.boundaries.places(self.emitted..self.emitted + batch.num_rows());
         self.emitted += batch.num_rows();
         let mut columns = batch.columns().to_vec();
-        for (call, State { arguments, accumulator, growing, by_partition, carried, rank }) in self.window.calls.iter().zip(&mut self.states) {
+        for (call, State { arguments, accumulator, growing, by_partition, carried, rank }) in self.window.calls.iter().zip(&mut self.states)
+        {
             columns.push(match &call.function {
                 Function::Ranking(ranking) => rankings::ranks(*ranking, &places, rank),
                 Function::Share(share) => rankings::shares(*share, &places),

@@ -93,6 +93,7 @@ fn with_filtered_left_rows(node: &LogicalPlan) -> Option<LogicalPlan> {
 }
 
 fn has_subquery(condition: &Expr) -> bool {
-    let is_subquery = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_));
+    let is_subquery =
+        |expr: &Expr| matches!(expr, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_));
     condition.exists(|expr| Ok(is_subquery(expr))).unwrap_or(true)
 }

@@ -38,7 +38,8 @@ impl Binder<'_> {
         for equality in conjuncts(join.condition.take()) {
             let at = equality.at;
             let Some(equality) = self.comparison_of_sides(equality, &["="], &columns)? else {
-                let error = at.error(sqlstate::FEATURE_NOT_SUPPORTED, "the ON clause of an ASOF JOIN takes only equalities of its two sides");
+                let error =
+                    at.error(sqlstate::FEATURE_NOT_SUPPORTED, "the ON clause of an ASOF JOIN takes only equalities of its two sides");
                 return Err(error.with_hint("Filter a side in a subquery, or the joined rows in WHERE."));
             };
             conditions.push(equality);
@@ -106,10 +107,10 @@ fn conjuncts(condition: Option<Expr>) -> Vec<Expr> {
     let mut found = vec![];
     let mut rest = Vec::from_iter(condition);
     while let Some(mut condition) = rest.pop() {
-        match &mut condition.kind {
-            ExprKind::And(parts) => rest.extend(parts.drain(..).rev()),
-            _ if condition == Expr::boolean(true) => {}
-            _ => found.push(condition),
+        if let ExprKind::And(parts) = &mut condition.kind {
+            rest.extend(parts.drain(..).rev());
+        } else if condition != Expr::boolean(true) {
+            found.push(condition);
         }
     }
     found

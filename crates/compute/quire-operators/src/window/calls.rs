@@ -63,7 +63,9 @@ impl Call {
             "percent_rank" => share(Share::PercentRank),
             "cume_dist" => share(Share::CumeDist),
             "ntile" => share(Share::Tile(positive(call.args().first()?.downcast_ref::<Literal>()?.value())?)),
-            CARRIED => return Some(Call { function: Function::Carried, arguments: Some(call.args().to_vec()), frame: Frame::of_one_row(0) }),
+            CARRIED => {
+                return Some(Call { function: Function::Carried, arguments: Some(call.args().to_vec()), frame: Frame::of_one_row(0) });
+            }
             _ => return value(expr, call, input),
         };
         Some(Call { function, arguments: None, frame })

@@ -245,8 +245,9 @@ pub(crate) fn revocable_builtin(resolver: &Resolver<'_>, routine: &RoutineName) 
 pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) -> SqlError {
     let kind = routine.kind.name();
     let is_builtin = |(schema, name): &(Option<String>, String)| {
-        let takes =
-            |known: &Signature| !known.is_later && routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len());
+        let takes = |known: &Signature| {
+            !known.is_late_addition() && routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len())
+        };
         let exists = |known: &Signature| known.extension != Some(VECTOR) || resolver.catalog.extension(VECTOR).is_some();
         schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
             && functions_named(name).iter().any(|known| takes(known) && exists(known))

@@ -76,7 +76,8 @@ impl IndexSettings {
             schemas.entry(name).or_default().push(Some(schema));
         }
         let has_vectors = catalog.extension(builtins::VECTOR).is_some();
-        let exists = |function: &builtins::Signature| !function.is_later && (has_vectors || function.extension != Some(builtins::VECTOR));
+        let exists =
+            |function: &builtins::Signature| !function.is_late_addition() && (has_vectors || function.extension != Some(builtins::VECTOR));
         for (name, having) in &mut schemas {
             let is_type = builtins::type_named(name).is_some() && (has_vectors || VectorKind::named(name).is_none());
             if is_type || builtins::functions_named(name).iter().any(exists) {

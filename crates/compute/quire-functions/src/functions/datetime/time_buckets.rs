@@ -128,7 +128,7 @@ fn day_of(moment: i64) -> i32 {
 #[inline]
 fn checked(start: Option<i64>) -> Row<i64> {
     match start {
-        Some(FIRST_MOMENT..i64::MAX) => Ok(start),
+        Some(moment) if (FIRST_MOMENT..i64::MAX).contains(&moment) => Ok(start),
         _ => Err(out_of_range(SqlType::Timestamp)),
     }
 }

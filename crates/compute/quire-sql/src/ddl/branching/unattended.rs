@@ -86,7 +86,7 @@ pub(super) fn disarmed_function(cx: &StatementContext, function: &FunctionDef, o
 /// Whether a built-in function of this name yields to a user's function only if the caller trusts that function's owner.
 fn names_yielding_builtin(name: &str, objects: &Catalog) -> bool {
     let is_created = |extension: &str| objects.extension(extension).is_some();
-    functions_named(name).iter().any(|builtin| builtin.oid == 0 && builtin.extension.is_none_or(is_created))
+    functions_named(name).iter().any(|builtin| builtin.oid == 0 && !builtin.always_yields && builtin.extension.is_none_or(is_created))
         || JsonFunction::named(name).is_some()
         || name == MODDATETIME && is_created(MODDATETIME)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::StreamExt;
 use quire_binder::tree::{Action, Change, CheckKind, Insert, Source};
 use quire_operators::errors::datafusion_error;
@@ -120,9 +121,21 @@ pub(crate) async fn insert_query(
     transaction: &mut Transaction,
 ) -> Result<u64, SqlError> {
     transaction.check_writable(what)?;
-    let (plan, mut stream) = Box::pin(cx.start_distributed(&query, transaction)).await?;
-    let mut sink = row_sink(cx, table, what, transaction).await?;
+    let (plan, stream) = Box::pin(cx.start_distributed(&query, transaction)).await?;
     cx.work.plan = Some(plan);
+    insert_stream(cx, table, targets, stream, what, transaction).await
+}
+
+/// Writes the rows of a query that has started into a table, and returns their number.
+pub(crate) async fn insert_stream(
+    cx: &mut WriteContext,
+    table: &Arc<TableDef>,
+    targets: Vec<usize>,
+    mut stream: SendableRecordBatchStream,
+    what: &str,
+    transaction: &mut Transaction,
+) -> Result<u64, SqlError> {
+    let mut sink = row_sink(cx, table, what, transaction).await?;
     while let Some(batch) = stream.next().await {
         let batch = batch.map_err(datafusion_error)?;
         if batch.num_rows() > 0 {
