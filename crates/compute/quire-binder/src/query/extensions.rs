@@ -21,6 +21,7 @@ impl Binder<'_> {
         let mut targets = std::mem::take(&mut select.targets);
         let defined = self.defined_ids(&select);
         let mut columns: Vec<Column> = vec![];
+        self.draw_once(&mut targets, &mut select, &mut columns);
         for target in &mut targets {
             target.walk_mut(&mut replacing(|part| {
                 self.is_defined(part, &defined).then(|| self.passed_column(part, &mut select, &mut columns))
@@ -33,6 +34,21 @@ impl Binder<'_> {
         let filter = targets.pop();
         let from = vec![FromItem::Relation(Box::new(rows))];
         Ok(Body::Select(Box::new(Select { from, filter, targets, distinct, ..Select::default() })))
+    }
+
+    /// Has the subquery compute each volatile result that the condition names, so that the condition tests the value that the result shows.
+    /// The condition is the last of `targets`.
+    fn draw_once(&mut self, targets: &mut [Expr], select: &mut Select, columns: &mut Vec<Column>) {
+        let Some((condition, results)) = targets.split_last_mut() else { return };
+        for result in results.iter_mut().filter(|result| result.is_volatile() && result.set_call().is_none()) {
+            let drawn = result.clone();
+            // Two calls of `random()` are equal expressions, so only its position shows that a part is a copy of the result.
+            let is_copy = |part: &Expr| *part == drawn && part.at.line == drawn.at.line && part.at.column == drawn.at.column;
+            if condition.any(&mut |part| is_copy(part)) {
+                *result = self.passed_column(&drawn, select, columns);
+                condition.walk_mut(&mut replacing(|part| is_copy(part).then(|| result.clone())));
+            }
+        }
     }
 
     /// Returns the ids of the current SELECT's relations, grouping keys, aggregates and window calls.

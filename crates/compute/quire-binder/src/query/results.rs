@@ -146,7 +146,7 @@ pub(super) fn named_results(select: &ast::Select, targets: &TargetList) -> Vec<N
 }
 
 /// Whether a result calls a volatile built-in function. A copy of `random()` would not have the value that the result shows.
-pub(super) fn is_drawn(value: &Expr) -> bool {
+fn is_drawn(value: &Expr) -> bool {
     let is_volatile = |function: &Function| !matches!(function, Function::User(_)) && function.volatility() == Volatility::Volatile;
     value.any(&mut |part| matches!(&part.kind, ExprKind::Call(call) if is_volatile(&call.function)))
 }

@@ -4,7 +4,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, idents, syntax_error, without_parentheses};
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
-use super::results::{is_drawn, named_results, unselected_key};
+use super::results::{named_results, unselected_key};
 use crate::expr::start;
 use crate::leniency::Leniency;
 use crate::tree::{Body, Column, Distinct, Expr, ExprKind, Position, Query, Select, SortKey};
@@ -28,9 +28,7 @@ impl Binder<'_> {
         let mut targets = self.select_list(&written.projection, Clause::Select)?;
         let filter = written.selection.as_ref().map(|filter| self.condition(filter, Clause::Where, "WHERE")).transpose()?;
         if written.qualify.is_some() || self.options.is_stored {
-            let is_stored = self.options.is_stored;
-            let may_be_copied = |value: &Expr| !value.has_subquery() && (is_stored || !is_drawn(value));
-            let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| may_be_copied(value));
+            let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| !value.has_subquery());
             self.scope.level_mut().results = results.map(|(column, value)| (column.name.clone(), value.clone())).collect();
         }
         self.name_results(written, order, &targets);
