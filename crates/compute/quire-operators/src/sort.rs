@@ -1,9 +1,10 @@
-//! A sort that encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and gathers each row once. Ties keep their input
+//! A sort that encodes the keys as bytes (`keys`), sorts the row numbers once (`order`), and copies the rows in that order (`gather`). Ties keep their input
 //! order.
 //!
 //! Whenever memory is denied, the buffered rows are sorted and spilled, and these `runs` are merged in the end. DataFusion's `heap` takes
 //! over a sort with a limit once there are many more rows than the limit. It returns ties in any order.
 
+mod gather;
 mod heap;
 pub(crate) mod keys;
 mod order;
@@ -11,8 +12,7 @@ mod runs;
 
 use std::sync::Arc;
 
-use arrow::array::{Array, RecordBatch, RecordBatchOptions};
-use arrow::compute::interleave;
+use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::utils::memory::{RecordBatchMemoryCounter, get_record_batch_memory_size};
 use datafusion::common::{DataFusionError, Result};
@@ -27,6 +27,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Sendable
 use futures::{StreamExt, TryStreamExt, stream};
 use quire_types::{bytes_of_rows, compact};
 
+use gather::Gatherer;
 use keys::{Encoder, Keys};
 use order::{Entry, PIECE_ROWS_MAX, PIECES_MAX, SORTED_AT_ONCE_MAX, Sorter};
 use runs::{RUN_BATCH_BYTES, Runs};
@@ -205,42 +206,19 @@ impl BufferedRows {
         let mut entries = sorter.into_entries();
         entries.truncate(limit.unwrap_or(usize::MAX));
         entries.shrink_to_fit();
-        self.reserved.resize(self.buffers.memory_usage() + size_of_val(entries.as_slice()));
         let row_bytes = self.batches.iter().map(bytes_of_rows).sum::<usize>() / self.rows.max(1);
         let batch_rows = (batch_bytes / row_bytes.max(1)).clamp(1, batch_rows);
+        let compacts = compacts && entries.len() > batch_rows;
         let schema = self.schema.clone();
-        let mut numbers: Vec<Option<usize>> = vec![None; self.batches.len()];
-        let batches = stream::iter((0..entries.len()).step_by(batch_rows)).map(move |start| {
-            let _timer = self.time.timer();
-            let batch = self.gather(&entries[start..entries.len().min(start + batch_rows)], &mut numbers)?;
-            if compacts && entries.len() > batch_rows { unshared(batch) } else { Ok(batch) }
+        let mut gatherer = Gatherer::new(schema.clone(), std::mem::take(&mut self.batches), entries, batch_rows);
+        self.reserved.resize(self.buffers.memory_usage() + gatherer.size());
+        let batches = std::iter::from_fn(move || {
+            // The stream owns the whole of `self`, and so keeps the reservation.
+            let rows = &self;
+            let _timer = rows.time.timer();
+            gatherer.next_batch().transpose().map(|batch| if compacts { unshared(batch?) } else { batch })
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
-    }
-
-    /// Copies the rows of some entries into a batch. `numbers` is scratch space with a `None` for each buffered batch, and is left so.
-    fn gather(&self, entries: &[Entry], numbers: &mut [Option<usize>]) -> Result<RecordBatch> {
-        // `interleave` looks at each array that it is given. Were it given all batches, time would grow with the square of their number.
-        let (mut rows, mut used) = (Vec::with_capacity(entries.len()), Vec::<usize>::new());
-        for entry in entries {
-            let (batch, row) = order::position(*entry);
-            let number = *numbers[batch].get_or_insert_with(|| {
-                used.push(batch);
-                used.len() - 1
-            });
-            rows.push((number, row));
-        }
-        for batch in &used {
-            numbers[*batch] = None;
-        }
-        let mut columns = Vec::with_capacity(self.schema.fields().len());
-        for column in 0..self.schema.fields().len() {
-            let parts: Vec<&dyn Array> = used.iter().map(|batch| self.batches[*batch].column(column).as_ref()).collect();
-            columns.push(interleave(&parts, &rows)?);
-        }
-        // A single batch keeps its own fields, as in DataFusion's sort.
-        let schema = if let [only] = self.batches.as_slice() { only.schema() } else { self.schema.clone() };
-        Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows.len())))?)
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(batches))))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Normalized keys, in Arrow's row format: their bytes compare as the rows do, and no key is a proper prefix of another.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -33,7 +34,7 @@ impl Encoder {
     /// Encodes a batch's sort keys as comparable bytes. Returns `None` if the batch has several rows, and their keys are too long.
     pub(crate) fn encode(&mut self, batch: &RecordBatch) -> Result<Option<Keys>> {
         if self.order.is_empty() {
-            return Ok(Some(Keys { offsets: OffsetBuffer::new_zeroed(batch.num_rows()), bytes: Vec::<u8>::new().into() }));
+            return Ok(Some(Keys { offsets: OffsetBuffer::new_zeroed(batch.num_rows()), bytes: Vec::<u8>::new().into(), width: Some(0) }));
         }
         let (mut columns, mut fields) = (vec![], vec![]);
         for key in &self.order {
@@ -49,7 +50,8 @@ impl Encoder {
             none => none.insert(RowConverter::new(fields)?),
         };
         let (offsets, bytes, _) = converter.convert_columns(&columns)?.try_into_binary()?.into_parts();
-        Ok(Some(Keys { offsets, bytes: bytes.into() }))
+        let width = offsets.lengths().next().filter(|first| offsets.lengths().all(|length| length == *first));
+        Ok(Some(Keys { offsets, bytes: bytes.into(), width }))
     }
 }
 
@@ -57,6 +59,8 @@ impl Encoder {
 pub(crate) struct Keys {
     offsets: OffsetBuffer<i32>,
     bytes: ScalarBuffer<u8>,
+    /// The length of all keys, if they have one. Finding a key then costs no cache miss in `offsets`.
+    width: Option<usize>,
 }
 
 impl Keys {
@@ -70,7 +74,15 @@ impl Keys {
 
     #[inline]
     pub(crate) fn get(&self, row: usize) -> &[u8] {
-        &self.bytes[self.offsets[row] as usize..self.offsets[row + 1] as usize]
+        &self.bytes[self.range(row)]
+    }
+
+    #[inline]
+    fn range(&self, row: usize) -> Range<usize> {
+        match self.width {
+            Some(width) => row * width..(row + 1) * width,
+            None => self.offsets[row] as usize..self.offsets[row + 1] as usize,
+        }
     }
 
     /// Returns the number of a row's [`words`](Keys::words).
@@ -97,8 +109,9 @@ impl Keys {
     /// Returns up to `count` bytes, fewer than 16, of a row's key from offset `depth`, as the high bytes of a zero-padded number.
     #[inline]
     pub(super) fn word(&self, row: usize, depth: usize, count: usize) -> u128 {
-        let start = self.offsets[row] as usize + depth;
-        let count = count.min(self.offsets[row + 1] as usize - start);
+        let key = self.range(row);
+        let start = key.start + depth;
+        let count = count.min(key.end - start);
         let rest = &self.bytes[start..];
         let mut word = [0; 16];
         match rest.first_chunk::<16>() {

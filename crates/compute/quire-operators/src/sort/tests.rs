@@ -112,6 +112,15 @@ async fn a_batch_may_have_several_pieces() {
 }
 
 #[tokio::test]
+async fn rows_that_pass_through_stages_keep_their_order() {
+    // The last stage and the last batch are short. In the last sort, most rows follow a row of their batch, and need no stage.
+    for key in ["t", "d"] {
+        assert_eq!(compare(table(&seeds(10_007), 20), &[(key, false, true), ("i", true, false)], context(30, 1 << 30)).await, 0);
+    }
+    assert_eq!(compare(table(&seeds(10_007), 200), &[("g", false, true)], context(30, 1 << 30)).await, 0);
+}
+
+#[tokio::test]
 async fn a_sort_without_memory_spills() {
     assert!(compare(table(&seeds(40_000), 200), &[("i", true, false), ("id", false, false)], context(200, 4 << 20)).await > 0);
 }
