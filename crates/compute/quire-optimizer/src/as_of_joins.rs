@@ -3,11 +3,11 @@
 //! An ASOF join is a window over the union of its sides, in which each left row takes the values of the last right row before it:
 //!
 //! ```text
-//! Filter: NOT is_right
-//!   Window: quire_carried(bid, is_right) OVER (PARTITION BY symbol ORDER BY at, is_right DESC)
+//! Filter: side = 0
+//!   Window: quire_carried(bid, side) OVER (PARTITION BY symbol ORDER BY at, side DESC)
 //!     Union
-//!       Projection: symbol, at, false AS is_right, price, NULL AS bid
-//!       Projection: symbol, at, true AS is_right, NULL AS price, bid
+//!       Projection: symbol, at, 0 AS side, price, NULL AS bid
+//!       Projection: symbol, at, 1 AS side, NULL AS price, bid
 //! ```
 //!
 //! DataFusion moves only conditions on the partition's keys below a window. But no row reads a left row, so any of these may be dropped early.
@@ -24,8 +24,11 @@ use quire_walk::Walk;
 use crate::rule::{contains, everywhere};
 use crate::volatile_expressions::varies;
 
-/// The name of the window function `quire_carried(value, is_marked)`. It returns the value of the partition's last marked row so far.
+/// The name of the window function `quire_carried(value, side)`. It returns the value of the partition's last right row so far.
 pub const CARRIED: &str = "quire_carried";
+/// The values that tell the side of a row. They are no booleans, which Arrow's `interleave` copies several times as slowly.
+pub const LEFT_SIDE: i16 = 0;
+pub const RIGHT_SIDE: i16 = 1;
 
 #[derive(Debug)]
 pub(crate) struct LeftRowsOfAsOfJoins;
@@ -43,7 +46,7 @@ impl OptimizerRule for LeftRowsOfAsOfJoins {
     }
 }
 
-/// Returns the column that marks the right rows, if the window is that of an ASOF join.
+/// Returns the column that tells the side of a row, if the window is that of an ASOF join.
 fn mark_of(window: &Window) -> Option<&Column> {
     let mut marks = window.window_expr.iter().map(|mut call| {
         while let Expr::Alias(alias) = call {
@@ -64,7 +67,7 @@ fn with_filtered_left_rows(node: &LogicalPlan) -> Option<LogicalPlan> {
     let LogicalPlan::Union(union) = window.input.as_ref() else { return None };
     let mark = mark_of(window)?;
     let conditions = split_conjunction(&filter.predicate);
-    if !conditions.contains(&&!Expr::Column(mark.clone())) {
+    if !conditions.contains(&&Expr::Column(mark.clone()).eq(lit(LEFT_SIDE))) {
         return None;
     }
     let is_movable = |condition: &Expr| {
@@ -81,10 +84,10 @@ fn with_filtered_left_rows(node: &LogicalPlan) -> Option<LogicalPlan> {
     let names = union.schema.columns();
     for branch in &mut union.inputs {
         let LogicalPlan::Projection(projection) = branch.as_ref() else { return None };
-        let is_right = projection.expr[place].clone().unalias_nested().data;
-        if is_right == lit(false) && projection.schema.columns() == names {
+        let side = projection.expr[place].clone().unalias_nested().data;
+        if side == lit(LEFT_SIDE) && projection.schema.columns() == names {
             *branch = Arc::new(LogicalPlan::Filter(Filter::new(below.clone(), branch.clone())));
-        } else if is_right != lit(true) {
+        } else if side != lit(RIGHT_SIDE) {
             return None;
         }
     }

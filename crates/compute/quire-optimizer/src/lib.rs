@@ -61,7 +61,7 @@ mod security_barrier;
 pub use security_barrier::{GuardPlanner, guarded, is_guard};
 
 mod as_of_joins;
-pub use as_of_joins::CARRIED;
+pub use as_of_joins::{CARRIED, LEFT_SIDE, RIGHT_SIDE};
 
 mod barrier;
 mod conditions;

@@ -31,7 +31,7 @@ pub(super) enum Function {
         pick: Pick,
         default: ArrayRef,
     },
-    /// The value of the last marked row, for an ASOF join.
+    /// The value of the last right row, for an ASOF join.
     Carried,
     /// A count, sum, minimum or maximum of integer-like values, with its result type.
     Aggregate(Aggregate, DataType),

@@ -1,15 +1,15 @@
-//! The window function of ASOF joins, which gives each row the value of the last marked row of its partition so far. quire-optimizer
+//! The window function of ASOF joins, which gives each row the value of the last right row of its partition so far. quire-optimizer
 //! `as_of_joins` shows the plan.
 
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, new_null_array};
 use arrow::compute::interleave;
-use arrow::datatypes::FieldRef;
+use arrow::datatypes::{FieldRef, Int16Type};
 use datafusion::common::Result;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
-use quire_optimizer::CARRIED;
+use quire_optimizer::{CARRIED, RIGHT_SIDE};
 
 use super::backlog::Backlog;
 use super::frames::RowPosition;
@@ -65,11 +65,11 @@ impl Carried {
 
     fn carry(&mut self, arguments: &[ArrayRef], begins_partition: &impl Fn(usize) -> bool) -> Result<ArrayRef> {
         let values = &arguments[0];
-        let marks = arguments[1].as_boolean();
+        let sides = arguments[1].as_primitive::<Int16Type>();
         let mut pick = (EARLIER_VALUE, 0);
         let mut picks = Vec::with_capacity(values.len());
-        for (row, is_marked) in marks.values().iter().enumerate() {
-            if is_marked {
+        for (row, side) in sides.values().iter().enumerate() {
+            if *side == RIGHT_SIDE {
                 pick = (OWN_VALUES, row);
             } else if begins_partition(row) {
                 pick = (NO_VALUE, 0);

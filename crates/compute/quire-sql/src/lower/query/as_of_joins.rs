@@ -3,8 +3,10 @@
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrame, lit};
+use quire_binder::Type;
 use quire_binder::tree::{self, AsOfConditions, Id};
 use quire_operators::carried;
+use quire_optimizer::{LEFT_SIDE, RIGHT_SIDE};
 use quire_types::KeyKind;
 
 use super::Rows;
@@ -53,7 +55,7 @@ impl Lowering<'_> {
             let [one, other] = self.unify(vec![one, other], ty)?.try_into().expect("two values stay two");
             columns.add(one, other, "key");
         }
-        let key_count = columns.add(Value::boolean(lit(false)), Value::boolean(lit(true)), "is_right");
+        let key_count = columns.add(Value::scalar(LEFT_SIDE.into(), Type::INT2), Value::scalar(RIGHT_SIDE.into(), Type::INT2), "side");
         let mut left_places = vec![];
         for (id, label) in &left.columns {
             let value = self.column(*id)?;
@@ -84,18 +86,18 @@ impl Lowering<'_> {
         for ((id, _), place) in left.columns.iter().zip(left_places) {
             self.define(*id, values[place].clone());
         }
-        Ok(nodes::filter(nodes::window(plan, calls)?, !values[key_count].expr.clone()))
+        Ok(nodes::filter(nodes::window(plan, calls)?, values[key_count].expr.clone().eq(lit(LEFT_SIDE))))
     }
 
     /// Builds a call of the carrying function that lacks only its first argument. In its order, the right rows that pass the comparison
     /// with a left row come before that row, the closest last.
-    fn carrying_call(&self, keys: &[Value], is_right: &Value, comparison: &str) -> Result<WindowFunction> {
+    fn carrying_call(&self, keys: &[Value], side: &Value, comparison: &str) -> Result<WindowFunction> {
         let (time, equal) = keys.split_last().expect("an ASOF join has a comparison");
         let key = |value: &Value, kind| self.key(value, kind).map(|key| key.unwrap_or_else(|| value.expr.clone()));
-        let mut call = WindowFunction::new(carried(), vec![is_right.expr.clone()]);
+        let mut call = WindowFunction::new(carried(), vec![side.expr.clone()]);
         call.params.partition_by = equal.iter().map(|value| key(value, KeyKind::Equality)).collect::<Result<_>>()?;
         let by_time = key(time, KeyKind::Order)?.sort(comparison.starts_with('>'), true);
-        call.params.order_by = vec![by_time, is_right.expr.clone().sort(!comparison.ends_with('='), true)];
+        call.params.order_by = vec![by_time, side.expr.clone().sort(!comparison.ends_with('='), true)];
         call.params.window_frame = WindowFrame::new(Some(true));
         Ok(call)
     }
