@@ -67,7 +67,7 @@ class Loader:
         done = self.run(*arguments)
         require(done.returncode == 0, f"{done.args[2:-2]}: status {done.returncode}: {done.stderr.strip()}")
         require(note in done.stderr, f"{done.args[2:-2]}: no note says {note!r}: {done.stderr.strip()}")
-        cursor = self.connection.execute("TABLE t")
+        cursor = self.connection.execute("TABLE t", prepare=False)
         found_names = [column.name for column in cursor.description or []]
         names = names or [name.lower() for name in expected.columns]
         require(found_names == names, f"{done.args[2:-2]}: the columns are {found_names}, not {names}")

@@ -81,7 +81,7 @@ pub struct Signature {
     pub oid: u32,
     /// Whether the function came with PostgreSQL 16 or later. A trusted user's function may win over it.
     pub is_later: bool,
-    /// Whether the function takes only the calls that no user's function can take, whoever owns that.
+    /// Whether the function takes only the calls that no user's function can take, even a function of an untrusted role.
     pub always_yields: bool,
 }
 

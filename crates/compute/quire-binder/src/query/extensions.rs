@@ -8,8 +8,17 @@ use super::joins::Sides;
 use super::named_values;
 use crate::scope::{Item, Visibility};
 use crate::tree::walk::replacing;
-use crate::tree::{Body, Column, Expr, ExprKind, FromItem, Id, Join, JoinKind, Query, Select, SubqueryKind};
+use crate::tree::{Body, CastContext, Column, Expr, ExprKind, FromItem, Id, Join, JoinKind, Query, Select, SubqueryKind};
 use crate::{Binder, Clause, Result, Type};
+
+/// Copies a result for a condition that names it. A volatile result is put into a cast to its own type, so that it keeps its position when the
+/// copy gets that of the name.
+pub(super) fn traceable_copy(result: &Expr) -> Expr {
+    if !result.is_volatile() {
+        return result.clone();
+    }
+    Expr::new(ExprKind::Cast(Box::new(result.clone()), CastContext::Implicit), result.ty)
+}
 
 impl Binder<'_> {
     /// Binds QUALIFY as a subquery that computes the groups and windows, and an outer SELECT that filters its rows. The outer SELECT also

@@ -4,6 +4,7 @@ use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, idents, syntax_error, without_parentheses};
 use sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind as Qualifier};
 
+use super::extensions::traceable_copy;
 use super::results::{named_results, unselected_key};
 use crate::expr::start;
 use crate::leniency::Leniency;
@@ -29,7 +30,8 @@ impl Binder<'_> {
         let filter = written.selection.as_ref().map(|filter| self.condition(filter, Clause::Where, "WHERE")).transpose()?;
         if written.qualify.is_some() || self.options.is_stored {
             let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| !value.has_subquery());
-            self.scope.level_mut().results = results.map(|(column, value)| (column.name.clone(), value.clone())).collect();
+            let copy = if written.qualify.is_some() { traceable_copy } else { Expr::clone };
+            self.scope.level_mut().results = results.map(|(column, value)| (column.name.clone(), copy(value))).collect();
         }
         self.name_results(written, order, &targets);
         let having = written.having.as_ref().map(|having| self.condition(having, Clause::Having, "HAVING")).transpose()?;
