@@ -375,6 +375,13 @@ fn names_totals(text: &str) -> bool {
 
 /// Reads a number, also with a unit, before its column's decimal mark is known. Three digits after a mark count as a group of thousands.
 fn parse_amount(text: &str, has_decimal_point: bool) -> Option<f64> {
+    // The first pass reads every cell here, and most cells are plain integers, words or times.
+    if let Ok(integer) = text.parse::<i32>() {
+        return Some(integer.into());
+    }
+    if text.bytes().any(|byte| byte == b':' || byte.is_ascii_alphabetic() && !byte.eq_ignore_ascii_case(&b'e')) {
+        return None;
+    }
     let text = text.trim_matches(|c: char| "$€£¥₹% ".contains(c));
     let with_point = Number::parse(text, DecimalMark::Point);
     let is_sure = with_point.is_some_and(|number| has_decimal_point || number.fraction.len() != 3);
