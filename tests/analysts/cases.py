@@ -9,7 +9,11 @@ from .queries import Queries, Source, bare_name
 from .tables import NUMBERS, Tables
 from .values import of_kinds
 
-SETTINGS = ("quire.batch_rows = 2", "quire.row_programs = off", "quire.direct_windows = off", "quire.target_partitions = 3")
+TINY_BATCHES = "quire.batch_rows = 2"
+DATAFUSIONS_SORT = "quire.direct_windows = off"
+SETTINGS = (TINY_BATCHES, "quire.row_programs = off", DATAFUSIONS_SORT, "quire.target_partitions = 3")
+# The time of DataFusion's sort grows with the square of its batches, so only tables of a few thousand rows get both settings.
+TINY_BATCHES_DOMAIN_MAX = 10_000
 FRACTIONS = (0, 0.01, 0.25, 0.5, 0.5, 0.9, 1)
 
 
@@ -89,7 +93,10 @@ class Cases(Queries):
         weights |= {self.distinct_after_qualify: 2, self.wrong_exclusion: 1}
         (form,) = self.random.choices(list(weights), list(weights.values()))
         query = form(self.random.choice([0, 0, 1, 1, 2, 3]))
-        settings = [either(f"SET {setting}", "") for setting in SETTINGS if self.chance(0.25)]
+        chosen = [setting for setting in SETTINGS if self.chance(0.25)]
+        if TINY_BATCHES in chosen and DATAFUSIONS_SORT in chosen and self.tables.domain > TINY_BATCHES_DOMAIN_MAX:
+            chosen.remove(TINY_BATCHES)
+        settings = [either(f"SET {setting}", "") for setting in chosen]
         setup = [f"SET TimeZone = '{self.zone}'", *settings, *self.setup]
         return Case(setup, query, [*self.cleanup, either("RESET ALL", "")], [Query(relation.sql) for relation in self.drawn])
 
