@@ -1,13 +1,14 @@
 //! Binds `l ASOF JOIN r MATCH_CONDITION (l.t >= r.t) ON l.k = r.k`, which gives each left row its closest partner.
 
 use std::collections::HashSet;
+use std::slice::from_ref;
 
 use quire_error::sqlstate;
 use sqlparser::ast::{self, JoinConstraint};
 
 use super::joins::Sides;
 use crate::scope::VisibleItems;
-use crate::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, Join};
+use crate::tree::{Expr, ExprKind, Id, Join, column_ids};
 use crate::{Binder, Clause, Result};
 
 /// The columns of the two sides of a join.
@@ -33,7 +34,7 @@ impl Binder<'_> {
         let closeness = self.condition(closeness, Clause::JoinOn, "MATCH_CONDITION")?;
         self.scope.level_mut().visible_items = VisibleItems::All;
 
-        let columns = SideColumns { left: column_ids(&join.left), right: column_ids(&join.right) };
+        let columns = SideColumns { left: column_ids(from_ref(&join.left)), right: column_ids(from_ref(&join.right)) };
         let mut conditions = vec![];
         for equality in conjuncts(join.condition.take()) {
             let at = equality.at;
@@ -85,21 +86,6 @@ impl SideColumns {
 
 fn reads(value: &Expr, columns: &HashSet<Id>) -> bool {
     value.any(&mut |expr| expr.as_column().is_some_and(|id| columns.contains(&id)))
-}
-
-fn column_ids(item: &FromItem) -> HashSet<Id> {
-    let mut ids = HashSet::new();
-    let mut items = vec![item];
-    while let Some(item) = items.pop() {
-        match item {
-            FromItem::Join(join) => items.extend([&join.left, &join.right]),
-            FromItem::Relation(relation) => {
-                ids.extend(relation.columns.iter().map(|column| column.id));
-                ids.extend(HiddenColumn::ALL.map(|column| column.id(relation.id)));
-            }
-        }
-    }
-    ids
 }
 
 /// Splits a condition at each AND, and leaves out TRUE.

@@ -1,5 +1,7 @@
 //! Bound queries.
 
+use std::collections::HashSet;
+
 use quire_types::{LockMode, SequenceDef, TableDef, ViewDef};
 
 use super::{Call, Column, DefinitionRef, Expr, ExprKind, Id, Statement};
@@ -171,6 +173,22 @@ pub struct Cte {
 pub enum FromItem {
     Relation(Box<Relation>),
     Join(Box<Join>),
+}
+
+/// Returns the ids of all columns of a FROM list, including hidden columns.
+pub fn column_ids(from: &[FromItem]) -> HashSet<Id> {
+    let mut ids = HashSet::new();
+    let mut items = Vec::from_iter(from);
+    while let Some(item) = items.pop() {
+        match item {
+            FromItem::Join(join) => items.extend([&join.left, &join.right]),
+            FromItem::Relation(relation) => {
+                ids.extend(relation.columns.iter().map(|column| column.id));
+                ids.extend(HiddenColumn::ALL.map(|column| column.id(relation.id)));
+            }
+        }
+    }
+    ids
 }
 
 /// A bound join of two FROM items. It has no columns of its own: a column that USING merges is an expression over the two sides.

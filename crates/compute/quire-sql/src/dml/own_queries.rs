@@ -11,7 +11,7 @@ use futures::StreamExt;
 use quire_binder::tree::walk::{Node, NodeMut, Visit, replacing};
 use quire_binder::tree::{
     Body, Case, Column, Cte, DefinitionRef, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation,
-    Select, Source, SubqueryKind, Table,
+    Select, Source, SubqueryKind, Table, column_ids,
 };
 use quire_binder::{Binder, Options, Type};
 use quire_operators::errors::datafusion_error;
@@ -267,20 +267,6 @@ pub(super) fn guarded(condition: &Expr, value: &Expr) -> Expr {
         _ if *condition == Expr::boolean(true) => value.clone(),
         _ => case(vec![[condition.clone(), value.clone()]], value.ty),
     }
-}
-
-/// Returns the ids of all columns of a FROM list, including hidden columns.
-pub(super) fn column_ids(from: &[FromItem]) -> HashSet<Id> {
-    let (mut ids, mut items) = (HashSet::new(), Vec::from_iter(from));
-    while let Some(item) = items.pop() {
-        match item {
-            FromItem::Join(join) => items.extend([&join.left, &join.right]),
-            FromItem::Relation(relation) => {
-                ids.extend(relation.columns.iter().map(|column| column.id).chain(HiddenColumn::ALL.map(|column| column.id(relation.id))));
-            }
-        }
-    }
-    ids
 }
 
 /// Returns the distinct columns of a FROM list that the expressions read.

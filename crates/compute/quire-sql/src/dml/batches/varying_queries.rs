@@ -4,10 +4,10 @@
 //! runs once, to completion, and its rows are buffered in memory.
 
 use quire_binder::tree::walk::{Node, NodeMut, Visit};
-use quire_binder::tree::{Change, Column, Cte, ExprKind, HiddenColumn, Id, Query, Source, Statement, Volatility};
+use quire_binder::tree::{Change, Column, Cte, ExprKind, HiddenColumn, Id, Query, Source, Statement, Volatility, column_ids};
 
 use crate::SqlError;
-use crate::dml::own_queries::{column_ids, compose_after, from_item, hold_rows, new_columns, select, stage, staged_rows};
+use crate::dml::own_queries::{compose_after, from_item, hold_rows, new_columns, select, stage, staged_rows};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::ephemeral_relations::EphemeralRelation;
 use crate::transaction::state::Transaction;
