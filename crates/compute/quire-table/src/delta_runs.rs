@@ -344,6 +344,7 @@ mod tests {
             row_security: Default::default(),
             inheritance: Default::default(),
             replica_identity: Default::default(),
+            foreign: None,
             arrow: Default::default(),
         })
     }

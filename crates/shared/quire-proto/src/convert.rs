@@ -290,6 +290,7 @@ impl From<&t::TableDef> for p::TableDef {
             row_security: policies::to_wire(&table.row_security),
             inheritance: inheritance::to_wire(&table.inheritance),
             replica_identity: replication::identity_to_wire(table.replica_identity),
+            foreign: table.foreign.as_deref().map(Into::into),
         }
     }
 }
@@ -311,6 +312,7 @@ impl TryFrom<p::TableDef> for t::TableDef {
             row_security: policies::from_wire(table.row_security)?,
             inheritance: inheritance::from_wire(table.inheritance)?,
             replica_identity: replication::identity_from_wire(table.replica_identity)?,
+            foreign: table.foreign.map(t::ForeignTable::try_from).transpose()?.map(Arc::new),
             arrow: t::MadeSchemas::default(),
         };
         let known = |columns: &[t::ColumnId]| columns.iter().all(|id| table.column(*id).is_some());
@@ -458,6 +460,7 @@ impl From<&t::CatalogChange> for p::CatalogChange {
             t::CatalogChange::Trigger(change) => Change::Trigger(change.into()),
             t::CatalogChange::TextObject(change) => Change::TextObject(change.into()),
             t::CatalogChange::Publication(change) => Change::Publication(change.into()),
+            t::CatalogChange::Server(change) => Change::Server(change.into()),
             t::CatalogChange::Extension { database, name, was, now } => Change::Extension(p::ExtensionChange {
                 name: name.clone(),
                 was: was.map(|extension| extension.schema.0),
@@ -511,6 +514,7 @@ impl TryFrom<p::CatalogChange> for t::CatalogChange {
             Change::Trigger(change) => t::CatalogChange::Trigger(change.try_into()?),
             Change::TextObject(change) => t::CatalogChange::TextObject(change.try_into()?),
             Change::Publication(change) => t::CatalogChange::Publication(change.try_into()?),
+            Change::Server(change) => t::CatalogChange::Server(change.try_into()?),
             Change::Extension(change) => {
                 let extension = |schema, owner: Option<u32>| t::ExtensionDef { schema: t::SchemaId(schema), owner: owner.map(t::RoleId) };
                 let was = change.was.map(|schema| extension(schema, change.was_owner));
@@ -1069,6 +1073,7 @@ impl From<p::PageRead> for t::PageRead {
 mod access;
 mod comment;
 mod database;
+mod foreign;
 mod function;
 mod index_form;
 mod inheritance;

@@ -42,6 +42,7 @@ fn table(types: &[SqlType]) -> TableDef {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }

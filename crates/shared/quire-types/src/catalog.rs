@@ -41,6 +41,8 @@ pub struct Catalog {
     pub text_objects: OrdMap<(DatabaseId, u32), Arc<crate::TextObject>>,
     /// The publications of all databases, by database and oid.
     pub publications: OrdMap<(DatabaseId, u32), Arc<crate::PublicationDef>>,
+    /// The foreign servers of all databases, by database and id.
+    pub servers: OrdMap<(DatabaseId, crate::ServerId), Arc<crate::ServerDef>>,
     /// COMMENT ON texts by target object. Every target exists.
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, memberships, owners and privileges.
@@ -81,6 +83,8 @@ pub struct TableDef {
     /// The table's parents, children and partitioning.
     pub inheritance: Inheritance,
     pub replica_identity: crate::ReplicaIdentity,
+    /// For a foreign table: where its rows are.
+    pub foreign: Option<Arc<crate::ForeignTable>>,
     /// Cached results of [`TableDef::arrow_schema`] and [`TableDef::arrow_schema_nullable`].
     pub arrow: MadeSchemas,
 }
@@ -402,6 +406,8 @@ pub enum CatalogChange {
     Database(DatabaseChange),
     /// Creates, alters or drops a publication. Rejected unless the recorded old definition is still current.
     Publication(crate::PublicationChange),
+    /// Creates, alters or drops a foreign server.
+    Server(crate::ServerChange),
 }
 
 impl Catalog {
@@ -532,6 +538,7 @@ impl Catalog {
             CatalogChange::Type(change) => self.change_type(change),
             CatalogChange::TextObject(change) => self.change_text_object(change),
             CatalogChange::Publication(change) => self.change_publication(change),
+            CatalogChange::Server(change) => self.change_server(change),
             CatalogChange::Function(change) => self.change_function(change),
             CatalogChange::Trigger(change) => self.change_trigger(change),
             CatalogChange::Extension { database, name, now: Some(extension), .. } => {
@@ -567,6 +574,7 @@ impl CatalogChange {
             | CatalogChange::Extension { .. }
             | CatalogChange::TextObject(_)
             | CatalogChange::Publication(_)
+            | CatalogChange::Server(_)
             | CatalogChange::Database(_) => None,
             CatalogChange::Trigger(change) => change.trigger().map(|trigger| trigger.table),
             CatalogChange::Access(change) => change.relation(),
@@ -593,6 +601,7 @@ impl CatalogChange {
             CatalogChange::Type(change) => change.was.as_ref().map(|ty| RightsTarget::Type(ty.id)),
             CatalogChange::Function(change) => change.was.as_ref().map(|function| RightsTarget::Function(function.id)),
             CatalogChange::Database(change) => change.was.as_ref().map(|database| RightsTarget::Database(database.id)),
+            CatalogChange::Server(crate::ServerChange::Drop { database, id }) => Some(RightsTarget::Server(*database, *id)),
             CatalogChange::CreateSchema(_)
             | CatalogChange::RenameSchema { .. }
             | CatalogChange::CreateTable(_)
@@ -604,6 +613,7 @@ impl CatalogChange {
             | CatalogChange::Extension { .. }
             | CatalogChange::TextObject(_)
             | CatalogChange::Publication(_)
+            | CatalogChange::Server(_)
             | CatalogChange::Access(_) => None,
         }
     }
@@ -910,6 +920,7 @@ mod tests {
             row_security: Default::default(),
             inheritance: Default::default(),
             replica_identity: Default::default(),
+            foreign: None,
             arrow: Default::default(),
         })
     }

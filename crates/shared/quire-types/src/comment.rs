@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RightsTarget, RoleId, SchemaId, TableId, TypeId, TypeKind};
+use crate::{Catalog, ColumnId, DatabaseId, FunctionId, RightsTarget, RoleId, SchemaId, ServerId, TableId, TypeId, TypeKind};
 
 /// The object that a COMMENT ON applies to. Constraints and indexes have no ids, so a rename must set the comment again.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +28,8 @@ pub enum CommentTarget {
     Attribute(TypeId, u32),
     /// A domain's CHECK, by its name.
     DomainCheck(TypeId, String),
+    /// A foreign server.
+    Server(DatabaseId, ServerId),
 }
 
 impl CommentTarget {
@@ -35,7 +37,7 @@ impl CommentTarget {
     pub fn relation(&self) -> Option<TableId> {
         match self {
             CommentTarget::Database(_) | CommentTarget::Schema(_) | CommentTarget::Type(_) | CommentTarget::Role(_) => None,
-            CommentTarget::Function(_) | CommentTarget::Attribute(..) | CommentTarget::DomainCheck(..) => None,
+            CommentTarget::Function(_) | CommentTarget::Attribute(..) | CommentTarget::DomainCheck(..) | CommentTarget::Server(..) => None,
             CommentTarget::Relation(id)
             | CommentTarget::Column(id, _)
             | CommentTarget::Constraint(id, _)
@@ -77,6 +79,7 @@ impl Catalog {
             CommentTarget::Policy(id, policy) => {
                 self.tables.get(id).is_some_and(|table| table.row_security.policies.iter().any(|known| known.id == *policy))
             }
+            CommentTarget::Server(database, id) => self.servers.contains_key(&(*database, *id)),
             CommentTarget::Role(id) => self.access.roles.contains_key(id),
             CommentTarget::Function(id) => self.functions.get(*id).is_some(),
             CommentTarget::Trigger(id, trigger) => self.triggers_on(*id).any(|known| known.id == *trigger),

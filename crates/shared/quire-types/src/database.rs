@@ -100,13 +100,17 @@ impl Catalog {
                 }
                 own.comments.remove_group(Some(object));
             }
+            for server in self.servers.values().filter(|server| server.database != id) {
+                own.comments.remove_group(Some(server.rights_target()));
+            }
             return own;
         }
         own.tables = self.tables.only(schemas());
         own.views = self.views.only(schemas());
         own.sequences = self.sequences.only(schemas());
         own.triggers = self.triggers.only(own.tables.keys().chain(own.views.keys()).copied());
-        own.comments = self.comments.only(own.objects().map(Some).chain([None]));
+        let servers = self.servers_in(id).map(|server| server.rights_target());
+        own.comments = self.comments.only(own.objects().chain(servers).map(Some).chain([None]));
         own
     }
 

@@ -10,6 +10,7 @@ impl Catalog {
     pub fn with_rights_of(&self, now: &Catalog) -> Catalog {
         let mut earlier = self.clone();
         earlier.access = now.access.clone();
+        earlier.follow_server_locations(now);
         for (id, table) in self.tables.iter() {
             if let Some(now) = now.tables.get(id).filter(|now| now.row_security != table.row_security) {
                 earlier.tables.insert(*id, Arc::new(TableDef { row_security: now.row_security.clone(), ..table.as_ref().clone() }));

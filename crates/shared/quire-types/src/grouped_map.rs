@@ -258,6 +258,7 @@ impl<V> GroupedKey<V> for CommentTarget {
             CommentTarget::Schema(id) => Some(RightsTarget::Schema(*id)),
             CommentTarget::Function(id) => Some(RightsTarget::Function(*id)),
             CommentTarget::Type(id) | CommentTarget::Attribute(id, _) | CommentTarget::DomainCheck(id, _) => Some(RightsTarget::Type(*id)),
+            CommentTarget::Server(database, id) => Some(RightsTarget::Server(*database, *id)),
             other => other.relation().map(RightsTarget::Relation),
         }
     }

@@ -60,6 +60,11 @@ id!(
     u32
 );
 id!(
+    /// A foreign server's id, which clients see as its oid. It is unique only in its database, because a branch keeps it.
+    ServerId,
+    u32
+);
+id!(
     /// A schema id, which clients see as the schema's oid.
     SchemaId,
     u32

@@ -10,7 +10,7 @@
 mod ids;
 pub use ids::{
     ColumnId, DatabaseId, FunctionId, Incarnation, LogTime, Lsn, NodeId, PageId, ROW_ID_COLUMN, ROW_ID_FIELD, RoleId, RowId, SchemaId,
-    SegmentId, TableId, Term, TxnId, TypeId,
+    SegmentId, ServerId, TableId, Term, TxnId, TypeId,
 };
 
 mod datum;
@@ -80,6 +80,9 @@ pub mod text_search;
 
 mod text_object;
 pub use text_object::{TextObject, TextObjectChange, TextObjectDef, TextObjectKind};
+
+mod foreign;
+pub use foreign::{FOREIGN_TABLES_LEVEL, ForeignColumn, ForeignSource, ForeignTable, ServerChange, ServerDef};
 
 mod inheritance;
 pub use inheritance::{Inheritance, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};

@@ -5,7 +5,9 @@ use std::fmt;
 use std::ops::{BitAnd, BitOr, Not};
 use std::sync::Arc;
 
-use crate::{Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, MAINTAINER, PUBLIC, RoleId, SchemaId, TableId, TypeId};
+use crate::{
+    Catalog, ColumnId, DatabaseId, DefaultsFor, FIRST_ROLE, FunctionId, MAINTAINER, PUBLIC, RoleId, SchemaId, ServerId, TableId, TypeId,
+};
 
 /// A set of privileges, as bit flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub enum RightsTarget {
     Function(FunctionId),
     /// A built-in function in one database; see [`Catalog::function_target`]. The log knows it from feature level 11 on.
     BuiltinFunction(DatabaseId, FunctionId),
+    /// A foreign server. The log knows it from feature level 11 on.
+    Server(DatabaseId, ServerId),
 }
 
 /// The kind of object that privileges are granted on.
@@ -40,6 +44,8 @@ pub enum ObjectKind {
     Function,
     /// A type. Every role may use the built-in types.
     Type,
+    /// A foreign server.
+    Server,
 }
 
 /// The privileges that one role has granted to another role.
@@ -181,7 +187,7 @@ impl ObjectKind {
             ObjectKind::Database => Rights::CREATE | Rights::TEMPORARY | Rights::CONNECT,
             ObjectKind::Column => of_columns,
             ObjectKind::Function => Rights::EXECUTE,
-            ObjectKind::Type => Rights::USAGE,
+            ObjectKind::Type | ObjectKind::Server => Rights::USAGE,
         }
     }
 
@@ -191,7 +197,7 @@ impl ObjectKind {
             ObjectKind::Database => Rights::TEMPORARY | Rights::CONNECT,
             ObjectKind::Function => Rights::EXECUTE,
             ObjectKind::Type => Rights::USAGE,
-            ObjectKind::Table | ObjectKind::Sequence | ObjectKind::Schema | ObjectKind::Column => Rights::NONE,
+            ObjectKind::Table | ObjectKind::Sequence | ObjectKind::Schema | ObjectKind::Column | ObjectKind::Server => Rights::NONE,
         }
     }
 
@@ -213,6 +219,7 @@ impl fmt::Display for ObjectKind {
             ObjectKind::Column => "column",
             ObjectKind::Function => "function",
             ObjectKind::Type => "type",
+            ObjectKind::Server => "foreign server",
         })
     }
 }
@@ -232,6 +239,7 @@ impl Catalog {
             RightsTarget::Column(..) => ObjectKind::Column,
             RightsTarget::Type(_) => ObjectKind::Type,
             RightsTarget::Function(_) | RightsTarget::BuiltinFunction(..) => ObjectKind::Function,
+            RightsTarget::Server(..) => ObjectKind::Server,
         }
     }
 
@@ -243,6 +251,7 @@ impl Catalog {
             RightsTarget::Relation(id) => self.id_taken(id),
             RightsTarget::Type(id) => self.types.get(id).is_some(),
             RightsTarget::Function(id) => self.functions.get(id).is_some(),
+            RightsTarget::Server(database, id) => self.servers.contains_key(&(database, id)),
             RightsTarget::Column(id, column) => match (self.tables.get(&id), self.views.get(&id)) {
                 (Some(table), _) => table.column(column).is_some(),
                 (None, Some(view)) => (1..=view.columns.len()).contains(&(column.0 as usize)),
@@ -383,13 +392,19 @@ impl Catalog {
             RightsTarget::Schema(id) => ("schema", self.schemas.get(&id).map_or_else(|| id.to_string(), |schema| schema.name.clone())),
             RightsTarget::Type(id) => ("type", self.types.get(id).map_or_else(|| id.to_string(), |ty| ty.name.clone())),
             RightsTarget::BuiltinFunction(..) => ("function", crate::EMIT_MESSAGE.to_string()),
+            RightsTarget::Server(database, id) => {
+                ("foreign server", self.servers.get(&(database, id)).map_or_else(|| id.to_string(), |server| server.name.clone()))
+            }
             RightsTarget::Function(id) => match self.functions.get(id) {
                 Some(function) => (function.kind_name(), function.name.clone()),
                 None => ("function", id.to_string()),
             },
             RightsTarget::Relation(id) => {
                 let is_view = || self.views.values().any(|view| view.rows_in() == Some(id));
-                let table = self.tables.get(&id).map(|table| (if is_view() { "materialized view" } else { "table" }, table.name.clone()));
+                let table = self.tables.get(&id).map(|table| match table.is_foreign() {
+                    true => ("foreign table", table.name.clone()),
+                    false => (if is_view() { "materialized view" } else { "table" }, table.name.clone()),
+                });
                 let view = || self.views.get(&id).map(|view| ("view", view.name.clone()));
                 let sequence = || self.sequences.get(&id).map(|sequence| ("sequence", sequence.name.clone()));
                 table.or_else(view).or_else(sequence).unwrap_or_else(|| ("table", id.to_string()))

@@ -180,7 +180,8 @@ impl AccessChange {
                 | RightsTarget::Schema(_)
                 | RightsTarget::Type(_)
                 | RightsTarget::Function(_)
-                | RightsTarget::BuiltinFunction(..) => None,
+                | RightsTarget::BuiltinFunction(..)
+                | RightsTarget::Server(..) => None,
             },
             AccessChange::Role { .. } | AccessChange::Member { .. } | AccessChange::Defaults { .. } => None,
         }

@@ -286,6 +286,7 @@ impl<M: Manifest> View<M> {
         self.catalog.extensions.iter().for_each(|((database, name), extension)| {
             catalog(CatalogChange::Extension { database: *database, name: name.clone(), was: None, now: Some(*extension) });
         });
+        self.catalog.servers.values().for_each(|s| catalog(CatalogChange::Server(crate::ServerChange::Create(s.as_ref().clone()))));
         self.catalog.tables.values().for_each(|t| catalog(CatalogChange::CreateTable(t.as_ref().clone())));
         self.catalog.views.values().for_each(|v| catalog(CatalogChange::CreateView { view: v.as_ref().clone(), replace: false }));
         self.catalog.sequences.values().for_each(|s| catalog(CatalogChange::CreateSequence(s.as_ref().clone())));

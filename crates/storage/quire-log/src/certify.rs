@@ -12,6 +12,7 @@ use quire_types::{
 };
 
 use crate::State;
+use crate::foreign::{certify_server_change, certify_table_server, refuse_foreign_rows};
 use crate::level::Level;
 use crate::publications::certify_publication_change;
 use crate::window::{Key, claim, read_claim};
@@ -86,9 +87,12 @@ impl State {
 
     fn certify_write(&self, commit: &Commit, write: &TableWrite, catalog: &Catalog) -> Option<Outcome> {
         let table = write.table;
-        match catalog.tables.get(&table) {
-            Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => {}
+        let def = match catalog.tables.get(&table) {
+            Some(def) if def.accepts_writes_of(write.version) || write.only_references() && def.accepts_reads_of(write.version) => def,
             _ => return Some(Outcome::SchemaConflict { table }),
+        };
+        if let Some(outcome) = refuse_foreign_rows(def, write) {
+            return Some(outcome);
         }
         // The table was published while the transaction ran. One that publishes the table itself is not refused for its earlier writes.
         if write.hints.is_unfit && [&*self.view().catalog, catalog].iter().all(|catalog| !catalog.published_actions(table).is_empty()) {
@@ -194,7 +198,7 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
         CatalogChange::Type(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::Function(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::MoveSequence { .. } | CatalogChange::SetComment { .. } | CatalogChange::Access(_) => return None,
-        CatalogChange::Publication(_) => return None,
+        CatalogChange::Publication(_) | CatalogChange::Server(_) => return None,
         other => before.schema_of(other.relation()?)?,
     };
     Some(before.schemas.get(&schema)?.database)
@@ -291,6 +295,11 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
         && !table.row_security.roles().all(|role| catalog.access.roles.contains_key(&role))
     {
         return conflict(format!("a role that a policy of table \"{}\" names is gone", table.name));
+    }
+    if let CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) = change
+        && let Some(outcome) = certify_table_server(catalog, table)
+    {
+        return Some(outcome);
     }
     match change {
         CatalogChange::CreateSchema(schema) => {
@@ -404,6 +413,7 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
         }
         CatalogChange::TextObject(change) => certify_text_object_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Publication(change) => certify_publication_change(catalog, change).map(Outcome::CatalogConflict),
+        CatalogChange::Server(change) => certify_server_change(catalog, change),
         CatalogChange::Type(change) => certify_type_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Function(change) => certify_function_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
@@ -422,7 +432,10 @@ fn certify_database_change(catalog: &Catalog, change: &DatabaseChange, level: Le
     }
     let is_fixed = id == FIRST_DATABASE.0 && level < Level::EIGHTH;
     let Some(now) = &change.now else {
-        let is_used = is_fixed || catalog.schemas.of(id).next().is_some() || catalog.publications_in(id).next().is_some();
+        let is_used = is_fixed
+            || catalog.schemas.of(id).next().is_some()
+            || catalog.publications_in(id).next().is_some()
+            || catalog.servers_in(id).next().is_some();
         return is_used.then(|| format!("database \"{}\" is not empty", catalog.database_name(id)));
     };
     if is_fixed && now.name != FIRST_DATABASE.1 {

@@ -54,6 +54,7 @@ impl Level {
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
     /// Adds the type `bpchar`, owners of extensions, privileges on built-in functions, and the settings that a materialized view keeps. A
     /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
+    /// Adds foreign servers and foreign tables.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -75,7 +76,8 @@ impl Level {
                 let maintains = commit.needs.iter().any(|need| need.any_of == Rights::MAINTAIN || need.role == MAINTAINER);
                 let is_newest = has_regions || maintains || is_for_replication(commit);
                 let needed = commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max);
-                if commit.incarnation.is_some() { needed.max(Level::ELEVENTH) } else { needed }
+                let needs_server = commit.needs.iter().any(|need| matches!(need.on, RightsTarget::Server(..)));
+                if commit.incarnation.is_some() || needs_server { needed.max(Level::ELEVENTH) } else { needed }
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
             LogEntry::Abandon(_) => Level::ELEVENTH,
@@ -106,9 +108,11 @@ impl Level {
         match change {
             _ if has_bpchar(change) => Level::ELEVENTH,
             CatalogChange::Access(
-                AccessChange::Owner { of: RightsTarget::BuiltinFunction(..), .. }
-                | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..), .. },
+                AccessChange::Owner { of: RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..), .. }
+                | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..), .. },
             ) => Level::ELEVENTH,
+            CatalogChange::Server(_) | CatalogChange::SetComment { target: CommentTarget::Server(..), .. } => Level::ELEVENTH,
+            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) if table.is_foreign() => Level::ELEVENTH,
             _ if has_newer_access(change) || has_builtin_provider(change) => Level::TENTH,
             CatalogChange::Publication(_) => Level::TENTH,
             CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table)

@@ -36,6 +36,8 @@ mod standby;
 
 mod publications;
 
+mod foreign;
+
 mod stream;
 
 mod purged;

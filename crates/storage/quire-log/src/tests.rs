@@ -14,6 +14,7 @@ use quire_types::{
 use crate::{Level, State};
 
 mod checked_at;
+mod foreign;
 mod regions;
 mod shares;
 mod stream;
@@ -34,6 +35,7 @@ fn table(id: TableId, name: &str) -> TableDef {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! - Definitions by id: `A` database, `a` schema, `b` table (followed by the triggers of a table or view), `c` view, `i` sequence, `j` a
 //!   sequence's position since its definition was written, `x` and `X` extension, `y` type, `B` function, `T` database and oid → text
-//!   object.
+//!   object, `V` database and id → foreign server (followed by its owner, grants and comment).
 //! - Rows: `d` table → row limit, `e` table, LSN and ordinal → segment (from level 5 on its id), `S` segment → its metadata, `f` table and
 //!   first row id → delta batch, `g` table and LSN → deleted rows, `h` table and chunk → deleted rows.
 //! - Comments: `k` relation and part, `l` schema or database (0: the first database).
@@ -32,8 +32,8 @@ use quire_proto::v1::{self, state_record as r};
 use quire_proto::{decode_rows, encode_rows};
 use quire_types::{
     AccessChange, Catalog, CatalogChange, Change, CommentTarget, DatabaseChange, DatabaseId, FIRST_DATABASE, FunctionChange, LogEntry, Lsn,
-    PublicationChange, RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, StreamPosition, TableId, TriggerChange, TxnId, TypeChange,
-    View,
+    PublicationChange, RightsTarget, RowId, RowSet, SegmentId, SegmentMeta, ServerChange, StreamPosition, TableId, TriggerChange, TxnId,
+    TypeChange, View,
 };
 
 use crate::store::{Family, OrderedStore, SmallBytes, StoreFailure, Write};
@@ -394,6 +394,11 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
             let (key, written) = (key(b'U', &[database.0.into(), oid.into()]), PublicationChange { was: None, now: change.now.clone() });
             if written.now.is_some() { put(key, value(CatalogChange::Publication(written))) } else { Write::Delete(Family::State, key) }
         })),
+        CatalogChange::Server(ServerChange::Create(server) | ServerChange::Replace { after: server, .. }) => {
+            let written = CatalogChange::Server(ServerChange::Create(server.clone()));
+            out.push(put(key(b'V', &[server.database.0.into(), server.id.0.into()]), value(written)));
+        }
+        CatalogChange::Server(ServerChange::Drop { database, id }) => out.push(clear(b'V', &[database.0.into(), id.0.into()])),
         CatalogChange::Database(change) => out.extend(change.id().map(|id| {
             let key = key(b'A', &[id.0.into()]);
             match change.now.is_some() || Catalog::initial().databases.contains_key(&id) {
@@ -467,6 +472,7 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
         | CatalogChange::Extension { .. }
         | CatalogChange::TextObject(_)
         | CatalogChange::Publication(_)
+        | CatalogChange::Server(_)
         | CatalogChange::Database(_)
         | CatalogChange::Function(_)
         | CatalogChange::Trigger(_)
@@ -497,6 +503,7 @@ fn comment_key(target: &CommentTarget) -> SmallBytes {
         CommentTarget::Policy(id, policy) => key(b'k', &[id.0.into(), 4, (*policy).into()]),
         CommentTarget::Role(id) => key(b'l', &[0, id.0.into()]),
         CommentTarget::Function(id) => key(b'C', &[id.0.into(), 2]),
+        CommentTarget::Server(database, id) => key(b'V', &[database.0.into(), id.0.into(), 2]),
         CommentTarget::Trigger(id, trigger) => key(b'k', &[id.0.into(), 5, (*trigger).into()]),
     }
 }

@@ -300,7 +300,7 @@ impl Publisher {
         let count = database.tables.len();
         database.tables.retain(|id, _| round.catalog.tables.contains_key(id));
         let has_lost_table = database.tables.len() < count;
-        for def in round.catalog.tables.values() {
+        for def in round.catalog.tables.values().filter(|def| !def.is_foreign()) {
             database.tables.entry(def.id).or_insert_with(|| Table::new(def.id));
         }
         if !has_lost_table && database.tables.values().all(|table| table.is_unchanged_in(round)) {

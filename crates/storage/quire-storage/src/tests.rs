@@ -154,6 +154,7 @@ fn create(txn: u128) -> Commit {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     };
     Commit {

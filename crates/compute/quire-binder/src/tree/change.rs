@@ -318,6 +318,7 @@ pub fn as_table(view: &ViewDef) -> TableDef {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }

@@ -70,6 +70,7 @@ impl Database {
             row_security: Default::default(),
             inheritance: Default::default(),
             replica_identity: Default::default(),
+            foreign: None,
             arrow: Default::default(),
         };
         self.catalog.tables.insert(def.id, Arc::new(def));

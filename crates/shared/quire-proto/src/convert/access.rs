@@ -62,6 +62,7 @@ impl From<t::RightsTarget> for p::RightsTarget {
             t::RightsTarget::BuiltinFunction(database, id) => {
                 Target::BuiltinFunction(BuiltinFunction { database: database.0, function: id.0 })
             }
+            t::RightsTarget::Server(database, id) => Target::Server(p::ServerKey { database: database.0, id: id.0 }),
             t::RightsTarget::Column(id, column) => Target::Column(Column { relation: id.0, column: column.0 }),
         };
         p::RightsTarget { target: Some(target) }
@@ -80,6 +81,7 @@ impl TryFrom<p::RightsTarget> for t::RightsTarget {
             Target::Type(id) => t::RightsTarget::Type(t::TypeId(id)),
             Target::Function(id) => t::RightsTarget::Function(t::FunctionId(id)),
             Target::BuiltinFunction(of) => t::RightsTarget::BuiltinFunction(t::DatabaseId(of.database), t::FunctionId(of.function)),
+            Target::Server(key) => t::RightsTarget::Server(t::DatabaseId(key.database), t::ServerId(key.id)),
             Target::Column(column) => t::RightsTarget::Column(t::TableId(column.relation), t::ColumnId(column.column)),
         })
     }
@@ -120,8 +122,8 @@ fn kind_to_wire(kind: t::ObjectKind) -> i32 {
         t::ObjectKind::Schema => Kind::Schema,
         t::ObjectKind::Function => Kind::Function,
         t::ObjectKind::Type => Kind::Type,
-        // Databases and columns have no default privileges.
-        t::ObjectKind::Table | t::ObjectKind::Database | t::ObjectKind::Column => Kind::Table,
+        // Databases, columns and servers have no default privileges.
+        t::ObjectKind::Table | t::ObjectKind::Database | t::ObjectKind::Column | t::ObjectKind::Server => Kind::Table,
     }
     .into()
 }

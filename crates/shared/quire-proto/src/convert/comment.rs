@@ -22,6 +22,7 @@ impl From<&t::CommentTarget> for p::CommentTarget {
             t::CommentTarget::Trigger(id, trigger) => Target::Trigger(Policy { table: id.0, id: *trigger }),
             t::CommentTarget::Attribute(id, number) => Target::Attribute(Column { relation: id.0, column: *number }),
             t::CommentTarget::DomainCheck(id, name) => Target::DomainCheck(Named { table: id.0, name: name.clone() }),
+            t::CommentTarget::Server(database, id) => Target::Server(p::ServerKey { database: database.0, id: id.0 }),
             t::CommentTarget::Index(id, name) => Target::Index(Named { table: id.0, name: name.clone() }),
         };
         p::CommentTarget { target: Some(target) }
@@ -46,6 +47,7 @@ impl TryFrom<p::CommentTarget> for t::CommentTarget {
             Target::Trigger(trigger) => t::CommentTarget::Trigger(t::TableId(trigger.table), trigger.id),
             Target::Attribute(part) => t::CommentTarget::Attribute(t::TypeId(part.relation), part.column),
             Target::DomainCheck(named) => t::CommentTarget::DomainCheck(t::TypeId(named.table), named.name),
+            Target::Server(key) => t::CommentTarget::Server(t::DatabaseId(key.database), t::ServerId(key.id)),
             Target::Index(named) => t::CommentTarget::Index(t::TableId(named.table), named.name),
         })
     }

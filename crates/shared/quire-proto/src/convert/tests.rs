@@ -86,6 +86,7 @@ fn table() -> TableDef {
             own_checks: vec!["positive".into()],
         },
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }
@@ -563,6 +564,39 @@ fn publications_round_trip() {
         let change = Change::catalog(CatalogChange::Publication(PublicationChange { was, now }));
         assert_eq!(Change::try_from(v1::Change::from(&change)), Ok(change));
     }
+}
+
+#[test]
+fn servers_and_foreign_tables_return() {
+    use quire_types::{ForeignColumn, ForeignSource, ForeignTable, ServerChange, ServerDef, ServerId};
+
+    let database = DatabaseId(20_001);
+    let id = ServerId(20_002);
+    let before = ServerDef { id, database, name: "sales".into(), location: "eu".into(), server_type: None, version: Some(String::new()) };
+    let after = ServerDef { location: "us".into(), server_type: Some("s3".into()), version: None, ..before.clone() };
+    let mut changes = vec![
+        CatalogChange::Server(ServerChange::Create(before.clone())),
+        CatalogChange::Server(ServerChange::Replace { before, after }),
+        CatalogChange::Server(ServerChange::Drop { database, id }),
+        CatalogChange::SetComment { target: CommentTarget::Server(database, id), text: Some("why".into()) },
+        CatalogChange::Access(AccessChange::Owner { of: RightsTarget::Server(database, id), was: RoleId(10), now: RoleId(20_003) }),
+    ];
+    let sources = [
+        ForeignSource::Parquet { path: String::new() },
+        ForeignSource::Iceberg { path: "wh/visits".into() },
+        ForeignSource::IcebergCatalog { namespace: "web".into(), table: "visits".into() },
+    ];
+    for source in sources {
+        let named = ForeignColumn { name: Some("A".into()), field_id: None };
+        let columns = [(ColumnId(1), named), (ColumnId(2), ForeignColumn { name: None, field_id: Some(0) })].into();
+        let foreign = Some(Arc::new(ForeignTable { server: id, source, columns }));
+        changes.push(CatalogChange::CreateTable(TableDef { foreign, ..table() }));
+    }
+    for change in changes {
+        assert_eq!(CatalogChange::try_from(v1::CatalogChange::from(&change)), Ok(change));
+    }
+    assert_eq!(ForeignTable::try_from(v1::ForeignTable::default()), Err(Malformed("foreign_table.source")));
+    assert_eq!(ServerChange::try_from(v1::ServerChange::default()), Err(Malformed("server_change.change")));
 }
 
 #[test]

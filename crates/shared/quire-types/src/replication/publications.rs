@@ -99,6 +99,9 @@ impl PublicationDef {
 
     /// Returns how the publication sends the changes of a table of its database, or `None` if it does not cover the table.
     pub fn coverage(&self, catalog: &Catalog, table: &Arc<TableDef>) -> Option<Coverage<'_>> {
+        if table.is_foreign() {
+            return None;
+        }
         let has = |table: &TableDef| self.has_schema(table.schema) || self.listed(table.id).is_some();
         let topmost = table.is_partition().then(|| catalog.ancestors(table).into_iter().rfind(|ancestor| has(ancestor))).flatten();
         if topmost.is_none() && !has(table) || catalog.view_by_name(table.schema, &ViewDef::name_of_query(table.id)).is_some() {

@@ -47,6 +47,7 @@ out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was:
         // See `catalog_writes`.
         | CatalogChange::Extension { .. } | CatalogChange::TextObject(_)
         | CatalogChange::Publication(_)
+        | CatalogChange::Server(_)
         | CatalogChange::Database(_)
         | CatalogChange::Type(_)
         | CatalogChange::Function(_)
@@ -89,13 +90,14 @@ fn target_key(target: RightsTarget, what: u64) -> SmallBytes {
         RightsTarget::Type(id) => key(b'z', &[id.0.into(), what]),
         RightsTarget::Function(id) => key(b'C', &[id.0.into(), what]),
         RightsTarget::BuiltinFunction(database, id) => key(b'v', &[database.0.into(), BUILTIN_FUNCTION, id.0.into(), what]),
+        RightsTarget::Server(database, id) => key(b'V', &[database.0.into(), id.0.into(), what]),
         RightsTarget::Column(id, column) => key(b'o', &[id.0.into(), COLUMN_GRANTS, column.0.into()]),
     }
 }
 
 fn defaults_key(of: DefaultsFor) -> SmallBytes {
     let kind = match of.kind {
-        ObjectKind::Table | ObjectKind::Database | ObjectKind::Column => 0,
+        ObjectKind::Table | ObjectKind::Database | ObjectKind::Column | ObjectKind::Server => 0,
         ObjectKind::Sequence => 1,
         ObjectKind::Schema => 2,
         ObjectKind::Function => 3,

@@ -33,6 +33,7 @@ fn table(id: TableId, version: u64, columns: u32, index: &str) -> TableDef {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }
@@ -119,6 +120,42 @@ fn what_is_written_of_databases_is_what_is_read_again() {
     assert_eq!(catalogs[2].of_database(id).tables.len(), 1);
     assert!(catalogs[2].of_database(FIRST_DATABASE.0).tables.is_empty());
     assert_eq!(*catalogs[4].as_ref(), Catalog::initial());
+}
+
+#[test]
+fn what_is_written_of_servers_and_foreign_tables_is_what_is_read_again() {
+    use quire_types::{ForeignSource, ForeignTable, ServerChange, ServerDef, ServerId};
+
+    let database = FIRST_DATABASE.0;
+    let id = ServerId(20_400);
+    let server = |at: &str| ServerDef { id, database, name: "sales".into(), location: at.into(), server_type: None, version: None };
+    let on = RightsTarget::Server(database, id);
+    let foreign = ForeignTable { server: id, source: ForeignSource::Parquet { path: "trips/".into() }, columns: Default::default() };
+    let trips = TableDef { foreign: Some(Arc::new(foreign)), constraints: vec![], ..table(T, 1, 1, "i") };
+    let monitor = RoleId(3373);
+    let commits = [
+        vec![
+            CatalogChange::Server(ServerChange::Create(server("eu"))),
+            CatalogChange::Access(AccessChange::Owner { of: on, was: FIRST_ROLE.0, now: monitor }),
+            CatalogChange::Access(AccessChange::Grants { on, was: None, now: Some(ObjectKind::Server.first_grants(monitor).into()) }),
+            CatalogChange::SetComment { target: CommentTarget::Server(database, id), text: Some("why".into()) },
+            CatalogChange::CreateTable(trips),
+        ],
+        vec![CatalogChange::Server(ServerChange::Replace { before: server("eu"), after: server("us") })],
+        // A rewind drops a server and creates it again under the same id.
+        vec![
+            CatalogChange::DropTable { id: T, version: 1 },
+            CatalogChange::Server(ServerChange::Drop { database, id }),
+            CatalogChange::Server(ServerChange::Create(server("eu"))),
+        ],
+        vec![CatalogChange::Server(ServerChange::Drop { database, id })],
+    ];
+    let catalogs = each_is_read_again(commits);
+    let locations: Vec<_> = catalogs.iter().map(|catalog| catalog.server(id).map(|server| server.location.as_str())).collect();
+    assert_eq!(locations, [Some("eu"), Some("us"), Some("eu"), None]);
+    let counts = |catalog: &Catalog| [catalog.access.owners.len(), catalog.access.grants.len(), catalog.comments.len()];
+    assert_eq!([counts(&catalogs[1]), counts(&catalogs[2])], [[1, 1, 1], [0, 0, 0]]);
+    assert_eq!(*catalogs[3].as_ref(), Catalog::initial());
 }
 
 #[test]

@@ -27,6 +27,7 @@ pub(super) fn table() -> TableDef {
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     }
 }

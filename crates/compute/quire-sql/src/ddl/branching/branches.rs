@@ -62,6 +62,7 @@ pub(crate) async fn branch_source(
     let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
     let has_others = catalog.extensions.keys().any(|(database, _)| *database == id)
         || catalog.publications_in(id).next().is_some()
+        || catalog.own_servers().next().is_some()
         || catalog.builtin_grants(id).next().is_some();
     if catalog.objects().count() + catalog.own_text_objects().count() <= 1
         && !(may_copy && (has_others || catalog.own_defaults().any(|(of, _)| of.schema.is_some() || of.database.is_some())))
@@ -87,7 +88,8 @@ pub(super) async fn earlier_source(
     now: &View,
 ) -> Result<View, SqlError> {
     let mut catalog = then.catalog.of_database(id);
-    let objects: Vec<_> = catalog.objects().chain([RightsTarget::Database(id)]).collect();
+    let servers = catalog.own_servers().map(|server| server.rights_target());
+    let objects: Vec<_> = servers.chain(catalog.objects()).chain([RightsTarget::Database(id)]).collect();
     check_earlier_copy(cx, &objects, &catalog, now).await?;
     apply_current_privileges(cx, &mut catalog, &then.catalog, &now.catalog);
     check_copied_policies(cx, role, &catalog)?;
@@ -164,6 +166,7 @@ pub(crate) async fn branch(
         let owner = if objects.access.roles.contains_key(&old.owner) { old.owner } else { FIRST_ROLE.0 };
         changes.push(text_objects::change(None, Some(TextObject { database, schema: schema(old.schema), owner, ..old.as_ref().clone() })));
     }
+    changes.extend(objects.server_copies(database));
     changes.extend(ids.definitions(&objects));
     for old in objects.publications_in(objects.database) {
         let mut copy = PublicationDef { database, ..ids.publication(old, &objects) };
@@ -202,7 +205,8 @@ fn settle_sequences(cx: &StatementContext, objects: &mut Catalog) {
 pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut Catalog, then: &Catalog, now: &Catalog) {
     let is_role = |role: RoleId| role == PUBLIC || now.access.roles.contains_key(&role);
     let mut access = now.access.clone();
-    for gone in objects.objects().filter(|object| !now.has_target(*object)) {
+    let servers = objects.own_servers().map(|server| server.rights_target());
+    for gone in objects.objects().chain(servers).filter(|object| !now.has_target(*object)) {
         if !is_role(then.owner_of(gone)) {
             // The object passes to a superuser, whose privileges it would lend to the roles that may use it.
             access
@@ -228,6 +232,7 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
     }
     objects.access = access;
     objects.follow_extension_owners(now);
+    objects.follow_server_locations(now);
     for (id, function) in objects.functions.0.clone().iter() {
         let on = RightsTarget::Function(*id);
         if !now.has_target(on) && !is_role(then.owner_of(on)) {

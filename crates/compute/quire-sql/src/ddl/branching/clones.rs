@@ -57,6 +57,10 @@ pub(crate) async fn clone_table(
     if now.schemas.contains_key(&source.schema) {
         cx.require(RightsTarget::Schema(source.schema), Rights::USAGE, transaction)?;
     }
+    if source.is_foreign() {
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot clone foreign table \"{}\"", source.name))
+            .with_hint("CREATE TABLE AS copies its rows."));
+    }
     let tables = if source.is_partitioned() { then.descendants(&source) } else { vec![source] };
     let objects = relocated_tables(cx, &tables, (schema, &name), &then, &now)?;
     if clone.as_of.is_some() {

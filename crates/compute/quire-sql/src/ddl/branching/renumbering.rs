@@ -31,6 +31,7 @@ pub(crate) fn oid_of(object: RightsTarget) -> u32 {
         RightsTarget::Database(id) => id.0,
         RightsTarget::Schema(id) => id.0,
         RightsTarget::Relation(id) | RightsTarget::Column(id, _) => id.0,
+        RightsTarget::Server(_, id) => id.0,
         RightsTarget::Type(id) => id.0,
         RightsTarget::Function(id) | RightsTarget::BuiltinFunction(_, id) => id.0,
     }
@@ -280,7 +281,7 @@ impl Renumbering {
     fn commented(&self, target: &CommentTarget) -> CommentTarget {
         let mut target = target.clone();
         match &mut target {
-            CommentTarget::Database(_) | CommentTarget::Role(_) => {}
+            CommentTarget::Database(_) | CommentTarget::Role(_) | CommentTarget::Server(..) => {}
             CommentTarget::Schema(id) => self.id(&mut id.0),
             CommentTarget::Relation(id) | CommentTarget::Column(id, _) | CommentTarget::Constraint(id, _) | CommentTarget::Index(id, _) => {
                 self.id(&mut id.0)
@@ -296,7 +297,7 @@ impl Renumbering {
 
     fn target(&self, mut target: RightsTarget) -> RightsTarget {
         match &mut target {
-            RightsTarget::Database(_) | RightsTarget::BuiltinFunction(..) => {}
+            RightsTarget::Database(_) | RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..) => {}
             RightsTarget::Schema(id) => self.id(&mut id.0),
             RightsTarget::Relation(id) | RightsTarget::Column(id, _) => self.id(&mut id.0),
             RightsTarget::Type(id) => self.id(&mut id.0),

@@ -43,6 +43,14 @@ pub(crate) async fn undrop_table(
     cx.require(RightsTarget::Schema(schema), Rights::CREATE, transaction)?;
     let tables: Vec<_> = then.descendants(table).into_iter().filter(|table| !now.tables.contains_key(&table.id)).collect();
     let mut objects = relocated_tables(cx, &tables, (schema, &table.name), &then, &now)?;
+    if let Some(foreign) = &table.foreign {
+        let on = RightsTarget::Server(now.database, foreign.server);
+        if !now.has_target(on) {
+            let message = format!("the table needs server {}, which has been dropped since", then.called(on).1);
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        cx.require(on, Rights::USAGE, transaction)?;
+    }
     objects.triggers = then.triggers.only(tables.iter().map(|table| table.id));
     let ids = Renumbering::of(&objects);
     for (key, trigger) in objects.triggers.clone().iter() {

@@ -2,7 +2,8 @@
 //!
 //! The current privileges apply, and they were granted on the current definitions. So only a superuser may use a table, column, view or
 //! function that has been dropped or redefined since. These rules hold for `quire.as_of`, and for a clone or branch with AS OF. A copy may
-//! also restore objects that its creator owned at that point and has not transferred since.
+//! also restore objects that its creator owned at that point and has not transferred since. A server gives a location,
+//! so only a superuser restores one; its owner restores a foreign table only with USAGE on the server.
 
 use quire_client::PastPoint;
 use quire_error::sqlstate;
@@ -62,6 +63,8 @@ pub(crate) fn owns(role: RoleId, object: RightsTarget, then: &Catalog, now: &Cat
 /// point.
 pub(crate) fn check_copied(role: RoleId, object: RightsTarget, then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     match object {
+        RightsTarget::Server(..) if !now.has_target(object) && !now.access.is_superuser(role) => Err(redefined(object, then)),
+        RightsTarget::Relation(id) if lacks_server_usage(role, id, then, now) => Err(redefined(object, then)),
         _ if owns(role, object, then, now) && now.access.has_rights_of(role, then.owner_of(object)) => Ok(()),
         RightsTarget::Relation(id) => {
             let columns: Vec<_> = then.tables.get(&id).into_iter().flat_map(|table| &table.columns).map(|column| column.id).collect();
@@ -72,11 +75,20 @@ pub(crate) fn check_copied(role: RoleId, object: RightsTarget, then: &Catalog, n
     }
 }
 
+/// Whether a foreign table has been dropped or pointed at other files since, and the role could not create it now.
+fn lacks_server_usage(role: RoleId, id: TableId, then: &Catalog, now: &Catalog) -> bool {
+    let Some(foreign) = then.tables.get(&id).and_then(|table| table.foreign.as_ref()) else { return false };
+    let on = RightsTarget::Server(then.database, foreign.server);
+    now.tables.get(&id).is_none_or(|table| table.foreign.as_ref() != Some(foreign))
+        && !now.allows(&RequiredPrivilege { role, on, any_of: Rights::USAGE })
+}
+
 /// Fails with 42501 unless a relation and the given columns have the same definition in the catalogs `then` and `now`.
 pub(crate) fn check_relation(id: TableId, columns: &[ColumnId], then: &Catalog, now: &Catalog) -> Result<(), SqlError> {
     let is_same = if let Some(table) = then.tables.get(&id) {
         let ty = |catalog: &Catalog, column: ColumnId| Some(catalog.tables.get(&id)?.column(column)?.ty);
         then.descendants(table).iter().all(|part| now.tables.contains_key(&part.id))
+            && now.tables.get(&id).is_some_and(|now| now.foreign == table.foreign)
             && columns.iter().all(|column| ty(then, *column) == ty(now, *column))
     } else if let Some(view) = then.views.get(&id) {
         now.views.get(&id).is_some_and(|now| now.sql == view.sql && now.reads.iter().map(|r| r.id).eq(view.reads.iter().map(|r| r.id)))

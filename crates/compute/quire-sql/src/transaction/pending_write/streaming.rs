@@ -212,6 +212,7 @@ mod tests {
             row_security: Default::default(),
             inheritance: Default::default(),
             replica_identity: ReplicaIdentity::Default,
+            foreign: None,
             arrow: Default::default(),
         }
     }
