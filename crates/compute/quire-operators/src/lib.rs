@@ -5,7 +5,7 @@
 //! plan is finished, on the node that runs it. So optimizer rules, cached plans and the tasks of distributed queries know only DataFusion's
 //! operators. Each operator returns the rows of the one that it replaces, in the same partitions, and a property test compares the two.
 //! Only below a sort with a limit may an aggregation omit groups, which the sort would drop. Each operator holds no more
-//! memory than its `allowance`, and writes its other rows to files (`spill`).
+//! memory than its `allowance`, and writes its other rows to files (`spill`). `as_of_search` alone changes a plan's shape.
 //!
 //! `guarded_operators` wraps a finished plan's operators, so that they yield, count their memory, end when their statement is cancelled,
 //! and keep PostgreSQL's order of calls and of a union's rows. `task_context` gives a run its limits, the tasks of a run carry their
@@ -13,6 +13,9 @@
 #![forbid(unsafe_code)]
 
 mod allowance;
+
+mod as_of_search;
+pub use as_of_search::AsOfSearches;
 
 mod decimals;
 pub use decimals::with_narrow_decimals;

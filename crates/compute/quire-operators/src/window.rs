@@ -37,7 +37,7 @@ use crate::spill::Spill;
 use aggregates::Accumulator;
 use backlog::Backlog;
 use calls::{Call, Function};
-use carried::Carried;
+pub(crate) use carried::Carried;
 pub use carried::carried;
 use frames::Boundaries;
 use growing::GrowingFrame;

@@ -48,7 +48,7 @@ impl WindowUDFImpl for CarriedFunction {
 
 /// What the function keeps from one batch to the next.
 #[derive(Debug, Default)]
-pub(super) struct Carried {
+pub(crate) struct Carried {
     /// The result of the last row, as an array of one value.
     last: Option<ArrayRef>,
 }
@@ -63,7 +63,8 @@ impl Carried {
         self.carry(batch.columns(), &|row| places[row].row == places[row].partition.start)
     }
 
-    fn carry(&mut self, arguments: &[ArrayRef], begins_partition: &impl Fn(usize) -> bool) -> Result<ArrayRef> {
+    /// Computes the function for the next rows, from their values and sides.
+    pub(crate) fn carry(&mut self, arguments: &[ArrayRef], begins_partition: &impl Fn(usize) -> bool) -> Result<ArrayRef> {
         let values = &arguments[0];
         let sides = arguments[1].as_primitive::<Int16Type>();
         let mut pick = (EARLIER_VALUE, 0);

@@ -29,7 +29,8 @@ use crate::session::explain::join_conditions;
 pub(super) const SPILLED_BYTES: &str = "spilled_bytes";
 
 /// The operators whose EXPLAIN node has no details, each with the name of that node.
-const PLAIN: [(&str, &str); 13] = [
+const PLAIN: [(&str, &str); 14] = [
+    ("AsOfSearchExec", "ASOF Join"),
     ("LockRowsExec", "LockRows"),
     ("UnionExec", "Append"),
     ("InterleaveExec", "Append"),
