@@ -7,22 +7,18 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use arrow::array::{AsArray, RecordBatch, RecordBatchReader};
-use arrow::datatypes::{DECIMAL64_MAX_PRECISION, DataType, FieldRef, Int32Type, Schema, TimeUnit};
+use arrow::datatypes::{DECIMAL64_MAX_PRECISION, DataType, FieldRef, Int32Type, Schema};
 use arrow::ipc::writer::StreamWriter;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::basic::{ConvertedType, Type as Physical};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::reader::ChunkReader;
-use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, Type, TypePtr};
+use quire_files::footers::{LosslessFooter, NO_FOOTER, TAIL_BYTES, counted_rows, footer_range, with_row_count};
 use quire_types::compact;
 
-use crate::parquet_values::INTERVAL_BYTES;
-
-/// The deepest nesting of groups that a Parquet schema may have. The compute node recurses through as many levels.
-const LEVELS_MAX: usize = 48;
 /// The most rows of a batch that is read from Parquet, and (below) its approximate size in bytes.
 const BATCH_ROWS: i64 = 8192;
 const BATCH_BYTES: i64 = 8 << 20;
@@ -73,18 +69,6 @@ fn send(names: &[String]) -> Result<(), ParquetError> {
     Ok(writer.flush()?)
 }
 
-fn counted_rows(footer: &ParquetMetaData) -> i64 {
-    footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows()))
-}
-
-/// Returns a Parquet footer with its row count set to the sum of its row groups. Some writers leave the count at zero, and the Parquet
-/// reader returns no batch longer than the count. It is set to at least one, so that uncounted rows are noticed.
-fn recounted(footer: &ParquetMetaData) -> Arc<ParquetMetaData> {
-    let (file, rows) = (footer.file_metadata(), counted_rows(footer).max(1));
-    let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
-    Arc::new(ParquetMetaData::new(file, footer.row_groups().to_vec()))
-}
-
 /// Splits a batch into row ranges whose dictionary texts expand to about [`BATCH_BYTES`]. The compute node copies a text for each code, and
 /// a small file must not fill its memory.
 fn parts(batch: &RecordBatch) -> Vec<Range<usize>> {
@@ -107,29 +91,21 @@ fn parts(batch: &RecordBatch) -> Vec<Range<usize>> {
 }
 
 fn footer(file: &File) -> Result<Bytes, ParquetError> {
-    let cut_off = || ParquetError::General("it has no footer, so it may be cut off".into());
-    let end = file.metadata()?.len().checked_sub(8).ok_or_else(cut_off)?;
-    let mut tail = file.get_bytes(end, 8)?;
-    let length = Some(u64::from(tail.get_u32_le())).filter(|length| tail == "PAR1" && *length <= end).ok_or_else(cut_off)?;
-    file.get_bytes(end - length, length as usize)
+    let cut_off = || ParquetError::General(NO_FOOTER.into());
+    let file_bytes = file.metadata()?.len();
+    let tail = file.get_bytes(file_bytes.checked_sub(TAIL_BYTES as u64).ok_or_else(cut_off)?, TAIL_BYTES)?;
+    let range = footer_range(&tail, file_bytes).ok_or_else(cut_off)?;
+    file.get_bytes(range.start, (range.end - range.start) as usize)
 }
 
 /// Reads a Parquet file's metadata, and chooses Arrow types in which no value loses information.
 fn metadata(file: &File) -> Result<ArrowReaderMetadata, ParquetError> {
-    let written = ParquetMetaDataReader::decode_schema(&footer(file)?)?;
-    let has_intervals = written.columns().iter().any(|leaf| leaf.converted_type() == ConvertedType::INTERVAL);
-    let schema = SchemaDescriptor::new(with_plain_intervals(&written.root_schema_ptr(), 0)?);
-    let plain = ArrowReaderMetadata::load(
-        file,
-        ArrowReaderOptions::new().with_parquet_schema(Arc::new(schema)).with_skip_arrow_metadata(has_intervals),
-    )?;
-    let mut leaves = written.columns().iter();
-    let mut fields = vec![];
-    for field in plain.schema().fields() {
-        let leaf = written.num_columns() - leaves.len();
-        fields.push(narrowed(wanted(field, &mut leaves), leaf, plain.metadata()));
-    }
-    ArrowReaderMetadata::try_new(recounted(plain.metadata()), ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields))))
+    let LosslessFooter { metadata, columns } = LosslessFooter::decode(&footer(file)?)?;
+    let fields: Vec<FieldRef> = columns.into_iter().map(|column| narrowed(column.field, column.leaves.start, &metadata)).collect();
+    // With a count of at least one, uncounted rows are noticed.
+    let rows = counted_rows(&metadata).max(1);
+    let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
+    ArrowReaderMetadata::try_new(Arc::new(with_row_count(metadata, rows)), options)
 }
 
 /// Returns a Parquet column's field in the Arrow type that is cheapest to send to the compute node and to check. `leaf` is its position
@@ -155,38 +131,4 @@ fn narrowed(field: FieldRef, leaf: usize, file: &ParquetMetaData) -> FieldRef {
 
 fn is_coded(chunk: &ColumnChunkMetaData) -> bool {
     chunk.dictionary_page_offset().is_some() && chunk.uncompressed_size() / CODED_ROW_BYTES_MAX <= chunk.num_values()
-}
-
-/// Returns a Parquet schema with intervals as raw bytes, since the library would drop their months.
-fn with_plain_intervals(ty: &TypePtr, level: usize) -> Result<TypePtr, ParquetError> {
-    Ok(match ty.as_ref() {
-        _ if level > LEVELS_MAX => return Err(ParquetError::General(format!("its schema has more than {LEVELS_MAX} levels"))),
-        Type::GroupType { basic_info, fields } => {
-            let fields = fields.iter().map(|field| with_plain_intervals(field, level + 1)).collect::<Result<_, _>>()?;
-            Arc::new(Type::GroupType { basic_info: basic_info.clone(), fields })
-        }
-        Type::PrimitiveType { basic_info, .. } if basic_info.converted_type() == ConvertedType::INTERVAL => {
-            let bytes = Type::primitive_type_builder(ty.name(), Physical::FIXED_LEN_BYTE_ARRAY).with_length(INTERVAL_BYTES);
-            Arc::new(bytes.with_repetition(basic_info.repetition()).build()?)
-        }
-        Type::PrimitiveType { .. } => ty.clone(),
-    })
-}
-
-/// Returns a field without dictionaries, with texts in Quire's Arrow type, and with Spark's timestamps in a unit that reaches the year
-/// 9999.
-fn wanted(field: &FieldRef, leaves: &mut std::slice::Iter<'_, ColumnDescPtr>) -> FieldRef {
-    let data_type = match field.data_type() {
-        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => DataType::List(wanted(item, leaves)),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|field| wanted(field, leaves)).collect()),
-        DataType::Map(entries, is_sorted) => DataType::Map(wanted(entries, leaves), *is_sorted),
-        leaf => {
-            match (if let DataType::Dictionary(_, values) = leaf { values } else { leaf }, leaves.next().map(|leaf| leaf.physical_type())) {
-                (DataType::Timestamp(_, zone), Some(Physical::INT96)) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
-                (DataType::Utf8 | DataType::LargeUtf8, _) => DataType::Utf8View,
-                (other, _) => other.clone(),
-            }
-        }
-    };
-    Arc::new(field.as_ref().clone().with_data_type(data_type))
 }

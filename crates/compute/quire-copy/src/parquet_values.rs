@@ -14,13 +14,12 @@ use arrow::error::ArrowError;
 use arrow::json::writer::{Encoder, EncoderFactory, EncoderOptions, NullableEncoder, make_encoder};
 use bytes::Buf;
 use quire_error::sqlstate;
+use quire_files::footers::INTERVAL_BYTES;
 use quire_functions::functions::{as_json, input_text};
 use quire_types::json::quoted;
 use quire_types::{ColumnDef, SqlType, list_items};
 use quire_values::{Arrays, DAY_MICROS, TimeContext, ValueError, coerce};
 
-/// The size of a Parquet interval: months, days and milliseconds.
-pub(crate) const INTERVAL_BYTES: i32 = 12;
 const UUID_BYTES: i32 = 16;
 /// PostgreSQL's first and last date, in days since 1970.
 const DAYS: (i64, i64) = (-2_440_588, 2_145_042_905);
@@ -35,7 +34,7 @@ fn strict(values: &dyn Array, to: &DataType) -> Result<ArrayRef, ValueError> {
 
 /// Converts Parquet values to a column's type as an assignment does. Nested values other than lists for an array or vector column are
 /// converted through JSON.
-pub(crate) fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
+pub fn assigned(values: &ArrayRef, to: &ColumnDef, time_context: &TimeContext<'_>) -> Result<ArrayRef, ValueError> {
     if let Some(coded) = values.as_dictionary_opt::<Int32Type>() {
         // A dictionary entry that the column rejects is an error only if a row uses it, which the conversion of all rows finds out.
         if (1..values.len()).contains(&coded.values().len())

@@ -9,11 +9,12 @@ use arrow::datatypes::DataType;
 use bytes::Bytes;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::arrow::{ArrowWriter, ProjectionMask};
-use parquet::basic::{ConvertedType, LogicalType};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{FileMetaData, ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::ParquetMetaDataReader;
 use parquet::file::reader::{ChunkReader, Length};
 use parquet::schema::types::Type;
+use quire_files::footers::{counted_rows, with_row_count};
+use quire_files::types::sql_type;
 
 use super::spool::Extent;
 
@@ -28,7 +29,10 @@ pub(super) struct ParquetFile {
 impl ParquetFile {
     pub(super) fn open(bytes: Extent) -> Result<ParquetFile> {
         let written = ParquetMetaDataReader::new().parse_and_finish(&bytes);
-        let footer = written.and_then(|written| ArrowReaderMetadata::try_new(recounted(written), Default::default()));
+        let footer = written.and_then(|written| {
+            let rows = counted_rows(&written);
+            ArrowReaderMetadata::try_new(Arc::new(with_row_count(written, rows)), Default::default())
+        });
         let footer = footer.context("the file is not Parquet, or is damaged or cut short")?;
         Ok(ParquetFile { bytes, footer })
     }
@@ -36,7 +40,7 @@ impl ParquetFile {
     /// Returns each column's name and SQL type. The type is `None` for Parquet's null type.
     pub(super) fn columns(&self) -> impl Iterator<Item = (String, Option<String>)> {
         let fields = self.footer.schema().fields().iter().zip(self.footer.parquet_schema().root_schema().get_fields());
-        fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| sql_type(field.data_type(), stored))))
+        fields.map(|(field, stored)| (field.name().clone(), (!field.data_type().is_null()).then(|| type_name(field.data_type(), stored))))
     }
 
     /// Returns the names of the columns that were durations in pandas. fastparquet stores them as times of day, whatever their length.
@@ -57,13 +61,6 @@ impl ParquetFile {
     }
 }
 
-/// Corrects a Parquet footer's row count to the sum of its row groups. Some writers store zero, and the library then reads nothing.
-fn recounted(footer: ParquetMetaData) -> Arc<ParquetMetaData> {
-    let (file, rows) = (footer.file_metadata(), footer.row_groups().iter().fold(0, |sum: i64, group| sum.saturating_add(group.num_rows())));
-    let file = FileMetaData::new(file.version(), rows, None, file.key_value_metadata().cloned(), file.schema_descr_ptr(), None);
-    Arc::new(ParquetMetaData::new(file, footer.into_builder().take_row_groups()))
-}
-
 /// Encodes a record batch as a Parquet file in memory.
 pub(super) fn encode(batch: &RecordBatch) -> Result<Bytes> {
     let mut writer = ArrowWriter::try_new(vec![], batch.schema(), None)?;
@@ -71,45 +68,9 @@ pub(super) fn encode(batch: &RecordBatch) -> Result<Bytes> {
     Ok(writer.into_inner()?.into())
 }
 
-/// Returns the SQL type for a Parquet column. Uses the Parquet type `stored` to recognize UUID and JSON, which Arrow reports as bytes and
-/// text.
-fn sql_type(data_type: &DataType, mut stored: &Type) -> String {
-    use DataType::*;
-    while stored.is_group()
-        && let [only] = stored.get_fields()
-    {
-        stored = only;
-    }
-    let info = stored.get_basic_info();
-    let name = match data_type {
-        Dictionary(_, values) => return sql_type(values, stored),
-        RunEndEncoded(_, values) => return sql_type(values.data_type(), stored),
-        List(item) | LargeList(item) | FixedSizeList(item, _) | ListView(item) | LargeListView(item) => {
-            return if item.data_type().is_nested() { "jsonb".into() } else { sql_type(item.data_type(), stored) + "[]" };
-        }
-        Decimal32(precision, scale) | Decimal64(precision, scale) | Decimal128(precision, scale) | Decimal256(precision, scale) => {
-            return format!("numeric({precision},{scale})");
-        }
-        Struct(_) | Map(..) | Union(..) => "jsonb",
-        _ if info.logical_type_ref() == Some(&LogicalType::Uuid) => "uuid",
-        _ if info.converted_type() == ConvertedType::JSON => "jsonb",
-        _ if info.converted_type() == ConvertedType::ENUM => "text",
-        Boolean => "boolean",
-        Int8 | Int16 | UInt8 => "smallint",
-        Int32 | UInt16 => "integer",
-        Int64 | UInt32 => "bigint",
-        UInt64 => "numeric(20,0)",
-        Float16 | Float32 => "real",
-        Float64 => "double precision",
-        Date32 | Date64 => "date",
-        Time32(_) | Time64(_) => "time",
-        Timestamp(_, None) => "timestamp",
-        Timestamp(_, Some(_)) => "timestamptz",
-        Duration(_) | Interval(_) => "interval",
-        Binary | LargeBinary | BinaryView | FixedSizeBinary(_) => "bytea",
-        Utf8 | LargeUtf8 | Utf8View | Null => "text",
-    };
-    name.into()
+/// Returns the name of a Parquet column's SQL type, in the short spelling that the loader prints and compares.
+fn type_name(data_type: &DataType, stored: &Type) -> String {
+    sql_type(data_type, stored).name().replace(" without time zone", "").replace("timestamp with time zone", "timestamptz")
 }
 
 /// Returns whichever of two SQL types holds all values of both exactly, or `None` if neither does.
