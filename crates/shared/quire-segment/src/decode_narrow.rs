@@ -102,7 +102,7 @@ fn plain<T: ArrowNativeType>(bytes: &[u8], physical: PhysicalType, count: usize,
 }
 
 /// Appends the dictionary entries that `count` codes name.
-fn coded<T: Copy + Default>(encoding: Encoding, bytes: &[u8], count: usize, entries: &[T], out: &mut Vec<T>) -> Option<()> {
+pub(crate) fn coded<T: Copy + Default>(encoding: Encoding, bytes: &[u8], count: usize, entries: &[T], out: &mut Vec<T>) -> Option<()> {
     match encoding {
         Encoding::RLE_DICTIONARY | Encoding::PLAIN_DICTIONARY => {
             let (width, codes) = bytes.split_first()?;
@@ -113,7 +113,7 @@ fn coded<T: Copy + Default>(encoding: Encoding, bytes: &[u8], count: usize, entr
 }
 
 /// The rows of a chunk that have been decoded so far.
-struct Column<T: ArrowPrimitiveType> {
+pub(crate) struct Column<T: ArrowPrimitiveType> {
     rows: usize,
     values: Vec<T::Native>,
     valid: NullBufferBuilder,
@@ -122,7 +122,7 @@ struct Column<T: ArrowPrimitiveType> {
 }
 
 impl<T: ArrowPrimitiveType> Column<T> {
-    fn new(rows: usize) -> Column<T> {
+    pub(crate) fn new(rows: usize) -> Column<T> {
         Column { rows, values: Vec::with_capacity(rows), valid: NullBufferBuilder::new(rows), levels: vec![] }
     }
 
@@ -130,22 +130,32 @@ impl<T: ArrowPrimitiveType> Column<T> {
     fn append(&mut self, page: &Page, read: impl FnOnce(Encoding, &[u8], usize, &mut Vec<T::Native>) -> Option<()>) -> Option<()> {
         let Page::DataPage { buf, num_values, encoding, def_level_encoding: Encoding::RLE, .. } = page else { return None };
         let rows = *num_values as usize;
-        let start = self.values.len();
-        if start + rows > self.rows {
+        if self.values.len() + rows > self.rows {
             return None;
         }
         let mut bytes = buf.as_ref();
         let levels = counted_bytes(&mut bytes)?;
-        if hybrid::Reader::new(levels, 1).begins_with_ones(rows) {
+        self.append_rows(rows, Some(levels), |count, out| read(*encoding, bytes, count, out))
+    }
+
+    /// Appends rows with these definition levels; without levels, all have a value. `read` appends so many values.
+    pub(crate) fn append_rows(
+        &mut self,
+        rows: usize,
+        levels: Option<&[u8]>,
+        read: impl FnOnce(usize, &mut Vec<T::Native>) -> Option<()>,
+    ) -> Option<()> {
+        let start = self.values.len();
+        let Some(levels) = levels.filter(|levels| !hybrid::Reader::new(levels, 1).begins_with_ones(rows)) else {
             self.valid.append_n_non_nulls(rows);
-            return read(*encoding, bytes, rows, &mut self.values);
-        }
+            return read(rows, &mut self.values);
+        };
         self.levels.clear();
         hybrid::Reader::new(levels, 1).entries(rows, &[false, true], &mut self.levels)?;
         self.valid.append_slice(&self.levels);
         let mut left = self.levels.iter().filter(|is_valid| **is_valid).count();
         if left > 0 {
-            read(*encoding, bytes, left, &mut self.values)?;
+            read(left, &mut self.values)?;
         }
         // NULLs are not stored, so the values move to their rows, the last one first.
         self.values.resize(start + rows, T::Native::default());
@@ -157,11 +167,16 @@ impl<T: ArrowPrimitiveType> Column<T> {
         Some(())
     }
 
-    fn finish(mut self) -> Result<PrimitiveArray<T>, SegmentError> {
+    fn finish(self) -> Result<PrimitiveArray<T>, SegmentError> {
         if self.values.len() != self.rows {
             return Err(SegmentError::Inconsistent(format!("a page of {} rows decodes to {}", self.rows, self.values.len())));
         }
-        Ok(PrimitiveArray::new(self.values.into(), self.valid.finish()))
+        Ok(self.into_array())
+    }
+
+    /// Returns the rows that have been appended, however many they are.
+    pub(crate) fn into_array(mut self) -> PrimitiveArray<T> {
+        PrimitiveArray::new(self.values.into(), self.valid.finish())
     }
 }
 

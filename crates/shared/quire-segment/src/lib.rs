@@ -66,13 +66,16 @@ mod selection;
 pub use selection::{is_selectable, selected_rows};
 
 mod packed;
-pub use packed::{pack, unpack};
+pub use packed::{pack, repeat_enough, unpack};
 
 mod decode;
 pub use decode::{Footer, decode, decode_packed};
 
 mod decode_narrow;
 pub use decode_narrow::narrow_width;
+
+mod decode_foreign;
+pub use decode_foreign::ForeignChunk;
 
 mod place;
 pub use place::is_run_block;

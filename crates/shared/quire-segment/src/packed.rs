@@ -204,7 +204,7 @@ fn with_dictionary(values: &StringViewArray) -> Option<ArrayRef> {
 }
 
 /// Whether `rows` rows with `entries` distinct values repeat enough for a dictionary to save memory.
-pub(crate) fn repeat_enough(entries: usize, rows: usize) -> bool {
+pub fn repeat_enough(entries: usize, rows: usize) -> bool {
     rows >= DICTIONARY_ROWS_MIN && (1..=entries_max(rows)).contains(&entries)
 }
 
