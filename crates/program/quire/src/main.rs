@@ -47,8 +47,10 @@ mod ports;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|first| first == quire_sql::READ_PARQUET) {
-        return parquet_child::run();
+    match std::env::args_os().nth(1) {
+        Some(first) if first == quire_sql::READ_PARQUET => return parquet_child::read_for_copy(),
+        Some(first) if first == quire_sql::READ_LAKE => return parquet_child::read_for_lake(),
+        _ => {}
     }
     let cli = match config::read() {
         Ok(cli) => cli,
