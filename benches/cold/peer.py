@@ -6,6 +6,7 @@ import shutil
 import sysconfig
 
 import harness
+from harness import s3
 from tpch import schema, texts
 from tpch.again import Keeping
 from tpch.compare import Row
@@ -16,12 +17,13 @@ from tpch.systems import Library
 from .first_runs import outcome
 from .moved import Watch
 from .stage import GREETING, Stage
+from .store import Store
 
-BUCKET = "quire"
+FOLDER = "peer"
 
 
 class FarDuckDb(DuckDb):
-    def attach(self, env: dict[str, str]) -> None:
+    def attach(self, env: dict[str, str], folder: str) -> None:
         """Makes a view of each file. DuckDB reads the footers for that and keeps them, as Quire's manifests have the footers of segments."""
         [extension] = pathlib.Path(sysconfig.get_path("purelib"), "duckdb_extension_httpfs").rglob("*.duckdb_extension")
         self.connection.execute(f"""
@@ -30,15 +32,15 @@ class FarDuckDb(DuckDb):
                 URL_STYLE 'path', ENDPOINT '{env["AWS_ENDPOINT"].removeprefix("http://")}', USE_SSL false)
         """).fetchall()
         for table in schema.TABLES:
-            self.connection.execute(f"CREATE VIEW {table} AS FROM 's3://{BUCKET}/peer/{table}.parquet'").fetchall()
+            self.connection.execute(f"CREATE VIEW {table} AS FROM 's3://{s3.BUCKET}/{folder}/{table}.parquet'").fetchall()
 
 
 class Peer(Library, Keeping):
     """A new process, which has connected to the store as Quire's nodes have. It keeps the rows of its last statement."""
 
-    def __init__(self, stage: Stage) -> None:
-        super().__init__(settings(stage, "duckdb"), stage.args.timeout, FarDuckDb)
-        self.ask("attach", stage.store.env)
+    def __init__(self, given: Settings, seconds_max: float, store: Store, folder: str) -> None:
+        super().__init__(given, seconds_max, FarDuckDb)
+        self.ask("attach", store.env, folder)
         self.run(GREETING)
 
     def run(self, sql: str) -> tuple[float, list[Row]]:
@@ -60,24 +62,16 @@ def write_files(stage: Stage) -> None:
     writer.database.unlink()
 
 
-def upload(stage: Stage) -> None:
-    """Each file in one request, so that the proxy keeps a copy and serves it as it serves segments."""
-    env = stage.store.env
-    signed = ["--aws-sigv4", f"aws:amz:{env['AWS_REGION']}:s3", "--user", f"{env['AWS_ACCESS_KEY_ID']}:{env['AWS_SECRET_ACCESS_KEY']}"]
-    headers = ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--expect100-timeout", "0.01"]
-    for table in schema.TABLES:
-        file, url = settings(stage, "duckdb").parquet(table), f"{env['AWS_ENDPOINT']}/{BUCKET}/peer/{table}.parquet"
-        harness.output("curl", "--silent", "--show-error", "--fail", "--noproxy", "*", *signed, *headers, "--upload-file", file, url)
-
-
 def peer(stage: Stage) -> Record:
     """DuckDB reads Parquet files of the same rows from the same store, in a new process for each query. Quire's nodes are stopped."""
     stage.cluster.stop()
     write_files(stage)
-    upload(stage)
+    reader = settings(stage, "duckdb")
+    for table in schema.TABLES:
+        stage.store.put(reader.parquet(table), f"{FOLDER}/{table}.parquet")
     queries = []
     for number in texts.NUMBERS:
-        with contextlib.closing(Peer(stage)) as system:
+        with contextlib.closing(Peer(reader, stage.args.timeout, stage.store, FOLDER)) as system:
             watch = Watch(stage.store, {"peer": list(system.pids.values())})
             result = stage.again.query(system, number, repeats=0)
             queries.append(outcome(result) | watch.cost())

@@ -9,7 +9,8 @@ With --copies, what was put is also kept in files, and reads of a range are answ
 is on other machines; a server on this one would take its processors from the database, and be late with them all in use.
 
 GET /stats on the control port says what has passed since the last GET /reset, in JSON. Reads that name a range are noted by object, so
-that bytes which were read twice can be told. GET /set?latency_ms=400&outage=hang changes the conditions that it names: see `conditions`.
+that bytes which were read twice can be told. GET /requests lists the method and the target of each request since then.
+GET /set?latency_ms=400&outage=hang changes the conditions that it names: see `conditions`.
 """
 
 import argparse
@@ -39,6 +40,8 @@ LOOK_SECONDS = 0.05
 RANGE = re.compile(rb"\r\nrange: *bytes=(\d+)-(\d+)\r\n", re.IGNORECASE)
 LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)\r\n", re.IGNORECASE)
 CHUNKED = re.compile(rb"\r\ntransfer-encoding: *chunked\r\n", re.IGNORECASE)
+ETAG = re.compile(rb"\r\netag: *(\S+)\r\n", re.IGNORECASE)
+IF_MATCH = re.compile(rb"\r\nif-match: *(\S+)\r\n", re.IGNORECASE)
 KEY = re.compile(rb"<Key>([^<]*)</Key>")
 CLOSE = re.compile(rb"\r\nconnection: *close\r\n", re.IGNORECASE)
 
@@ -84,6 +87,10 @@ class Head:
     def is_chunked(self) -> bool:
         return bool(CHUNKED.search(self.raw))
 
+    def value(self, header: re.Pattern[bytes]) -> str | None:
+        found = header.search(self.raw)
+        return found[1].decode("latin-1") if found else None
+
     def range_start(self) -> int | None:
         found = RANGE.search(self.raw)
         return int(found[1]) if found else None
@@ -97,18 +104,32 @@ class Head:
 
 
 @dataclass
+class Copy:
+    path: pathlib.Path
+    etag: str | None
+
+
+@dataclass
 class Copies:
     """Objects that were put, each in a file. They never change: a path is put once and deleted once."""
 
     directory: pathlib.Path
-    files: dict[str, pathlib.Path] = field(default_factory=dict)
+    files: dict[str, Copy] = field(default_factory=dict)
 
-    def follow(self, method: str, target: str, body: bytes) -> None:
+    def answering(self, request: Head) -> Copy | None:
+        """The copy that has the range of a read. A condition that does not hold is left to the server."""
+        method, target, *_ = request.first_line
+        copy = self.files.get(target)
+        if copy is None or method != "GET" or request.range_start() is None:
+            return None
+        return copy if request.value(IF_MATCH) in (None, copy.etag) else None
+
+    def follow(self, method: str, target: str, body: bytes, etag: str | None) -> None:
         """The server has done what was asked for."""
         if method == "PUT":
             path = self.directory / urllib.parse.quote(target, safe="")
             path.write_bytes(body)
-            self.files[target] = path
+            self.files[target] = Copy(path, etag)
         elif method == "DELETE":
             self.drop(target)
         elif method == "POST":
@@ -117,8 +138,8 @@ class Copies:
                 self.drop(f"{bucket}/{key.decode()}")
 
     def drop(self, target: str) -> None:
-        if path := self.files.pop(target, None):
-            path.unlink()
+        if copy := self.files.pop(target, None):
+            copy.path.unlink()
 
 
 async def read_head(reader: asyncio.StreamReader) -> Head | None:
@@ -232,9 +253,10 @@ class Connection:
         """One request and its response; whether another may follow."""
         (method, target, *_), stats = request.first_line, self.proxy.stats
         stats.requests[method] += 1
+        stats.log.append(f"{method} {target}")
         copies, body = self.proxy.copies, bytearray()
-        if copies and method == "GET" and (path := copies.files.get(target)) and request.range_start() is not None:
-            await self.send_copy(request, path)
+        if copies and (copy := copies.answering(request)):
+            await self.send_copy(request, copy)
             return not request.closes
         reader, writer = await self.to_server()
         writer.write(request.raw)
@@ -251,7 +273,7 @@ class Connection:
         if response is None:
             return False
         if copies and response.status < 300:
-            copies.follow(method, target, bytes(body))
+            copies.follow(method, target, bytes(body), response.value(ETAG))
         stats.statuses[str(response.status)] += 1
         await self.wait_for_first_byte()
         self.writer.write(response.raw)
@@ -276,9 +298,9 @@ class Connection:
                     stats.read(path, start, sent)
         await self.writer.drain()
 
-    async def send_copy(self, request: Head, path: pathlib.Path) -> None:
+    async def send_copy(self, request: Head, copy: Copy) -> None:
         stats, target = self.proxy.stats, request.first_line[1]
-        with path.open("rb") as file:
+        with copy.path.open("rb") as file:
             size = os.fstat(file.fileno()).st_size
             span = request.range(size)
             stats.statuses["206" if span else "416"] += 1
@@ -288,6 +310,7 @@ class Connection:
                 return
             start, end = span
             head = f"HTTP/1.1 206 Partial Content\r\nContent-Length: {end - start}\r\nContent-Range: bytes {start}-{end - 1}/{size}\r\n"
+            head += f"ETag: {copy.etag}\r\n" if copy.etag else ""
             self.writer.write(f"{head}\r\n".encode())
             pace, at = Pace(self.proxy.bytes_per_second), start
             try:
@@ -334,6 +357,8 @@ class Proxy:
         body = json.dumps(self.stats.shown()).encode()
         if path == "/reset":
             self.stats.reset(asyncio.get_running_loop().time())
+        elif path == "/requests":
+            body = json.dumps(list(self.stats.log)).encode()
         elif path == "/set":
             try:
                 self.conditions.change(dict(urllib.parse.parse_qsl(query, keep_blank_values=True)))
@@ -374,7 +399,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--port", type=int, required=True, help="where clients come in")
     parser.add_argument("--to", type=int, required=True, help="the server's port")
-    parser.add_argument("--control", type=int, required=True, help="where /stats, /reset and /set are")
+    parser.add_argument("--control", type=int, required=True, help="where /stats, /requests, /reset and /set are")
     parser.add_argument("--copies", type=pathlib.Path, help="a directory for what is put, from which it is read again")
     parser.add_argument("--latency-ms", type=float, default=20.0, help="before the first byte of each response")
     parser.add_argument("--mb-per-second", type=float, default=200.0, help="of each connection's response bodies, 10^6 bytes")

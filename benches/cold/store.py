@@ -8,7 +8,7 @@ import sys
 import urllib.parse
 from collections.abc import Iterator
 
-from harness import Process, free_ports, page, s3
+from harness import Process, free_ports, output, page, s3
 from tpch import memory
 from tpch.summary import Record
 
@@ -31,6 +31,18 @@ class Store:
     def seen(self) -> Record:
         """What has passed the proxy since the last reset."""
         return dict(json.loads(page(f"{self.control}/stats")))
+
+    def requests(self) -> list[str]:
+        """The method and the decoded target of each request since the last reset."""
+        return [urllib.parse.unquote(request) for request in json.loads(page(f"{self.control}/requests"))]
+
+    def put(self, file: pathlib.Path, key: str) -> None:
+        """In one request, so that a proxy with copies keeps the file and serves it as it serves segments."""
+        env = self.env
+        signed = ["--aws-sigv4", f"aws:amz:{env['AWS_REGION']}:s3", "--user", f"{env['AWS_ACCESS_KEY_ID']}:{env['AWS_SECRET_ACCESS_KEY']}"]
+        headers = ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--expect100-timeout", "0.01"]
+        url = f"{env['AWS_ENDPOINT']}/{s3.BUCKET}/{key}"
+        output("curl", "--silent", "--show-error", "--fail", "--noproxy", "*", *signed, *headers, "--upload-file", file, url)
 
     def reset(self) -> None:
         page(f"{self.control}/reset")

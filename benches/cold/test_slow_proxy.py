@@ -173,6 +173,19 @@ class SlowProxy(unittest.TestCase):
             through_proxy(test, copies=Copies(pathlib.Path(directory)))
             self.assertEqual(list(pathlib.Path(directory).iterdir()), [])
 
+    def test_a_copy_answers_only_for_its_etag_and_requests_are_logged(self) -> None:
+        async def test(clients: list[Client]) -> None:
+            client = clients[0]
+            copies.follow("PUT", "/kept", b"abcdef", '"1"')
+            self.assertEqual((await client.ask(get("/kept", "1-2") + '\r\nIf-Match: "1"'))[2], b"bc")
+            # the server has no such object
+            self.assertEqual((await client.ask(get("/kept", "1-2") + '\r\nIf-Match: "2"'))[2], b"")
+            self.assertEqual(client.proxy.obey("/requests"), ("200 OK", b'["GET /kept", "GET /kept"]'))
+
+        with tempfile.TemporaryDirectory() as directory:
+            copies = Copies(pathlib.Path(directory))
+            through_proxy(test, copies=copies)
+
     def test_the_chain_is_of_reads_of_parquet_files(self) -> None:
         async def test(clients: list[Client]) -> None:
             for target in ("/a.parquet", "/log", "/b.parquet"):

@@ -1,10 +1,12 @@
 """What has passed the slow proxy."""
 
 import math
-from collections import Counter
+from collections import Counter, deque
 from dataclasses import dataclass, field
 
 Span = tuple[int, int]
+# The log of requests keeps the newest ones, so that a long benchmark does not fill the proxy's memory.
+LOGGED_REQUESTS_MAX = 100_000
 
 
 def union_bytes(spans: list[Span]) -> int:
@@ -32,6 +34,8 @@ class Stats:
 
     requests: Counter[str] = field(default_factory=Counter)
     statuses: Counter[str] = field(default_factory=Counter)
+    # the method and the target of each request
+    log: deque[str] = field(default_factory=lambda: deque(maxlen=LOGGED_REQUESTS_MAX))
     # response bodies of GET, request bodies of PUT
     get_bytes: int = 0
     put_bytes: int = 0

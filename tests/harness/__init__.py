@@ -1,6 +1,7 @@
 """What suites and benchmarks share: servers, other processes, waiting, failures, options and parts. It imports neither of them."""
 
 from .checks import PATIENCE_SECONDS, POLL_SECONDS, Failed, expect, logged_errors, require, summary, wait_until
+from .lakes import Locations, create_server, lake_flags
 from .machine import machine
 from .metrics import GAUGE_SECONDS, Metrics, page, since
 from .options import conditions, conduct, option, parser, path, save

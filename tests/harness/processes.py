@@ -167,6 +167,15 @@ class Process(Service):
         assert self.child, "it was started"
         self.child.terminate()
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self.require_running()
+        os.kill(self.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self.pid, signal.SIGCONT)
+
     def kill(self) -> None:
         self.require_running()
         assert self.child, "it runs"

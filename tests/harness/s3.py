@@ -6,6 +6,7 @@ import sys
 from .processes import HOST, Process, free_ports, output
 
 PROGRAM = pathlib.Path(__file__).resolve().parents[1] / "s3/server.py"
+BUCKET = "quire"
 SECRETS = {"AWS_ACCESS_KEY_ID": "quire", "AWS_SECRET_ACCESS_KEY": "quirequire", "AWS_REGION": "us-east-1"}
 
 
@@ -17,7 +18,7 @@ class Server(Process):
         output(sys.executable, PROGRAM, "--install")
         self.port = free_ports(1)
         self.address = f"http://{HOST}:{self.port}"
-        command = [sys.executable, PROGRAM, "--port", self.port, "--dir", folder, "--bucket", "quire", *flags]
+        command = [sys.executable, PROGRAM, "--port", self.port, "--dir", folder, "--bucket", BUCKET, *flags]
         super().__init__("s3 server", log, command, SECRETS)
 
     def is_ready(self) -> bool:

@@ -1,0 +1,1 @@
+"""TPC-H over foreign tables. `make bench WHAT=lake` runs it; docs/benchmarks/lake.md says how to read it."""
