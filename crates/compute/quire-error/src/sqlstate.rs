@@ -221,6 +221,11 @@ pub const SNAPSHOT_TOO_OLD: &str = "72000";
 // Class F0: configuration file error.
 pub const CONFIG_FILE_ERROR: &str = "F0000";
 
+// Class HV: foreign data wrapper error.
+pub const FDW_DYNAMIC_PARAMETER_VALUE_NEEDED: &str = "HV002";
+pub const FDW_INVALID_OPTION_NAME: &str = "HV00D";
+pub const FDW_INVALID_ATTRIBUTE_VALUE: &str = "HV024";
+
 // Class P0: PL/pgSQL error.
 pub const RAISE_EXCEPTION: &str = "P0001";
 pub const NO_DATA_FOUND: &str = "P0002";

@@ -121,6 +121,7 @@ impl Binder<'_> {
             }
             change.views.insert(0, (view, select.filter.clone()));
         }
+        check_not_foreign(change)?;
         Ok(role)
     }
 
@@ -169,6 +170,21 @@ impl Binder<'_> {
         }
         Ok(select)
     }
+}
+
+/// Fails with 0A000 if a statement's target is a foreign table, which is read-only.
+fn check_not_foreign(change: &Change) -> Result<()> {
+    let Source::Table(table) = &change.target.source else { return Ok(()) };
+    if !table.def.is_foreign() {
+        return Ok(());
+    }
+    let refused = |what: &str| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot {what} \"{}\"", table.def.name));
+    Err(match &change.action {
+        Action::Insert(..) => refused("insert into foreign table"),
+        Action::Update(_) => refused("update foreign table"),
+        Action::Delete => refused("delete from foreign table"),
+        Action::Merge(_) => refused("execute MERGE on relation").with_detail("This operation is not supported for foreign tables."),
+    })
 }
 
 /// Returns the commands that a statement applies to rows. A MERGE has one for each clause other than DO NOTHING.

@@ -96,10 +96,12 @@ impl Binder<'_> {
             (Some(TableSampleMethod::System), Some(quantity)) => ("system", &quantity.value),
             _ => return Err(SqlError::syntax("TABLESAMPLE is followed by BERNOULLI or SYSTEM, and a percentage in parentheses")),
         };
-        let Source::Table(table) = &mut relation.source else {
-            return Err(
-                at.error(sqlstate::FEATURE_NOT_SUPPORTED, "TABLESAMPLE clause can only be applied to tables and materialized views")
-            );
+        let table = match &mut relation.source {
+            Source::Table(table) if !table.def.is_foreign() => table,
+            _ => {
+                let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
+                return Err(at.error(sqlstate::FEATURE_NOT_SUPPORTED, message));
+            }
         };
         let mut argument = |value: &ast::Expr, ty: Type, what: &str| self.expr(value).and_then(|value| self.argument_of(value, ty, what));
         let (percent, seed) = marks::percentage_and_seed(percent);

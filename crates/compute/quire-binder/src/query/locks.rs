@@ -98,6 +98,10 @@ impl Binder<'_> {
             Source::Table(_) if locking.is_nullable => {
                 return Err(locking.refusal("cannot be applied to the nullable side of an outer join"));
             }
+            Source::Table(table) if table.def.is_foreign() => {
+                let message = format!("cannot lock rows in foreign table \"{}\"", table.def.name);
+                return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Name the other tables after OF."));
+            }
             Source::Table(table) => {
                 table.lock = Some(table.lock.map_or(lock, |earlier| earlier.and(lock)));
                 self.findings.locked.push(LockedRelation { id: table.def.id, lock, role });

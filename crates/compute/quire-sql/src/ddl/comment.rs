@@ -16,6 +16,7 @@ use crate::ddl::types::domains::not_a_domain;
 use crate::dml::response::Response;
 use crate::names::functions::missing_routine;
 use crate::names::resolver::{Relation, Resolver};
+use crate::names::servers;
 use crate::names::user_types::missing_type;
 use crate::pg_catalog::objects::not_nulls;
 use crate::planner::statement_context::StatementContext;
@@ -80,6 +81,7 @@ fn owned(target: &CommentTarget) -> Option<RightsTarget> {
     Some(match target {
         CommentTarget::Role(_) => return None,
         CommentTarget::Database(id) => RightsTarget::Database(*id),
+        CommentTarget::Server(database, id) => RightsTarget::Server(*database, *id),
         CommentTarget::Schema(id) => RightsTarget::Schema(*id),
         CommentTarget::Type(id) | CommentTarget::Attribute(id, _) | CommentTarget::DomainCheck(id, _) => RightsTarget::Type(*id),
         CommentTarget::Function(id) => RightsTarget::Function(*id),
@@ -101,6 +103,11 @@ fn target(on: &CommentObject, resolver: &Resolver<'_>) -> Result<CommentTarget, 
             Relation::Table(table) => CommentTarget::Relation(table.id),
             _ => return Err(not_a("a table", name)),
         },
+        CommentObject::ForeignTable(name) => match relation(name)? {
+            Relation::ForeignTable(table) => CommentTarget::Relation(table.id),
+            _ => return Err(not_a("a foreign table", name)),
+        },
+        CommentObject::Server(name) => CommentTarget::Server(resolver.catalog.database, servers::named(&fold(name), resolver.catalog)?.id),
         CommentObject::MaterializedView(name) => match relation(name)? {
             Relation::MaterializedView(table) => CommentTarget::Relation(table.id),
             _ => return Err(not_a("a materialized view", name)),
@@ -156,7 +163,7 @@ fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Re
         return Ok(CommentTarget::Attribute(id, place as u32 + 1));
     };
     match found {
-        Relation::Table(table) | Relation::MaterializedView(table) => {
+        Relation::Table(table) | Relation::ForeignTable(table) | Relation::MaterializedView(table) => {
             let found = table.columns.iter().find(|c| c.name == column).ok_or_else(missing)?;
             Ok(CommentTarget::Column(table.id, found.id))
         }
@@ -170,7 +177,8 @@ fn column_of(relation: &ObjectName, column: &str, resolver: &Resolver<'_>) -> Re
 }
 
 fn constraint_of(table: &ObjectName, constraint: &str, resolver: &Resolver<'_>) -> Result<CommentTarget, SqlError> {
-    let table = resolver.table(table)?;
+    let foreign = resolver.find_table(table)?.filter(|table| table.is_foreign());
+    let table = foreign.map_or_else(|| resolver.table(table), Ok)?;
     let is_not_null = not_nulls::named(resolver.catalog, &table, constraint).is_some();
     if !is_not_null && !table.constraints.iter().any(|c| c.is_constraint() && c.name == constraint) {
         return Err(SqlError::new(

@@ -11,8 +11,8 @@ use quire_syntax::statements::access::{RoleName, RoleSetting};
 use quire_syntax::statements::{CreateDatabase, DatabaseAction, DropDatabase, OptionValue};
 use quire_types::{
     Access, AccessChange, BuiltinLocale, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FunctionChange,
-    Grant, ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, TEMPLATE_DATABASE,
-    TypeChange,
+    Grant, ICEBERG_SETTING, ICU_LOCALE_SETTING, ObjectKind, PUBLIC, Rights, RightsTarget, RoleId, SchemaDef, SchemaId, ServerChange,
+    TEMPLATE_DATABASE, TypeChange,
 };
 use sqlparser::ast::Ident;
 
@@ -354,6 +354,8 @@ fn drop_all_changes(catalog: &Catalog) -> Vec<CatalogChange> {
     let schemas = catalog.schemas.keys().map(|id| CatalogChange::DropSchema(*id));
     let of_text = catalog.own_text_objects().map(|object| text_objects::change(Some(object.clone()), None));
     let published = catalog.publications_in(catalog.database).map(|was| publications::dependents::change(Some(was.clone()), None));
-    let relations = published.chain(views).chain(tables).chain(sequences);
+    let servers =
+        catalog.own_servers().map(|server| CatalogChange::Server(ServerChange::Drop { database: server.database, id: server.id }));
+    let relations = published.chain(views).chain(tables).chain(sequences).chain(servers);
     relations.chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
 }

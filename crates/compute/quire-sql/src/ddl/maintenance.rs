@@ -91,6 +91,9 @@ pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, trans
                     sqlstate::WARNING,
                     format!("skipping \"{}\" --- only table or database owner can {what} it", table.name),
                 );
+            } else if table.is_foreign() {
+                let which = if what == "vacuum" { "non-tables or special system tables" } else { "this foreign table" };
+                cx.notice("WARNING", sqlstate::WARNING, format!("skipping \"{}\" --- cannot {what} {which}", table.name));
             } else if let Some((code, why)) = lock_for_vacuum(cx, vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
                 cx.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
             }

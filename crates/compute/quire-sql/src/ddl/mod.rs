@@ -8,6 +8,7 @@ mod database_users;
 pub(crate) mod databases;
 pub(crate) mod dropping;
 pub(crate) mod extensions;
+mod foreign;
 pub(crate) mod functions;
 pub(crate) mod indexes;
 pub(crate) mod locks;

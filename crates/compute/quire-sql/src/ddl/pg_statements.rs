@@ -11,6 +11,7 @@ use crate::ddl::comment::comment_on;
 use crate::ddl::databases::{alter_database, create_database, drop_database};
 use crate::ddl::dropping::absent_objects::drop_absent;
 use crate::ddl::extensions::change_extension;
+use crate::ddl::foreign::statements::change_foreign;
 use crate::ddl::functions::change_routine;
 use crate::ddl::indexes::index_statements::{alter_index, drop_indexes};
 use crate::ddl::locks::lock_waits::lock_for_pg;
@@ -50,6 +51,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
             | PgStatement::AttachIndex { .. }
             | PgStatement::CreateDomain(_)
             | PgStatement::AlterType { .. }
+            | PgStatement::Foreign(_)
     ) {
         learn_level(&cx.cell).await?;
     }
@@ -87,6 +89,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
         PgStatement::Vacuum(vacuum) => Box::pin(run_vacuum(cx, vacuum, transaction)).await,
         PgStatement::TextObject(statement) => Box::pin(change_text_object(cx, statement, transaction)).await,
         PgStatement::Publication(statement) => change_publication(cx, statement, transaction),
+        PgStatement::Foreign(statement) => Box::pin(change_foreign(cx, statement, transaction)).await,
         PgStatement::Extension(extension) => Box::pin(change_extension(cx, extension, transaction)).await,
         // Every acknowledged commit is durable, so there is nothing to flush.
         PgStatement::Checkpoint => Ok(Response::Complete("CHECKPOINT".into())),

@@ -77,6 +77,7 @@ fn trigger_relation(
     let (id, name, is_view) = match resolver.find_relation(name)?.ok_or_else(|| resolver.missing(name))? {
         Relation::Table(table) => (table.id, table.name.clone(), false),
         Relation::View(view) => (view.id, view.name.clone(), true),
+        Relation::ForeignTable(_) if right == Rights::TRIGGER => return Err(SqlError::unsupported("a trigger on a foreign table")),
         _ => return Err(not_a("a table or view", name)),
     };
     cx.require(RightsTarget::Relation(id), right, transaction)?;

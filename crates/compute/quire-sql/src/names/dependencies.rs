@@ -60,6 +60,7 @@ pub(crate) fn described(catalog: &Catalog, path: &[String], id: TableId) -> Stri
     let id = catalog.views.get(&id).and_then(|view| owner(view)).unwrap_or(id);
     match (catalog.tables.get(&id), catalog.views.get(&id)) {
         (Some(table), _) if query_of(catalog, id).is_some() => named("materialized view", table.schema, &table.name),
+        (Some(table), _) if table.is_foreign() => named("foreign table", table.schema, &table.name),
         (Some(table), _) => named("table", table.schema, &table.name),
         (_, Some(view)) => named("view", view.schema, &view.name),
         _ => match catalog.sequences.get(&id) {

@@ -10,6 +10,7 @@ pub(crate) mod required_rights;
 pub(crate) mod resolver;
 pub(crate) mod sequence_defaults;
 pub(crate) mod sequence_definitions;
+pub(crate) mod servers;
 pub(crate) mod user_aggregate;
 pub(crate) mod user_calls;
 pub(crate) mod user_function;

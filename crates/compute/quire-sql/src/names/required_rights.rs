@@ -6,6 +6,7 @@ use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks::referenced_and_set;
 use quire_syntax::statements::PgStatement;
 use quire_syntax::statements::copy::CopySubject;
+use quire_syntax::statements::foreign::ForeignStatement;
 use quire_types::{ConstraintKind, Rights, RightsTarget, SqlType, TableDef, TableId, sequences_of};
 use sqlparser::ast::{
     AlterTableOperation, ColumnDef, ColumnOption, CreateTable, CreateTableLikeKind, ForeignKeyConstraint, ObjectName, ObjectType,
@@ -103,14 +104,41 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Result<
             }
         }
         PgStatement::AlterIndex { name, .. } => privileges.extend(owned_relation(name, resolver)?),
+        PgStatement::Foreign(statement) => privileges = of_foreign(statement, resolver)?,
         _ => {}
+    }
+    Ok(privileges)
+}
+
+fn of_foreign(statement: &ForeignStatement, resolver: &Resolver<'_>) -> Result<Vec<Privilege>, SqlError> {
+    let usage = |name: &str| resolver.catalog.server_named(name).map(|server| Privilege::whole(server.rights_target(), Rights::USAGE));
+    let mut privileges = vec![];
+    match statement {
+        ForeignStatement::CreateTable(create) => {
+            match &create.declared {
+                Some(declared) => privileges = of_create_table(declared, resolver)?,
+                None => privileges.extend(creation(&create.name, false, resolver)),
+            }
+            privileges.extend(usage(&create.server));
+        }
+        ForeignStatement::Import(import) => {
+            let schema = resolver.target_schema(Some(&import.local_schema)).ok();
+            privileges.extend(usage(&import.server));
+            privileges.extend(schema.map(|schema| Privilege::whole(RightsTarget::Schema(schema.id), Rights::CREATE)));
+        }
+        ForeignStatement::DropTables { names, .. } => {
+            for name in names {
+                privileges.extend(owned_relation(name, resolver)?);
+            }
+        }
+        ForeignStatement::CreateServer(_) | ForeignStatement::AlterServer { .. } | ForeignStatement::DropServers { .. } => {}
     }
     Ok(privileges)
 }
 
 fn relation(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<RightsTarget>, SqlError> {
     let found = resolver.find_relation(name)?.map(|relation| match relation {
-        Relation::Table(table) | Relation::MaterializedView(table) | Relation::Index(table, _) => table.id,
+        Relation::Table(table) | Relation::ForeignTable(table) | Relation::MaterializedView(table) | Relation::Index(table, _) => table.id,
         Relation::View(view) => view.id,
         Relation::Sequence(sequence) => sequence.id,
     });

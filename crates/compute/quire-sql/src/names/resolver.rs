@@ -61,7 +61,7 @@ impl Resolver<'_> {
         ids.iter().filter_map(|id| self.catalog.schemas.get(id).cloned()).collect()
     }
 
-    /// Finds the table or materialized view with this name.
+    /// Finds the table, foreign table or materialized view with this name.
     pub(crate) fn find_table(&self, name: &ObjectName) -> Result<Option<Arc<TableDef>>, SqlError> {
         let (schema, name) = split(name)?;
         Ok(self.schemas(schema.as_deref()).iter().find_map(|s| self.catalog.table_by_name(s.id, &name)).cloned())
@@ -91,7 +91,7 @@ impl Resolver<'_> {
         let (schema, name) = split(name)?;
         let of_schema = |schema: &Arc<SchemaDef>| {
             let id = schema.id;
-            let table = self.catalog.table_by_name(id, &name).cloned().map(|table| self.table_or_materialized_view(table));
+            let table = self.catalog.table_by_name(id, &name).cloned().map(|table| self.relation_of(table));
             let is_plain = |view: &Arc<ViewDef>| materialized_views::owner(view).is_none();
             let view = || self.catalog.view_by_name(id, &name).cloned().filter(is_plain).map(Relation::View);
             let sequence = || self.catalog.sequence_by_name(id, &name).cloned().map(Relation::Sequence);
@@ -117,9 +117,10 @@ impl Resolver<'_> {
         matches!(self.find_relation(&name), Ok(Some(_))).then_some(name)
     }
 
-    fn table_or_materialized_view(&self, table: Arc<TableDef>) -> Relation {
+    fn relation_of(&self, table: Arc<TableDef>) -> Relation {
         match materialized_views::query_of(self.catalog, table.id) {
             Some(_) => Relation::MaterializedView(table),
+            None if table.is_foreign() => Relation::ForeignTable(table),
             None => Relation::Table(table),
         }
     }
@@ -139,11 +140,11 @@ impl Resolver<'_> {
         (!known).then_some(schema)
     }
 
-    /// Finds the table with this name. Fails with 42P01 if there is none, and with 42809 if it is a view.
+    /// Finds the table with this name. Fails with 42P01 if there is none, and with 42809 if it is a view or a foreign table.
     pub(crate) fn table(&self, name: &ObjectName) -> Result<Arc<TableDef>, SqlError> {
-        match self.find_table(name)?.map(|table| self.table_or_materialized_view(table)) {
+        match self.find_table(name)?.map(|table| self.relation_of(table)) {
             Some(Relation::Table(table)) => return Ok(table),
-            Some(_) => return Err(not_a("a table", name).with_detail("It is a materialized view.")),
+            Some(other) => return Err(not_a("a table", name).with_detail(format!("It is a {}.", other.kind().0))),
             None => {}
         }
         if self.find_view(name)?.is_some() {
@@ -153,11 +154,20 @@ impl Resolver<'_> {
         }
         Err(missing_relation(name))
     }
+
+    /// Finds a table like [`Self::table`], but fails for a foreign table with the error that `refusal` makes of its name.
+    pub(crate) fn table_or(&self, name: &ObjectName, refusal: fn(&str) -> SqlError) -> Result<Arc<TableDef>, SqlError> {
+        match self.find_table(name)? {
+            Some(table) if table.is_foreign() => Err(refusal(&table.name)),
+            _ => self.table(name),
+        }
+    }
 }
 
 /// A relation of any kind, as found by its name.
 pub(crate) enum Relation {
     Table(Arc<TableDef>),
+    ForeignTable(Arc<TableDef>),
     /// A materialized view, as the table that stores its rows.
     MaterializedView(Arc<TableDef>),
     View(Arc<ViewDef>),
@@ -171,6 +181,7 @@ impl Relation {
     pub(crate) fn kind(&self) -> (&'static str, &'static str) {
         match self {
             Relation::Table(_) => ("table", "tables"),
+            Relation::ForeignTable(_) => ("foreign table", "foreign tables"),
             Relation::MaterializedView(_) => ("materialized view", "materialized views"),
             Relation::View(_) => ("view", "views"),
             Relation::Sequence(_) => ("sequence", "sequences"),

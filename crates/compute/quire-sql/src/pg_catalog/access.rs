@@ -12,13 +12,14 @@ use quire_settings::postgres_version::PostgresVersion;
 use quire_settings::{locale, public_owner, stored_settings};
 use quire_types::{
     Access, Catalog, ColumnId, FIRST_ROLE, FunctionId, Grant, MAINTAINER, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId,
-    SchemaId, TableId,
+    SchemaId, ServerId, TableId,
 };
 
 use crate::SqlError;
 use crate::base::builtin::{DATABASE_OWNER, INFORMATION_SCHEMA, PG_CATALOG};
 use crate::names::materialized_views::{plain_tables, plain_views};
 use crate::names::required_rights::secrets_refusal;
+use crate::names::servers;
 use crate::pg_catalog::functions::object_names;
 use crate::pg_catalog::functions::object_names::schema_oid;
 use crate::pg_catalog::functions::udf::{Body, argument, oids, register_all, text_of, wrong_argument};
@@ -201,7 +202,7 @@ pub(super) fn defaults(catalog: &Catalog, version: PostgresVersion) -> Vec<Row> 
             ObjectKind::Function => "f",
             ObjectKind::Type => "T",
             ObjectKind::Schema => "n",
-            ObjectKind::Table | ObjectKind::Database | ObjectKind::Column => "r",
+            ObjectKind::Table | ObjectKind::Database | ObjectKind::Column | ObjectKind::Server => "r",
         };
         Row::from([
             // Default privileges have no ids. The position is stable while the definitions are.
@@ -331,6 +332,12 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
                 };
                 let id = u32::try_from(oid).ok().map(FunctionId);
                 Ok(id.and_then(|id| seen.catalog.function_target(id)))
+            })
+        }),
+        ("has_server_privilege", DataType::Boolean, |cell, args, rows| {
+            on(cell, args, rows, ObjectKind::Server, |seen, name| match name {
+                Name::Oid(id) => Ok(u32::try_from(id).ok().map(|id| RightsTarget::Server(seen.catalog.database, ServerId(id)))),
+                Name::Text(name) => servers::named(&name, seen.catalog).map(|server| Some(server.rights_target())),
             })
         }),
         ("pg_has_role", DataType::Boolean, has_role),

@@ -16,7 +16,7 @@ use crate::names::materialized_views::plain_views;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::updatable::{CHANGES, INSERT, is_updatable_column, view_events};
 use crate::pg_catalog::objects::text_objects;
-use crate::pg_catalog::objects::{domains, not_nulls, routines, sequences, triggers, types};
+use crate::pg_catalog::objects::{domains, foreign, not_nulls, routines, sequences, triggers, types};
 use crate::pg_catalog::rows::{Row, count, int, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::pg_catalog::{access, information_usage};
@@ -62,6 +62,11 @@ pub(super) fn rows(seen: &VisibleCatalog<'_>, name: &str, role: RoleId) -> Vec<R
         "domains" | "domain_udt_usage" => domains::domains(seen, |ty| of_type(catalog, ty)),
         "domain_constraints" => domains::constraints(catalog),
         "column_domain_usage" => domains::columns(catalog),
+        "foreign_data_wrappers" => foreign::standard_wrappers(catalog),
+        "foreign_servers" | "foreign_server_options" | "usage_privileges" | "role_usage_grants" => {
+            foreign::standard_servers(catalog, name, role)
+        }
+        "foreign_tables" | "foreign_table_options" | "column_options" => foreign::standard_tables(catalog, name),
         "enabled_roles" | "applicable_roles" => access::enabled_roles(catalog, role),
         _ => vec![],
     }
@@ -90,8 +95,12 @@ pub(super) fn relation(catalog: &Catalog, schema: SchemaId, name: &str) -> Row {
 
 fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
-    let kind = |schema: SchemaId| if schema == TEMP_SCHEMA { "LOCAL TEMPORARY" } else { "BASE TABLE" };
-    let tables = seen.listed_tables().into_iter().map(|t| (t.schema, t.name.as_str(), kind(t.schema), "YES"));
+    let kind = |table: &TableDef| match table.is_foreign() {
+        true => "FOREIGN",
+        false if table.schema == TEMP_SCHEMA => "LOCAL TEMPORARY",
+        false => "BASE TABLE",
+    };
+    let tables = seen.listed_tables().into_iter().map(|t| (t.schema, t.name.as_str(), kind(t), yes_or_no(!t.is_foreign())));
     let inserts = |view: &Arc<ViewDef>| yes_or_no(view_events(view, false, seen.cell) & INSERT != 0);
     let views = plain_views(seen.listed).map(|v| (v.schema, v.name.as_str(), "VIEW", inserts(v)));
     let rows = tables.chain(views).map(|(schema, name, kind, insertable)| {
@@ -110,6 +119,7 @@ fn columns(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     for table in seen.listed_tables() {
         for (i, c) in table.columns.iter().enumerate() {
             let mut row = typed_column(catalog, relation(catalog, table.schema, &table.name), i + 1, c);
+            row.insert("is_updatable", text(yes_or_no(!table.is_foreign())));
             if let Some(shown) = shown_expressions::default(seen.cell, table, c, false).filter(|_| !domains::gives_default(catalog, c)) {
                 row.insert(if c.generated.is_some() { "generation_expression" } else { "column_default" }, text(shown));
             }

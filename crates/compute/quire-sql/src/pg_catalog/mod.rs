@@ -42,8 +42,8 @@ use self::functions::{
 };
 use self::monitoring::{branches, cluster_views, holds, iceberg, locks, slots, statements, usage};
 use self::objects::{
-    classes, comments, constraints, dependencies, domains, extensions, indexes, not_nulls, partitions, policies, ranges, routines, rules,
-    sequences, text_objects, triggers, types,
+    classes, comments, constraints, dependencies, domains, extensions, foreign, indexes, not_nulls, partitions, policies, ranges, routines,
+    rules, sequences, text_objects, triggers, types,
 };
 use crate::SqlError;
 
@@ -252,6 +252,9 @@ impl SystemSchema {
             "pg_publication_rel" => objects::publications::listed_tables(seen.catalog),
             "pg_publication_namespace" => objects::publications::listed_schemas(seen.catalog),
             "pg_publication_tables" => objects::publications::sent_tables(seen),
+            "pg_foreign_data_wrapper" => foreign::pg_wrappers(seen.catalog),
+            "pg_foreign_server" => foreign::pg_servers(seen.catalog),
+            "pg_foreign_table" => foreign::pg_tables(seen.catalog),
             "pg_policy" => policies::policies(seen.catalog),
             "pg_policies" => policies::listed(seen),
             "pg_indexes" => server::indexes(seen),

@@ -229,7 +229,7 @@ pub(super) fn tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             ("rowsecurity", truth(t.row_security.enabled)),
         ])
     };
-    plain_tables(seen.catalog).map(|t| row(t)).collect()
+    plain_tables(seen.catalog).filter(|t| !t.is_foreign()).map(|t| row(t)).collect()
 }
 
 /// Returns the rows of `pg_indexes`.

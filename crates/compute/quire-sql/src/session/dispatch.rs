@@ -10,6 +10,7 @@ use quire_node::logged_text::without_secrets;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::access::AccessStatement;
 use quire_syntax::statements::copy::CopyStatement;
+use quire_syntax::statements::foreign::ForeignStatement;
 use quire_syntax::statements::routines::RoutineStatement;
 use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{ResetStatement, Statement};
@@ -184,7 +185,10 @@ impl Session {
             }
             _ => {}
         }
-        let source = matches!(*statement, PgStatement::Access(_)).then(|| self.source.clone());
+        // A server opens its location to the roles that may use it.
+        let opens_location =
+            matches!(statement, PgStatement::Foreign(ForeignStatement::CreateServer(_) | ForeignStatement::AlterServer { .. }));
+        let source = (opens_location || matches!(statement, PgStatement::Access(_))).then(|| self.source.clone());
         let response = self.in_transaction(job, None).await?;
         source.iter().for_each(|source| self.log_privilege_change(source));
         Ok(response)

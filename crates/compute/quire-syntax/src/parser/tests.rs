@@ -185,8 +185,7 @@ fn what_only_the_parser_knows_is_refused() {
     ] {
         assert_eq!(code(sql).as_deref(), Some("42601"), "{sql}");
     }
-    for sql in ["ALTER TABLE t OPTIONS (a 'b')", "ALTER TABLE t ALTER a OPTIONS (a 'b')", "EXPLAIN CREATE TABLE t AS SELECT 1 WITH NO DATA"]
-    {
+    for sql in ["CREATE USER MAPPING FOR a SERVER s", "CREATE FOREIGN DATA WRAPPER w", "EXPLAIN CREATE TABLE t AS SELECT 1 WITH NO DATA"] {
         assert_eq!(code(sql).as_deref(), Some("0A000"), "{sql}");
     }
 }

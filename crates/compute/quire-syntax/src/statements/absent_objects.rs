@@ -24,12 +24,10 @@ const KINDS: &[Kind] = &[
     kind(&["CONVERSION"], "conversion", Some(("pg_conversion", "conname"))),
     kind(&["EVENT", "TRIGGER"], "event trigger", None),
     kind(&["FOREIGN", "DATA", "WRAPPER"], "foreign-data wrapper", None),
-    kind(&["FOREIGN", "TABLE"], "foreign table", None),
     kind(&["LANGUAGE"], "language", Some(("pg_language", "lanname"))),
     kind(&["OPERATOR", "CLASS"], "operator class", Some(("pg_opclass", "opcname"))),
     kind(&["OPERATOR", "FAMILY"], "operator family", Some(("pg_opfamily", "opfname"))),
     kind(&["RULE"], "rule", None),
-    kind(&["SERVER"], "server", None),
     kind(&["STATISTICS"], "statistics object", None),
     kind(&["SUBSCRIPTION"], "subscription", None),
     kind(&["TABLESPACE"], "tablespace", Some(("pg_tablespace", "spcname"))),
@@ -38,14 +36,24 @@ const KINDS: &[Kind] = &[
 ];
 
 /// The leading keywords of the unsupported statements that are rejected outright, such as CREATE CAST and SECURITY LABEL.
-const OTHERS: [&[&str]; 6] = [
+const OTHERS: [&[&str]; 5] = [
     &["CREATE", "CAST"],
     &["CREATE", "OPERATOR"],
     &["CREATE", "OR", "REPLACE", "LANGUAGE"],
     &["CREATE", "TRANSFORM"],
-    &["IMPORT", "FOREIGN", "SCHEMA"],
     &["SECURITY", "LABEL"],
 ];
+
+/// The statements about wrappers and user mappings, which the built-in wrapper makes needless, each with its hint.
+const OF_WRAPPERS: [(&[&str], &str); 5] = [
+    (&["CREATE", "FOREIGN", "DATA", "WRAPPER"], WRAPPER_HINT),
+    (&["ALTER", "FOREIGN", "DATA", "WRAPPER"], WRAPPER_HINT),
+    (&["CREATE", "USER", "MAPPING"], MAPPING_HINT),
+    (&["ALTER", "USER", "MAPPING"], MAPPING_HINT),
+    (&["DROP", "USER", "MAPPING"], MAPPING_HINT),
+];
+const WRAPPER_HINT: &str = "The wrapper \"lake\" is built in: CREATE SERVER … FOREIGN DATA WRAPPER lake OPTIONS (location '…').";
+const MAPPING_HINT: &str = "A location's credentials are in the --lake-file of the storage nodes. Grant USAGE on the server instead.";
 
 /// A DROP statement for a kind of object that users cannot create, such as `DROP LANGUAGE IF EXISTS plx`.
 #[derive(Clone, Debug)]
@@ -80,6 +88,9 @@ fn named(tokens: &[TokenWithSpan]) -> Option<&'static Kind> {
 /// statements.
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<DropAbsent>, SqlError> {
     let Some(rest) = tokens.get(1..) else { return Ok(None) };
+    if let Some(refused) = OF_WRAPPERS.iter().find(|refused| TokenReader { tokens, at: 0 }.words(refused.0)) {
+        return Err(SqlError::unsupported(refused.0.join(" ")).with_hint(refused.1));
+    }
     for command in ["CREATE", "ALTER"] {
         if is_word(tokens.first(), command)
             && let Some(kind) = named(rest)

@@ -132,6 +132,7 @@ pub enum GrantObjects {
     Sequences(Vec<ObjectName>),
     Schemas(Vec<Ident>),
     Databases(Vec<Ident>),
+    Servers(Vec<Ident>),
     Types(Vec<ObjectName>),
     Routines(Vec<RoutineName>),
     /// ALL TABLES and ALL SEQUENCES IN SCHEMA.
@@ -146,12 +147,14 @@ pub enum GrantObjects {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnedObjectKind {
     Table,
+    ForeignTable,
     View,
     MaterializedView,
     Sequence,
     Schema,
     Database,
     Type,
+    Server,
     /// A kind of object that users cannot create in Quire, by its name in messages.
     Other(&'static str),
 }

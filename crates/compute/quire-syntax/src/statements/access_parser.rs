@@ -409,11 +409,10 @@ impl TokenReader<'_> {
         if let Some(kind) = self.kind() {
             return Ok(GrantObjects::Routines(self.list(|reader| reader.routine(kind))?));
         }
-        const OTHERS: [(&[&str], &str); 6] = [
+        const OTHERS: [(&[&str], &str); 5] = [
             (&["LANGUAGE"], "language"),
             (&["TABLESPACE"], "tablespace"),
             (&["FOREIGN", "DATA", "WRAPPER"], "foreign-data wrapper"),
-            (&["FOREIGN", "SERVER"], "server"),
             (&["LARGE", "OBJECT"], "large object"),
             (&["PARAMETER"], "parameter"),
         ];
@@ -425,6 +424,9 @@ impl TokenReader<'_> {
         }
         if self.word("DATABASE") {
             return Ok(GrantObjects::Databases(self.list(TokenReader::ident)?));
+        }
+        if self.words(&["FOREIGN", "SERVER"]) {
+            return Ok(GrantObjects::Servers(self.list(TokenReader::ident)?));
         }
         if self.word("TYPE") || self.word("DOMAIN") {
             return Ok(GrantObjects::Types(self.list(TokenReader::name)?));
@@ -479,8 +481,7 @@ impl TokenReader<'_> {
 
     /// Parses ALTER … OWNER TO. Returns `None` for other kinds of objects, and for an ALTER TABLE with further actions.
     fn owner(&mut self) -> Result<Option<AccessStatement>, SqlError> {
-        const OTHERS: [(&[&str], &str); 5] = [
-            (&["FOREIGN", "TABLE"], "foreign table"),
+        const OTHERS: [(&[&str], &str); 4] = [
             (&["LARGE", "OBJECT"], "large object"),
             (&["SUBSCRIPTION"], "subscription"),
             (&["OPERATOR"], "operator"),
@@ -488,6 +489,8 @@ impl TokenReader<'_> {
         ];
         let kind = match () {
             () if self.word("TABLE") => OwnedObjectKind::Table,
+            () if self.words(&["FOREIGN", "TABLE"]) => OwnedObjectKind::ForeignTable,
+            () if self.word("SERVER") => OwnedObjectKind::Server,
             () if self.word("VIEW") => OwnedObjectKind::View,
             () if self.words(&["MATERIALIZED", "VIEW"]) => OwnedObjectKind::MaterializedView,
             () if self.word("SEQUENCE") => OwnedObjectKind::Sequence,

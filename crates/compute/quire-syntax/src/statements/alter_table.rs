@@ -7,6 +7,7 @@ use sqlparser::ast::{AlterTable, CreateTable, Expr, ForValues, Ident, ObjectName
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::statements::exclusions::Exclusion;
+use crate::statements::generic_options::{self, ColumnOptions, OptionChange};
 use crate::statements::reader::TokenReader;
 use crate::statements::sequence_options::SequenceOptions;
 use crate::statements::{exclusions, storage_clauses};
@@ -14,12 +15,14 @@ use crate::storage_parameters::Owner;
 use crate::words::{closing_parenthesis, is, is_word, split_at_commas};
 use crate::{rewrite, storage_parameters};
 
-/// An ALTER TABLE statement with at least one action that Quire parses itself.
+/// An ALTER TABLE statement with at least one action that Quire parses itself, or an ALTER FOREIGN TABLE.
 #[derive(Clone, Debug)]
 pub struct ExtendedAlterTable {
     /// The table and those actions of an ALTER TABLE that sqlparser parsed.
     pub known: AlterTable,
     pub further: Vec<ExtendedAlterAction>,
+    /// Whether the statement is an ALTER FOREIGN TABLE.
+    pub is_foreign: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +72,13 @@ pub enum ExtendedAlterAction {
     },
     /// A change of partitioning or inheritance, which alters a table's parent.
     Place(Box<InheritanceChange>),
+    /// OPTIONS (…) of a foreign table, or of one of its columns.
+    Options {
+        column: Option<Ident>,
+        changes: Vec<OptionChange>,
+    },
+    /// The OPTIONS clause of ADD COLUMN. sqlparser parses the rest of that action.
+    NewColumnOptions(ColumnOptions),
 }
 
 #[derive(Clone, Debug)]
@@ -91,12 +101,15 @@ pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<Option<ExtendedAlter
     // sqlparser reports an invalid name.
     let Ok(name) = reader.name() else { return Ok(None) };
     let begin = reader.at;
-    let (mut known, mut further) = (vec![], vec![]);
+    let mut known: Vec<Vec<TokenWithSpan>> = vec![];
+    let mut further = vec![];
     for action in split_at_commas(&tokens[begin..]) {
         match parse_action(action)? {
             Some(action) => further.push(action),
             None => {
                 further.extend(named_identity(action));
+                let mut action = action.to_vec();
+                further.extend(take_column_options(&mut action)?.map(ExtendedAlterAction::NewColumnOptions));
                 known.push(action);
             }
         }
@@ -113,7 +126,19 @@ pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<Option<ExtendedAlter
         }
         false => parse_known_actions([&tokens[..begin], &known.join(&comma)].concat())?,
     };
-    Ok(Some(ExtendedAlterTable { known, further }))
+    Ok(Some(ExtendedAlterTable { known, further, is_foreign: false }))
+}
+
+/// Removes the OPTIONS clause from an ADD COLUMN action, and returns the clause.
+fn take_column_options(action: &mut Vec<TokenWithSpan>) -> Result<Option<ColumnOptions>, SqlError> {
+    let mut reader = TokenReader { tokens: action.as_slice(), at: 0 };
+    if !reader.word("ADD") {
+        return Ok(None);
+    }
+    reader.word("COLUMN");
+    reader.words(&["IF", "NOT", "EXISTS"]);
+    let start = reader.at;
+    generic_options::take_from_column(action, start)
 }
 
 fn named_identity(tokens: &[TokenWithSpan]) -> Option<ExtendedAlterAction> {
@@ -124,7 +149,7 @@ fn named_identity(tokens: &[TokenWithSpan]) -> Option<ExtendedAlterAction> {
     Some(ExtendedAlterAction::NameIdentity { column, name: reader.name().ok()?.0.last()?.as_ident()?.clone() })
 }
 
-fn parse_known_actions(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {
+pub(super) fn parse_known_actions(tokens: Vec<TokenWithSpan>) -> Result<AlterTable, SqlError> {
     match rewrite::parsed(tokens)? {
         Statement::AlterTable(alter) => Ok(alter),
         _ => Err(SqlError::internal("an ALTER TABLE was read as something else")),
@@ -153,6 +178,8 @@ fn parse_action(tokens: &[TokenWithSpan]) -> Result<Option<ExtendedAlterAction>,
         ExtendedAlterAction::ClusterOn(Some(reader.ident()?))
     } else if reader.words(&["SET", "WITHOUT", "CLUSTER"]) {
         ExtendedAlterAction::ClusterOn(None)
+    } else if reader.word("OPTIONS") {
+        ExtendedAlterAction::Options { column: None, changes: generic_options::parse_changes(&mut reader)? }
     } else if reader.words(&["SET", "SCHEMA"]) {
         ExtendedAlterAction::SetSchema(reader.ident()?)
     } else if reader.words(&["ALTER", "CONSTRAINT"]) {
@@ -241,6 +268,8 @@ fn of_column(reader: &mut TokenReader<'_>, column: Ident) -> Result<Option<Exten
     } else if is_list(reader) && reader.word("RESET") {
         reader.in_parentheses(TokenReader::name)?;
         ExtendedAlterAction::Storage { column: Some(column) }
+    } else if reader.word("OPTIONS") {
+        ExtendedAlterAction::Options { column: Some(column), changes: generic_options::parse_changes(reader)? }
     } else if reader.words(&["DROP", "IDENTITY"]) {
         ExtendedAlterAction::DropIdentity { column, if_exists: reader.words(&["IF", "EXISTS"]) }
     } else if reader.words(&["DROP", "EXPRESSION"]) {

@@ -7,6 +7,8 @@ pub mod alter_table;
 pub mod copy;
 pub mod exclusions;
 pub mod extensions;
+pub mod foreign;
+pub mod generic_options;
 pub mod maintenance;
 pub mod publications;
 pub(crate) mod reader;
@@ -35,6 +37,7 @@ use crate::statements::alter_table::ExtendedAlterTable;
 use crate::statements::copy::CopyStatement;
 use crate::statements::exclusions::CreateTableWithExclusions;
 use crate::statements::extensions::ExtensionStatement;
+use crate::statements::foreign::ForeignStatement;
 use crate::statements::maintenance::{Cluster, Reindex, VACUUM, Vacuum};
 use crate::statements::publications::PublicationStatement;
 use crate::statements::reader::{TokenReader, text};
@@ -104,7 +107,7 @@ pub enum PgStatement {
     AlterView(AlterView),
     /// CREATE TABLE with EXCLUDE constraints, which Quire parses itself.
     CreateTable(Box<CreateTableWithExclusions>),
-    /// ALTER TABLE with actions that Quire parses itself.
+    /// ALTER TABLE with actions that Quire parses itself, or ALTER FOREIGN TABLE.
     AlterTable(Box<ExtendedAlterTable>),
     CreateDomain(Box<CreateDomain>),
     AlterDomain {
@@ -155,6 +158,8 @@ pub enum PgStatement {
     Extension(ExtensionStatement),
     TextObject(Box<TextStatement>),
     Publication(Box<PublicationStatement>),
+    /// A statement about servers or foreign tables.
+    Foreign(ForeignStatement),
 }
 
 impl PgStatement {
@@ -312,6 +317,7 @@ pub enum ViewAction {
 #[derive(Clone, Debug)]
 pub enum CommentObject {
     Table(ObjectName),
+    ForeignTable(ObjectName),
     View(ObjectName),
     MaterializedView(ObjectName),
     Sequence(ObjectName),
@@ -338,6 +344,7 @@ pub enum CommentObject {
     Database(Ident),
     Role(Ident),
     Extension(Ident),
+    Server(Ident),
     Routine(RoutineName),
     Trigger {
         name: Ident,
@@ -368,6 +375,12 @@ pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, Sql
     }
     if let Some(access) = access_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Access(access)));
+    }
+    if let Some(statement) = foreign::parse(tokens)? {
+        return Ok(Some(PgStatement::Foreign(statement)));
+    }
+    if let Some(alter) = foreign::parse_alter_table(tokens)? {
+        return Ok(Some(PgStatement::AlterTable(Box::new(alter))));
     }
     if let Some(drop) = absent_objects::parse(tokens)? {
         return Ok(Some(PgStatement::DropAbsent(drop)));
@@ -697,8 +710,9 @@ fn comment(reader: &mut TokenReader<'_>) -> Result<PgStatement, SqlError> {
 }
 
 fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
-    const NAMED: [(&[&str], fn(ObjectName) -> CommentObject); 7] = [
+    const NAMED: [(&[&str], fn(ObjectName) -> CommentObject); 8] = [
         (&["TABLE"], CommentObject::Table),
+        (&["FOREIGN", "TABLE"], CommentObject::ForeignTable),
         (&["VIEW"], CommentObject::View),
         (&["MATERIALIZED", "VIEW"], CommentObject::MaterializedView),
         (&["SEQUENCE"], CommentObject::Sequence),
@@ -706,11 +720,12 @@ fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
         (&["TYPE"], CommentObject::Type),
         (&["DOMAIN"], CommentObject::Type),
     ];
-    const WITHOUT_SCHEMA: [(&str, fn(Ident) -> CommentObject); 4] = [
+    const WITHOUT_SCHEMA: [(&str, fn(Ident) -> CommentObject); 5] = [
         ("SCHEMA", CommentObject::Schema),
         ("DATABASE", CommentObject::Database),
         ("ROLE", CommentObject::Role),
         ("EXTENSION", CommentObject::Extension),
+        ("SERVER", CommentObject::Server),
     ];
     for (words, commented) in NAMED {
         if reader.words(words) {
@@ -757,7 +772,7 @@ fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
 }
 
 /// The first keywords of the object kinds that PostgreSQL's COMMENT ON accepts and Quire's does not.
-const UNSUPPORTED_COMMENT_KINDS: [&str; 17] = [
+const UNSUPPORTED_COMMENT_KINDS: [&str; 16] = [
     "ACCESS",
     "CAST",
     "CONVERSION",
@@ -768,7 +783,6 @@ const UNSUPPORTED_COMMENT_KINDS: [&str; 17] = [
     "OPERATOR",
     "PROCEDURAL",
     "RULE",
-    "SERVER",
     "STATISTICS",
     "SUBSCRIPTION",
     "TABLESPACE",

@@ -20,6 +20,7 @@ use crate::ddl::access::role_access::{grantee, record_access_change, role_named}
 use crate::ddl::databases;
 use crate::names::functions::{missing_routine, revocable_builtin};
 use crate::names::resolver::{Relation, Resolver};
+use crate::names::servers;
 use crate::names::user_types::missing_type;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -250,6 +251,9 @@ fn granted_on(cx: &StatementContext, on: &GrantObjects, transaction: &Transactio
         GrantObjects::Databases(names) => {
             names.iter().map(|name| databases::named(name, catalog).map(|database| RightsTarget::Database(database.id))).collect()
         }
+        GrantObjects::Servers(names) => {
+            names.iter().map(|name| servers::named(&fold(name), catalog).map(|server| server.rights_target())).collect()
+        }
         GrantObjects::Types(names) => {
             let ty = |name: &ObjectName| resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)).ok_or_else(|| missing_type(name));
             names.iter().map(ty).collect()
@@ -281,6 +285,10 @@ fn granted_on(cx: &StatementContext, on: &GrantObjects, transaction: &Transactio
                 _ => vec![],
             };
             Ok(all.into_iter().filter(|(schema, _)| schemas.contains(schema)).map(|(_, id)| RightsTarget::Relation(id)).collect())
+        }
+        GrantObjects::Others("foreign-data wrapper", name) if name == quire_lake::options::WRAPPER => {
+            Err(SqlError::unsupported("a privilege on the wrapper lake")
+                .with_hint("Only superusers create servers. Grant USAGE on a server."))
         }
         GrantObjects::Others(kind, name) => Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, format!("{kind} {name} does not exist"))),
     }
@@ -350,7 +358,10 @@ pub(crate) fn revoke_all_of_role(role: RoleId, transaction: &mut Transaction) ->
         |grants: &Arc<[Grant]>| grants.iter().filter(|grant| grant.to != role && grant.by != role).copied().collect::<Arc<[Grant]>>();
     // Objects in other databases are not affected.
     let catalog = transaction.catalog().clone();
-    let is_elsewhere = |on: &RightsTarget| matches!(on, RightsTarget::BuiltinFunction(database, _) if *database != catalog.database);
+    let is_elsewhere = |on: &RightsTarget| match on {
+        RightsTarget::BuiltinFunction(database, _) | RightsTarget::Server(database, _) => *database != catalog.database,
+        _ => false,
+    };
     for on in access.uses(role).granted().filter(|on| catalog.has_target(*on) && !is_elsewhere(on)) {
         let was = access.grants.get(&on).cloned();
         let now = was.as_ref().map(without).filter(|now| !(now.is_empty() && matches!(on, RightsTarget::Column(..))));
@@ -377,7 +388,9 @@ fn relation(name: &ObjectName, is_sequence: bool, resolver: &Resolver<'_>) -> Re
     match resolver.find_relation(name)? {
         Some(Relation::Sequence(sequence)) => Ok(RightsTarget::Relation(sequence.id)),
         Some(_) if is_sequence => Err(not_a("a sequence", name)),
-        Some(Relation::Table(table) | Relation::MaterializedView(table)) => Ok(RightsTarget::Relation(table.id)),
+        Some(Relation::Table(table) | Relation::ForeignTable(table) | Relation::MaterializedView(table)) => {
+            Ok(RightsTarget::Relation(table.id))
+        }
         Some(Relation::View(view)) => Ok(RightsTarget::Relation(view.id)),
         Some(Relation::Index(..)) => {
             Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is an index", quire_syntax::identifiers::split(name)?.1)))

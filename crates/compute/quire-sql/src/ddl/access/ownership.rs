@@ -15,6 +15,7 @@ use crate::ddl::access::policies::remove_role_from_policies;
 use crate::ddl::access::public_schema::change_public_owner;
 use crate::ddl::access::role_access::{denied, role_named};
 use crate::ddl::dropping::dependents::notice_cascade;
+use crate::ddl::dropping::drop_foreign::{drop_foreign_tables, drop_servers};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
@@ -29,6 +30,7 @@ use crate::ddl::views::stopped_refresh;
 use crate::dml::response::Response;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
+use crate::names::servers;
 use crate::names::user_types::{has_column_of_dropped_rows, missing_type};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
@@ -45,6 +47,8 @@ pub(super) async fn change_owner(
     let resolver = cx.resolver(transaction, &path);
     let (tag, kind_name) = match kind {
         OwnedObjectKind::Table => ("ALTER TABLE", "relation"),
+        OwnedObjectKind::ForeignTable => ("ALTER FOREIGN TABLE", "relation"),
+        OwnedObjectKind::Server => ("ALTER SERVER", "server"),
         OwnedObjectKind::View => ("ALTER VIEW", "relation"),
         OwnedObjectKind::MaterializedView => ("ALTER MATERIALIZED VIEW", "relation"),
         OwnedObjectKind::Sequence => ("ALTER SEQUENCE", "relation"),
@@ -64,9 +68,13 @@ pub(super) async fn change_owner(
         OwnedObjectKind::Schema => transaction.catalog().schema_by_name(&bare).map(|schema| RightsTarget::Schema(schema.id)),
         OwnedObjectKind::Database => transaction.catalog().database_named(&bare).map(|database| RightsTarget::Database(database.id)),
         OwnedObjectKind::Type => resolver.find_type(name)?.map(|ty| RightsTarget::Type(ty.id)),
+        OwnedObjectKind::Server => Some(servers::named(&bare, transaction.catalog())?.rights_target()),
         _ => match resolver.find_relation(name)? {
             None => None,
             Some(Relation::Table(table)) if kind == OwnedObjectKind::Table => Some(RightsTarget::Relation(table.id)),
+            Some(Relation::ForeignTable(table)) if matches!(kind, OwnedObjectKind::Table | OwnedObjectKind::ForeignTable) => {
+                Some(RightsTarget::Relation(table.id))
+            }
             Some(Relation::MaterializedView(rows)) if matches!(kind, OwnedObjectKind::Table | OwnedObjectKind::MaterializedView) => {
                 Some(RightsTarget::Relation(rows.id))
             }
@@ -91,6 +99,7 @@ pub(super) async fn change_owner(
             Some(_) => {
                 let wanted = match kind {
                     OwnedObjectKind::View => "a view",
+                    OwnedObjectKind::ForeignTable => "a foreign table",
                     OwnedObjectKind::MaterializedView => "a materialized view",
                     _ => "a table",
                 };
@@ -137,7 +146,9 @@ pub(super) fn reassign_owned(
         }
         // Objects in other databases are not affected.
         let catalog = transaction.catalog();
-        let owned: BTreeSet<RightsTarget> = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target)).collect();
+        let is_elsewhere = |target: &RightsTarget| matches!(target, RightsTarget::Server(database, _) if *database != catalog.database);
+        let owned = catalog.access.uses(from).owned().filter(|target| catalog.has_target(*target) && !is_elsewhere(target));
+        let owned: BTreeSet<RightsTarget> = owned.collect();
         for target in &owned {
             set_owner("REASSIGN OWNED", *target, to, transaction)?;
         }
@@ -206,8 +217,13 @@ pub(super) async fn drop_relations_of(
     };
     let (mut tables, mut views, mut sequences, mut schemas, mut types) = (vec![], vec![], vec![], vec![], vec![]);
     let (mut functions, mut materialized) = (BTreeSet::new(), vec![]);
+    let mut foreign_tables = vec![];
+    let mut owned_servers = vec![];
     for target in owned {
         match target {
+            RightsTarget::Relation(id) if catalog.tables.get(&id).is_some_and(|table| table.is_foreign()) => {
+                foreign_tables.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
+            }
             RightsTarget::Relation(id) => {
                 let list = if query_of(&catalog, id).is_some() { &mut materialized } else { &mut tables };
                 list.extend(catalog.tables.get(&id).map(|table| name(table.schema, &table.name)));
@@ -220,6 +236,10 @@ pub(super) async fn drop_relations_of(
             }
             RightsTarget::Type(id) => types.extend(catalog.types.get(id).map(|ty| name(ty.schema, &ty.name))),
             RightsTarget::Function(id) => functions.extend(catalog.functions.get(id).map(|function| function.id)),
+            RightsTarget::Server(database, id) => {
+                let server = catalog.server(id).filter(|server| server.database == database);
+                owned_servers.extend(server.map(|server| server.name.clone()));
+            }
             RightsTarget::Database(_) | RightsTarget::Column(..) | RightsTarget::BuiltinFunction(..) => {}
         }
     }
@@ -227,6 +247,8 @@ pub(super) async fn drop_relations_of(
     drop_views(cx, &views, true, cascade, transaction)?;
     drop_materialized_views(cx, &materialized, true, cascade, transaction)?;
     drop_tables(cx, &tables, true, cascade, transaction)?;
+    drop_foreign_tables(cx, &foreign_tables, true, cascade, transaction)?;
+    drop_servers(cx, &owned_servers, true, cascade, transaction)?;
     drop_sequences(cx, &sequences, true, cascade, transaction)?;
     drop_functions(cx, &functions, cascade, transaction).await?;
     drop_types(cx, &types, true, cascade, transaction).await?;

@@ -45,5 +45,6 @@ fn is_built_in(kind: &Kind, name: &str) -> bool {
         let rows = fixed_rows::batch(relations::find("pg_catalog", catalog)?).ok()??;
         cast(rows.column_by_name(column)?, &DataType::Utf8).ok()
     };
-    names().is_some_and(|names| names.as_string::<i32>().iter().flatten().any(|known| known == name))
+    let is_wrapper = kind.name == "foreign-data wrapper" && name == quire_lake::options::WRAPPER;
+    is_wrapper || names().is_some_and(|names| names.as_string::<i32>().iter().flatten().any(|known| known == name))
 }

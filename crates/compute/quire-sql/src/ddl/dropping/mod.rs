@@ -4,6 +4,7 @@ pub(crate) mod absent_objects;
 pub(super) mod dependent_foreign_keys;
 pub(crate) mod dependents;
 pub(super) mod drop_column;
+pub(super) mod drop_foreign;
 pub(super) mod drop_tables;
 pub(crate) mod drops;
 pub(crate) mod object_dependents;

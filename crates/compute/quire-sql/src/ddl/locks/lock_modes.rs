@@ -10,6 +10,7 @@ use quire_binder::{Columns, Privilege};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks;
 use quire_syntax::statements::alter_table::{ExtendedAlterAction, InheritanceChange};
+use quire_syntax::statements::foreign::ForeignStatement;
 use quire_syntax::statements::triggers::TriggerStatement;
 use quire_syntax::statements::{IndexAction, PgStatement};
 use quire_types::LockMode::{AccessExclusive, AccessShare, Exclusive, RowShare, ShareRowExclusive, ShareUpdateExclusive};
@@ -114,6 +115,9 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Definit
                 found.owned(&member.name, ShareUpdateExclusive, if is_alone { Descendants::Nothing } else { Descendants::All });
             }
         }
+        PgStatement::Foreign(ForeignStatement::DropTables { names, cascade, .. }) => {
+            names.iter().for_each(|name| found.drop_relation(name, *cascade));
+        }
         PgStatement::Refresh(refresh) => {
             let mode = if refresh.is_concurrent { Exclusive } else { AccessExclusive };
             found.named(&refresh.view, Rights::OWNERSHIP | Rights::MAINTAIN, mode, Descendants::Nothing);
@@ -193,6 +197,7 @@ impl Collector<'_> {
     fn named(&mut self, name: &ObjectName, right: Rights, mode: LockMode, below: Descendants) {
         let id = match self.relation(name) {
             Some(Relation::Table(table) | Relation::MaterializedView(table) | Relation::Index(table, _)) => table.id,
+            Some(Relation::ForeignTable(table)) => table.id,
             Some(Relation::View(view)) => view.id,
             Some(Relation::Sequence(_)) | None => return,
         };

@@ -12,6 +12,7 @@ use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::marks;
 use quire_syntax::statements::ViewAction;
 use quire_syntax::statements::alter_table::ExtendedAlterAction;
+use quire_syntax::statements::foreign::check_actions;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_types::{ConstraintKind, Generated, Rights, RightsTarget, SqlType, TriggerDef, TriggerEnabled, ViewDef};
 use sqlparser::ast::{
@@ -91,6 +92,9 @@ pub(crate) async fn alter_table_from(
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("ALTER action cannot be performed on relation \"{}\"", table.name))
             .with_detail("This operation is not supported for materialized views."));
     }
+    if table.is_foreign() {
+        check_actions(&table.name, &operations, further)?;
+    }
     if !from_above {
         operations = operations.into_iter().map(|operation| as_column_action(cx, operation, &table, &catalog)).collect::<Result<_, _>>()?;
         further.iter().try_for_each(|action| check_further_inherited(action, &table, alter.only, &catalog))?;
@@ -146,7 +150,7 @@ fn alter_other(
     };
     let name = split(to)?.1;
     match other {
-        Relation::Table(_) | Relation::MaterializedView(_) => return Ok(false),
+        Relation::Table(_) | Relation::ForeignTable(_) | Relation::MaterializedView(_) => return Ok(false),
         Relation::View(view) => {
             check_relation_name_free(transaction, view.schema, &name)?;
             move_view(transaction, "ALTER TABLE", ViewDef { name, ..view.as_ref().clone() })?;

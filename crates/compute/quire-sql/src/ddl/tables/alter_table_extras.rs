@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
-use quire_syntax::identifiers::fold;
+use quire_syntax::identifiers::{fold, not_a};
 use quire_syntax::statements::alter_table::{ExtendedAlterAction, ExtendedAlterTable, InheritanceChange};
 use quire_syntax::statements::exclusions::CreateTableWithExclusions;
+use quire_syntax::statements::foreign::no_inheritance;
 use quire_syntax::statements::sequence_options::SequenceOptions;
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
@@ -13,6 +14,7 @@ use quire_types::{ColumnDef, ColumnId, ConstraintKind, Deferrable, Generated, In
 use sqlparser::ast::{ConstraintUsingIndex, Ident, Statement};
 
 use crate::SqlError;
+use crate::ddl::foreign::altered_options::alter_options;
 use crate::ddl::indexes::index_statements::add_exclusion;
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::relations::create_table;
@@ -27,7 +29,7 @@ use crate::ddl::tables::table_builder::deferrable;
 use crate::ddl::views::reset_refresh_interval;
 use crate::dml::response::Response;
 use crate::dml::write_context::WriteContext;
-use crate::names::resolver::Resolver;
+use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
@@ -37,12 +39,18 @@ pub(crate) async fn alter_table_further(
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     cx.authorize(&Statement::AlterTable(alter.known.clone()), transaction).await?;
+    let path = cx.search_path();
+    let found = cx.resolver(transaction, &path).find_relation(&alter.known.name)?;
+    if alter.is_foreign && found.is_some_and(|relation| !matches!(relation, Relation::ForeignTable(_))) {
+        return Err(not_a("a foreign table", &alter.known.name));
+    }
     for action in &alter.further {
         if let ExtendedAlterAction::Reset(names) = action {
             reset_refresh_interval(cx, &alter.known.name, names, transaction)?;
         }
     }
-    alter_table_with(cx, alter.known.clone(), &alter.further, transaction).await
+    let done = alter_table_with(cx, alter.known.clone(), &alter.further, transaction).await?;
+    Ok(if alter.is_foreign { Response::Complete("ALTER FOREIGN TABLE".into()) } else { done })
 }
 
 /// Runs a CREATE TABLE with EXCLUDE constraints: creates the table, then adds the constraints.
@@ -84,6 +92,12 @@ pub(crate) fn alter_further(
         ExtendedAlterAction::Parameters(given) => storage_parameters::check(Owner::Table, given),
         ExtendedAlterAction::Exclude(exclusion) => add_exclusion(&mut alteration.builder, exclusion),
         ExtendedAlterAction::SetSchema(schema) => set_schema(cx, alteration, schema, transaction),
+        ExtendedAlterAction::Options { column, changes } => alter_options(cx, alteration, column.as_ref(), changes, transaction),
+        // ADD COLUMN IF NOT EXISTS leaves an existing column as it is.
+        ExtendedAlterAction::NewColumnOptions(clause) => match alteration.added.contains(&alteration.column(&clause.column)?.id) {
+            true => alter_options(cx, alteration, Some(&clause.column), &clause.changes, transaction),
+            false => Ok(()),
+        },
         ExtendedAlterAction::ClusterOn(index) => mark_clustered(cx, alteration, index.as_ref().map(fold).as_deref()),
         ExtendedAlterAction::AlterConstraint { name, deferrable, enforced } => alteration.alter_constraint(name, *deferrable, *enforced),
         ExtendedAlterAction::SetExpression { column, expression } => alteration.set_expression(column, expression),
@@ -122,7 +136,7 @@ pub(crate) async fn change_inheritance(
     let path = cx.search_path();
     match change.as_ref() {
         InheritanceChange::Attach { partition, bound } => {
-            let child = cx.resolver(transaction, &path).table(partition)?;
+            let child = cx.resolver(transaction, &path).table_or(partition, |_| no_inheritance())?;
             Box::pin(adopt_bpchar_types(cx, table, &child, transaction)).await?;
             Box::pin(attach_partition(cx, table, partition, bound, transaction)).await?;
         }
@@ -134,7 +148,7 @@ pub(crate) async fn change_inheritance(
             Box::pin(detach_partition(cx, table, &partition, transaction)).await?;
         }
         InheritanceChange::Inherit(name) => {
-            let parent = cx.resolver(transaction, &path).table(name)?;
+            let parent = cx.resolver(transaction, &path).table_or(name, |_| no_inheritance())?;
             let child = Box::pin(adopt_bpchar_types(cx, &parent, table, transaction)).await?;
             Box::pin(add_parent(cx, &child, name, transaction)).await?;
         }

@@ -326,6 +326,10 @@ impl<'a> Alteration<'a> {
         let mut new = column.clone();
         declared.give_to(&mut new);
         let ((collation, using), resolver) = (collation_and_using(using), self.builder.resolver);
+        if using.is_some() && self.old.is_foreign() {
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a table", self.old.name))
+                .with_hint("A foreign table converts the values of its files when it reads them. Leave out USING."));
+        }
         if let Some(name) = collation {
             new.collation = resolver.collation(&name, ty)?;
         }
@@ -345,8 +349,9 @@ impl<'a> Alteration<'a> {
             let expression = as_written(&self.builder.cell, site, sql)?;
             self.compute_again(column.id, expression);
         }
-        new.default =
-            converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), using.is_some())?;
+        // A foreign table has no values to cast.
+        let needs_no_cast = using.is_some() || self.old.is_foreign();
+        new.default = converted_default(&self.builder.cell, &column, Type::of_column(&new, self.builder.resolver.catalog), needs_no_cast)?;
         *self.builder.column_mut(column.id)? = new;
         let has_fewer_digits = digits.is_some_and(|digits| {
             column.digits.is_none_or(|had| digits < had || ty.element().unwrap_or(ty) == SqlType::Interval && digits != had)

@@ -1,6 +1,7 @@
 //! Applies an altered table definition: checks or rewrites the existing rows, and records the new definition.
 
 use quire_error::sqlstate;
+use quire_lake::options::tables::{check_definition, follow_columns};
 use quire_types::{CatalogChange, ColumnId, ConstraintKind};
 
 use crate::SqlError;
@@ -43,6 +44,8 @@ pub(crate) async fn finish_alteration(
     let NewTable { mut def, sequences, notices, .. } = builder.finish()?;
     notices.into_iter().for_each(|notice| cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, notice));
     origins.resize(def.constraints.len(), None);
+    follow_columns(&old, &mut def);
+    check_definition(&def)?;
     // Values may need a rewrite even if the definition is unchanged.
     if def == *old && sequences.is_empty() && !rewrite {
         return Ok(());
@@ -63,8 +66,8 @@ pub(crate) async fn finish_alteration(
     let new = def.constraints.iter().zip(&origins).filter(|(one, origin)| origin.is_none() && !is_enforced(&def, one, transaction));
     let new: Vec<_> = new.map(|(constraint, _)| constraint).collect();
     transaction.touch_referenced("ALTER TABLE", &def, &new)?;
-    if def.is_partitioned() {
-        // Its partitions have the rows.
+    if def.is_partitioned() || def.is_foreign() {
+        // Its partitions or its files have the rows.
         return transaction.redefine("ALTER TABLE", def, &origins);
     }
     let new = crate::ddl::tables::altered_rows::NewDefinition { old, def, origins, not_null, conversions, keeps_equal, is_reordered };

@@ -15,7 +15,9 @@ impl TableBuilder<'_> {
     /// Copies the columns of the relation in a LIKE clause, and the other properties that INCLUDING lists.
     pub(crate) fn like(&mut self, source: &ObjectName, included: &[&str]) -> Result<(), SqlError> {
         match self.resolver.find_relation(source)? {
-            Some(Relation::Table(table) | Relation::MaterializedView(table)) => self.like_table(&table, |part| included.contains(&part)),
+            Some(Relation::Table(table) | Relation::ForeignTable(table) | Relation::MaterializedView(table)) => {
+                self.like_table(&table, |part| included.contains(&part))
+            }
             Some(Relation::View(view)) => {
                 for (place, (name, ty)) in view.columns.iter().enumerate() {
                     let id = self.new_column(name.clone(), *ty)?;

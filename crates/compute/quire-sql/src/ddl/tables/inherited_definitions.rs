@@ -2,6 +2,7 @@
 
 use quire_error::sqlstate;
 use quire_syntax::marks;
+use quire_syntax::statements::foreign::no_inheritance;
 use quire_types::{ColumnDef, ColumnId, ConstraintDef, ConstraintKind, Generated, IndexForm, TableDef};
 use sqlparser::ast::{self, ColumnOption, CreateTable};
 
@@ -24,7 +25,7 @@ impl TableBuilder<'_> {
             self.inherit(&parent)?;
         }
         for name in create.inherits.iter().flatten() {
-            let parent = self.resolver.table(name)?;
+            let parent = self.resolver.table_or(name, |_| no_inheritance())?;
             check_parent(&parent)?;
             check_permanence(&parent, &self.def)?;
             if self.def.inheritance.parents.contains(&parent.id) {

@@ -34,6 +34,7 @@ pub(crate) fn plain_table(schema: quire_types::SchemaId, name: String, columns: 
         row_security: Default::default(),
         inheritance: Default::default(),
         replica_identity: Default::default(),
+        foreign: None,
         arrow: Default::default(),
     })
 }

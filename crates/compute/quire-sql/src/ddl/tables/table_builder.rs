@@ -111,6 +111,7 @@ impl<'a> TableBuilder<'a> {
             row_security: Default::default(),
             inheritance: Default::default(),
             replica_identity: Default::default(),
+            foreign: None,
             arrow: Default::default(),
         };
         TableBuilder::of(def, resolver, cell)
@@ -568,6 +569,9 @@ impl<'a> TableBuilder<'a> {
         };
         let parent = match found {
             _ if to_self => self.def.clone(),
+            Some(parent) if parent.is_foreign() => {
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("referenced relation \"{}\" is not a table", parent.name)));
+            }
             _ => self.resolver.table(&key.foreign_table)?.as_ref().clone(),
         };
         let (listed, _) = referenced_and_set(key);

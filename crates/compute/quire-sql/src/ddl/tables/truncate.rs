@@ -21,7 +21,8 @@ use crate::transaction::state::Transaction;
 pub(crate) fn run_truncate(cx: &mut StatementContext, truncate: &Truncate, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
-    let mut tables = truncate.table_names.iter().map(|t| resolver.table(&t.name)).collect::<Result<Vec<_>, _>>()?;
+    let refusal = |name: &str| SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot truncate foreign table \"{name}\""));
+    let mut tables = truncate.table_names.iter().map(|t| resolver.table_or(&t.name, refusal)).collect::<Result<Vec<_>, _>>()?;
     if tables.iter().zip(&truncate.table_names).any(|(table, named)| named.only && table.is_partitioned()) {
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table")
             .with_hint("Do not specify the ONLY keyword, or use TRUNCATE ONLY on the partitions directly."));

@@ -50,7 +50,7 @@ pub(crate) fn deciding_tables(query: &Query, catalog: &Catalog) -> Option<BTreeS
             Node::Aggregate(aggregate) => is_decided &= aggregate.call.function.volatility() == Volatility::Immutable,
             Node::Relation(relation) => match &relation.source {
                 Source::Table(table) => {
-                    is_decided &= table.sample.is_none();
+                    is_decided &= table.sample.is_none() && !table.def.is_foreign();
                     tables.insert(table.def.id);
                     tables.extend(catalog.with_rows(&table.def.0).iter().map(|part| part.id));
                 }

@@ -123,7 +123,7 @@ const NOTHING: [&str; 4] =
     ["pg_get_statisticsobjdef", "pg_get_statisticsobjdef_columns", "pg_get_statisticsobjdef_expressions", "pg_relation_filepath"];
 
 /// The functions that always return true: their objects are built in, so they are visible in `pg_catalog` and open to every role.
-const ALWAYS: [&str; 13] = [
+const ALWAYS: [&str; 12] = [
     "pg_operator_is_visible",
     "pg_opclass_is_visible",
     "pg_opfamily_is_visible",
@@ -134,7 +134,6 @@ const ALWAYS: [&str; 13] = [
     "has_foreign_data_wrapper_privilege",
     "has_language_privilege",
     "has_parameter_privilege",
-    "has_server_privilege",
     "has_tablespace_privilege",
     "has_type_privilege",
 ];

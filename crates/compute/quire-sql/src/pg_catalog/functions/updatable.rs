@@ -22,7 +22,7 @@ pub(super) fn relation_events(id: TableId, triggers: bool, cell: &ScopeCell) -> 
     let catalog = &cell.catalog();
     match catalog.views.get(&id) {
         Some(view) => view_events(view, triggers, cell),
-        None if catalog.tables.contains_key(&id) && query_of(catalog, id).is_none() => INSERT | CHANGES,
+        None if catalog.tables.get(&id).is_some_and(|table| !table.is_foreign()) && query_of(catalog, id).is_none() => INSERT | CHANGES,
         None => 0,
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn tables(seen: &VisibleCatalog<'_>, cell: &ScopeCell) -> Vec<Row> {
         }
         row
     };
-    seen.catalog.tables.values().map(row).collect()
+    seen.catalog.tables.values().filter(|table| !table.is_foreign()).map(row).collect()
 }
 
 /// Returns the rows of `pg_stat_…_indexes` and `pg_statio_…_indexes`.

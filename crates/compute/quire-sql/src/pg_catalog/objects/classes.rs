@@ -9,6 +9,7 @@ use arrow::datatypes::{Float32Type, Int64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use quire_binder::Type;
+use quire_lake::options::of_column;
 use quire_settings::postgres_version::PostgresVersion;
 use quire_types::{
     AttributeDef, Catalog, ColumnDef, ColumnId, ConstraintKind, Generated, IndexForm, RightsTarget, SchemaId, SqlType, TableDef, TableId,
@@ -24,7 +25,7 @@ use crate::names::materialized_views::{owner, plain_views};
 use crate::pg_catalog::access;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::sizes::table_blocks;
-use crate::pg_catalog::objects::{domains, indexes, partitions, types};
+use crate::pg_catalog::objects::{domains, foreign, indexes, partitions, types};
 use crate::pg_catalog::row_cache::has_foreign_key;
 use crate::pg_catalog::rows::{Row, count, int, oid, text, texts, truth};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -126,6 +127,9 @@ fn table_class(seen: &VisibleCatalog<'_>, table: &TableDef) -> Row {
     if table.is_partitioned() {
         row.extend(Row::from([("relkind", text("p")), ("relam", oid(0)), ("relfilenode", oid(0))]));
     }
+    if table.is_foreign() {
+        row.extend(Row::from([("relkind", text("f")), ("relam", oid(0)), ("relfilenode", oid(0)), ("relreplident", text("n"))]));
+    }
     if let Some(bound) = partitions::bound_definition(seen, table) {
         row.insert("relpartbound", text(bound));
     }
@@ -140,7 +144,7 @@ pub(crate) fn with_sizes(rows: &RecordBatch, seen: &VisibleCatalog<'_>) -> Resul
     let schema = rows.schema();
     let number = |name: &str| Ok::<_, DataFusionError>(schema.index_of(name)?);
     let (oids, of_rows, of_pages) = (number("oid")?, number("reltuples")?, number("relpages")?);
-    let table = |oid: Option<i64>| seen.catalog.tables.get(&TableId(u32::try_from(oid?).ok()?));
+    let table = |oid: Option<i64>| seen.catalog.tables.get(&TableId(u32::try_from(oid?).ok()?)).filter(|table| !table.is_foreign());
     let tables: Vec<_> = rows.column(oids).as_primitive::<Int64Type>().iter().map(table).collect();
     let mut columns = rows.columns().to_vec();
     let counts = tables.iter().zip(columns[of_rows].as_primitive::<Float32Type>()).map(|(table, other)| match table {
@@ -234,6 +238,9 @@ pub(crate) fn attributes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             let has_default = column.default.is_some() && !domains::gives_default(catalog, column);
             row.insert("atthasdef", truth(has_default || matches!(column.generated, Some(Generated::Stored(_)))));
             row.insert("atthasmissing", truth(column.missing.is_some()));
+            if let Some(options) = table.foreign.as_ref().and_then(|own| own.columns.get(&column.id)) {
+                row.insert("attfdwoptions", foreign::option_array(&of_column(options)));
+            }
             let above = catalog.parents(table).filter(|parent| parent.column_index(&column.name).is_some()).count();
             if above > 0 {
                 row.insert("attinhcount", count(above));

@@ -14,7 +14,7 @@ use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA, RightsTarget, TypeKind
 use crate::SqlError;
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::{argument, text_of, wrong_argument};
-use crate::pg_catalog::objects::{extensions, publications, text_objects};
+use crate::pg_catalog::objects::{extensions, foreign, publications, text_objects};
 use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -44,6 +44,8 @@ fn place(catalog: &Catalog, target: &CommentTarget) -> Option<CommentAddress> {
         CommentTarget::Policy(_, id) => (PG_POLICY, (*id).into(), 0),
         CommentTarget::Function(id) => (PG_PROC, id.0.into(), 0),
         CommentTarget::Trigger(_, id) => (PG_TRIGGER, (*id).into(), 0),
+        CommentTarget::Server(database, id) if *database == catalog.database => (foreign::SERVERS, id.0.into(), 0),
+        CommentTarget::Server(..) => return None,
         CommentTarget::Role(id) => (PG_AUTHID, id.0.into(), 0),
         CommentTarget::Attribute(id, number) => (PG_CLASS, composite_class_oid(*id), (*number).into()),
         CommentTarget::DomainCheck(id, name) => {

@@ -21,6 +21,7 @@ use crate::names::user_types::row_relation;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index};
 use crate::pg_catalog::objects::extensions;
+use crate::pg_catalog::objects::foreign::{self, SERVERS, WRAPPER_OID, WRAPPERS};
 use crate::pg_catalog::objects::text_objects;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -117,6 +118,7 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         rows.push(row(rows_of, (CLASSES, table.id.0.into(), 0), "i"));
         // By this row dumps find the materialized views that others read.
         rows.push(row((CLASSES, table.id.0.into(), 0), (SCHEMAS, table.schema.0.into(), 0), "n"));
+        rows.extend(table.foreign.iter().map(|own| row((CLASSES, table.id.0.into(), 0), (SERVERS, own.server.0.into(), 0), "n")));
         // A partition goes with the table above it.
         let kind = if table.is_partition() { "a" } else { "n" };
         let parents = table.inheritance.parents.iter();
@@ -222,6 +224,11 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
         let mut needed: BTreeSet<ObjectAddress> = object.dictionaries().map(|id| text_object(TextObjectKind::Dictionary, id)).collect();
         needed.insert((SCHEMAS, object.schema.0.into(), 0));
         rows.extend(needed.into_iter().map(|thing| row(text_object(object.kind(), object.oid), thing, "n")));
+    }
+    rows.extend(catalog.own_servers().map(|server| row((SERVERS, server.id.0.into(), 0), (WRAPPERS, WRAPPER_OID, 0), "n")));
+    if foreign::lists_wrapper(catalog) {
+        // `pg_dump` writes every wrapper that is not part of an extension, and this is the only extension that every database has.
+        rows.push(row((WRAPPERS, WRAPPER_OID, 0), (EXTENSIONS, extensions::PLPGSQL_OID, 0), "e"));
     }
     rows.extend(members_of_pg_cron(catalog).into_iter().map(|thing| row(thing, extension(PG_CRON), "e")));
     for (method, name) in METHODS_OF_EXTENSIONS.into_iter().filter(|(_, name)| catalog.extension(name).is_some()) {

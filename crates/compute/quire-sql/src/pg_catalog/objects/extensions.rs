@@ -12,7 +12,7 @@ use crate::postgres::operator_classes::{METHODS_OF_EXTENSIONS, OperatorClass, me
 const PG_EXTENSION: i64 = 3079;
 
 /// The oid of the extension `plpgsql`. It is below the first oid of users' objects, so dumps leave it out.
-const PLPGSQL_OID: i64 = 13_970;
+pub(super) const PLPGSQL_OID: i64 = 13_970;
 
 /// Lists the installed extensions with their oids and schemas.
 fn installed(catalog: &Catalog) -> impl Iterator<Item = (&'static Extension, i64, u32)> {

@@ -6,6 +6,7 @@ pub(crate) mod constraints;
 pub(super) mod dependencies;
 pub(super) mod domains;
 pub(super) mod extensions;
+pub(super) mod foreign;
 pub(crate) mod indexes;
 pub(crate) mod not_nulls;
 pub(crate) mod partitions;

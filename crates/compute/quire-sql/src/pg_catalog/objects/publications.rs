@@ -70,9 +70,8 @@ pub(crate) fn sent_tables(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
     let mut rows = vec![];
     for publication in catalog.publications_in(catalog.database) {
-        for table in
-            catalog.tables.values().filter(|table| table.schema != TEMP_SCHEMA && (publication.via_root || !table.is_partitioned()))
-        {
+        let stored = catalog.tables.values().filter(|table| table.schema != TEMP_SCHEMA && !table.is_foreign());
+        for table in stored.filter(|table| publication.via_root || !table.is_partitioned()) {
             if let Some(coverage) = publication.coverage(catalog, table).filter(|coverage| coverage.sent_as.id == table.id) {
                 rows.push(sent_table(seen, publication, table, coverage.listed));
             }

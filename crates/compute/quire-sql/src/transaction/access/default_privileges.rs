@@ -1,7 +1,7 @@
 //! The owner and the default privileges of a new object.
 
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, TypeChange,
+    AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, ServerChange, TypeChange,
 };
 
 /// Returns the object that a catalog change creates, with its kind and schema.
@@ -18,6 +18,9 @@ fn created_object(change: &CatalogChange, before: &Catalog) -> Option<(RightsTar
         }
         CatalogChange::Function(FunctionChange { was: None, now: Some(function) }) => {
             Some((RightsTarget::Function(function.id), ObjectKind::Function, Some(function.schema)))
+        }
+        CatalogChange::Server(ServerChange::Create(server)) => {
+            Some((RightsTarget::Server(server.database, server.id), ObjectKind::Server, None))
         }
         _ => None,
     }
