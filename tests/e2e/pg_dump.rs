@@ -61,7 +61,7 @@ fn client(program: &str, quire: &Quire, database: &str) -> Result<Command> {
 }
 
 /// What psql prints for this script, which must run without an error.
-fn psql(quire: &Quire, script: &str) -> Result<String> {
+pub(crate) fn psql(quire: &Quire, script: &str) -> Result<String> {
     let mut child = client("psql", quire, "quire")?
         .args(["-X", "-q", "-v", "ON_ERROR_STOP=1"])
         .stdin(Stdio::piped())
@@ -77,7 +77,7 @@ fn psql(quire: &Quire, script: &str) -> Result<String> {
 }
 
 /// Runs pg_dump, and returns its output without the lines that have a random key.
-fn dump(quire: &Quire, database: &str) -> Result<String> {
+pub(crate) fn dump(quire: &Quire, database: &str) -> Result<String> {
     let dump = client("pg_dump", quire, database)?.output().context("cannot run pg_dump (apt-get install postgresql-client)")?;
     ensure!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
     let is_random = |line: &str| line.starts_with("\\restrict ") || line.starts_with("\\unrestrict ");
