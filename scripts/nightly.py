@@ -58,7 +58,7 @@ SUITES = (
     Suite("soak", 35, "soak SEED={SEED}"),
     Suite("branches", 10),
     Suite("files", 10),
-    Suite("lake", 15),
+    Suite("lake", 40, "lake SEED={SEED}"),
     Suite("migrate", 15, "migrate SEED={SEED}"),
     Suite("replication", 25, "replication SEED={SEED}"),
     Suite("compatibility", 10, "compatibility 'ONLY=regress features'"),

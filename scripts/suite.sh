@@ -12,8 +12,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # The folder whose requirements.txt applies.
 if [ -f "tests/$name/requirements.txt" ]; then
     folder=tests/$name
-elif [ "$name" = analysts ]; then
-    # It needs DuckDB, which `make test` installs for the benchmarks anyway.
+elif [ "$name" = analysts ] || [ "$name" = lake.slice ]; then
+    # They need DuckDB, which `make test` installs for the benchmarks anyway.
     folder=benches
 elif [ -d "tests/${name%%.*}" ] || [ -f "tests/$name.py" ]; then
     folder=tests/harness

@@ -1,4 +1,4 @@
-"""Other engines read Quire's tables and files, and get what Quire gives."""
+"""Other engines read Quire's tables and files, and get what Quire gives. Quire reads their files, and gets what they give."""
 
 import os
 

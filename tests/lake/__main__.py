@@ -5,10 +5,14 @@ import pathlib
 import harness
 from harness import parts
 
+from . import foreign, ingest
 from .buckets import buckets
 from .catalog import catalog
+from .confinement import confinement
 from .encryption import encryption
 from .files import files
+from .foreign_cluster import foreign_cluster
+from .foreign_memory import foreign_memory
 from .frames import frames
 from .numerics import numerics
 from .partitions import partitions
@@ -21,5 +25,8 @@ if __name__ == "__main__":
     parser = parts.parser("lake", __doc__)
     harness.option(parser, "scale", 0.1, type=float, help="of TPC-H")
     harness.option(parser, "iceberg-jar", None, type=pathlib.Path, help=f"a copy of {RUNTIME}, which Spark otherwise downloads")
+    foreign.add_options(parser)
+    ingest.add_options(parser, files=1000, kills=20, pauses=4)
+    from_sql = (foreign.foreign, foreign_memory, foreign_cluster, confinement, ingest.ingest)
     tables = (types, numerics, vectors, partitions, tpch, released, freshness, snapshots, expiry, many_tables)
-    parts.run(parser, *tables, catalog, files, frames, buckets, encryption, spark)
+    parts.run(parser, *tables, catalog, files, frames, buckets, encryption, spark, *from_sql)
