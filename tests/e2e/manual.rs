@@ -70,7 +70,7 @@ async fn run_shell(path: &str) -> Result<()> {
     check_output(&steps, &run_script(&["bash", "script"], &script).await?)
 }
 
-/// Runs a page's SQL in one session of psql on a new server, and returns the number of its steps.
+/// Runs a page's SQL in one session of psql on a new server with an empty location `lake`, and returns the number of its steps.
 async fn run_sql(path: &Path) -> Result<usize> {
     let steps = page::parse_steps(&std::fs::read_to_string(path)?, &[Language::Sql, Language::Psql])?;
     if steps.is_empty() {
@@ -82,7 +82,8 @@ async fn run_sql(path: &Path) -> Result<usize> {
         script += &format!("\\set ON_ERROR_STOP {}\n\\set QUIET {}\n", !shows_error, step.language == Language::Sql);
         script += &format!("{}\\echo {STEP_END}\n", step.commands);
     }
-    let quire = Quire::dev().await?;
+    let lake = tempfile::tempdir()?;
+    let quire = Quire::builder().flag("--lake", format!("lake={}", lake.path().display())).start().await?;
     let url = format!("postgres://quire@{}/quire", quire.address());
     check_output(&steps, &run_script(&["psql", &url], &script).await?)?;
     Ok(steps.len())
