@@ -2,24 +2,43 @@
 
 use quire_error::{SqlError, sqlstate};
 use sqlparser::ast::{Expr, Ident, ObjectName, Statement};
-use sqlparser::tokenizer::{Location, Token};
+use sqlparser::tokenizer::{Location, Token, Word};
 
 use crate::errors::AtSpan;
-use crate::identifiers::fold;
+use crate::identifiers::{fold, object_name, split};
 use crate::rewrite;
 use crate::statements::reader::{TokenReader, text};
 use crate::words::closing_parenthesis;
+
+const SKIP_LOADED: &str = "skip_loaded";
 
 #[derive(Clone, Debug)]
 pub struct CopyStatement {
     pub what: CopySubject,
     /// Whether the statement is COPY FROM, as opposed to COPY TO.
     pub is_from: bool,
-    /// Whether the data goes through STDIN or STDOUT, as opposed to a file or program on the server.
-    pub uses_client_stream: bool,
+    pub channel: CopyChannel,
     pub options: Vec<CopyOption>,
     /// The WHERE condition of COPY FROM.
     pub condition: Option<Expr>,
+}
+
+/// Where the data of a COPY comes from or goes to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CopyChannel {
+    /// STDIN or STDOUT.
+    Client,
+    /// Files of the lake, by their address.
+    Files(String),
+    Program,
+}
+
+/// The table in which the option SKIP_LOADED records the loaded files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoadedFilesName {
+    pub schema: Option<String>,
+    /// `None` if the option names no table.
+    pub table: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -63,7 +82,7 @@ impl CopyOption {
                 "false" | "off" | "0" => Some(false),
                 _ => None,
             },
-            CopyValue::All | CopyValue::List(_) => None,
+            CopyValue::All | CopyValue::List(_) | CopyValue::Name(_) => None,
         };
         value.ok_or_else(|| SqlError::syntax(format!("{} requires a Boolean value", self.name)))
     }
@@ -109,12 +128,31 @@ pub enum CopyValue {
     /// The value `*`, for all columns.
     All,
     List(Vec<String>),
+    /// The table that SKIP_LOADED names.
+    Name(ObjectName),
 }
 
 impl CopyStatement {
     /// Whether the statement is COPY FROM STDIN, whose rows come from the client.
     pub fn is_in(&self) -> bool {
-        self.is_from && self.uses_client_stream
+        self.is_from && self.channel == CopyChannel::Client
+    }
+
+    /// Returns the address of the files that the statement reads or writes.
+    pub fn address(&self) -> Option<&str> {
+        if let CopyChannel::Files(address) = &self.channel { Some(address) } else { None }
+    }
+
+    /// Returns the table of the option SKIP_LOADED, or `None` if the option is absent or off.
+    pub fn skip_loaded(&self) -> Result<Option<LoadedFilesName>, SqlError> {
+        let Some(option) = self.options.iter().find(|option| option.name == SKIP_LOADED) else { return Ok(None) };
+        let (schema, table) = match (&option.value, option.boolean()) {
+            (_, Ok(is_on)) => return Ok(is_on.then_some(LoadedFilesName { schema: None, table: None })),
+            (CopyValue::Name(name), _) => split(name)?,
+            (CopyValue::Text(text), _) => split(&object_name(text)?)?,
+            _ => return Err(SqlError::syntax("skip_loaded requires a Boolean value or the name of a table")),
+        };
+        Ok(Some(LoadedFilesName { schema, table: Some(table) }))
     }
 }
 
@@ -143,11 +181,14 @@ pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<CopyStatement, SqlEr
         reader.at -= 1;
         return reader.unexpected();
     }
-    let is_program = reader.word("PROGRAM");
-    let uses_client_stream = !is_program && (reader.word("STDIN") || reader.word("STDOUT"));
-    if !uses_client_stream {
+    let channel = if reader.word("PROGRAM") {
         reader.string()?;
-    }
+        CopyChannel::Program
+    } else if reader.word("STDIN") || reader.word("STDOUT") {
+        CopyChannel::Client
+    } else {
+        CopyChannel::Files(reader.string()?)
+    };
     reader.word("USING");
     older_option(reader, &["DELIMITERS"], "delimiter", older_text, &mut options)?;
     reader.word("WITH");
@@ -164,7 +205,7 @@ pub(crate) fn parse(reader: &mut TokenReader<'_>) -> Result<CopyStatement, SqlEr
         }
         _ => None,
     };
-    Ok(CopyStatement { what, is_from, uses_client_stream, options, condition })
+    Ok(CopyStatement { what, is_from, channel, options, condition })
 }
 
 /// Parses one entry of a COPY option list such as `(FORMAT csv, HEADER)`.
@@ -186,9 +227,14 @@ fn option(reader: &mut TokenReader<'_>) -> Result<CopyOption, SqlError> {
         }
         Some(Token::LParen) => CopyValue::List(reader.in_parentheses(TokenReader::ident)?.iter().map(fold).collect()),
         Some(token) if text(token).is_some() => CopyValue::Text(reader.string()?),
+        Some(Token::Word(word)) if name == SKIP_LOADED && !is_boolean(word) => CopyValue::Name(reader.name()?),
         Some(_) => CopyValue::Text(fold(&reader.ident()?)),
     };
     Ok(CopyOption { name, value, place })
+}
+
+fn is_boolean(word: &Word) -> bool {
+    word.quote_style.is_none() && ["true", "false", "on", "off"].iter().any(|known| word.value.eq_ignore_ascii_case(known))
 }
 
 type Value = fn(&mut TokenReader<'_>) -> Result<CopyValue, SqlError>;
@@ -271,6 +317,26 @@ mod tests {
         assert_eq!(options("COPY BINARY t TO STDOUT"), [("format".to_string(), text("binary"))]);
         assert_eq!(options("COPY t TO STDOUT USING DELIMITERS '|' NULL ''"), [("delimiter".into(), text("|")), ("null".into(), text(""))]);
         assert_eq!(options("COPY t TO STDOUT (FORCE_QUOTE *, HEADER Match)")[0].1, CopyValue::All);
+    }
+
+    #[test]
+    fn skip_loaded_may_name_a_table() {
+        let table = [
+            ("SKIP_LOADED", Some((None, None))),
+            ("SKIP_LOADED ON, HEADER", Some((None, None))),
+            ("SKIP_LOADED false", None),
+            ("HEADER", None),
+            ("SKIP_LOADED Seen", Some((None, Some("seen")))),
+            ("SKIP_LOADED \"off\"", Some((None, Some("off")))),
+            ("SKIP_LOADED etl.\"A.b\", HEADER", Some((Some("etl"), Some("A.b")))),
+            ("SKIP_LOADED 'etl.seen'", Some((Some("etl"), Some("seen")))),
+        ];
+        for (options, expected) in table {
+            let copy = read(&format!("COPY t FROM 'in/' ({options})")).expect(options);
+            assert_eq!(copy.address(), Some("in/"));
+            let name = copy.skip_loaded().expect(options);
+            assert_eq!(name.as_ref().map(|name| (name.schema.as_deref(), name.table.as_deref())), expected, "{options}");
+        }
     }
 
     #[test]
