@@ -19,6 +19,11 @@ use crate::skipped_rows::SkippedRows;
 
 /// The longest line or tuple that COPY accepts. A longer one is taken for a mistake, such as a quote that is never closed.
 pub(crate) const LINE_BYTES_MAX: usize = 256 << 20;
+/// The number of rows that COPY decodes before it checks and writes them: large enough to amortize overhead, small enough for the CPU
+/// cache.
+const BATCH_ROWS: usize = 16_384;
+/// The size in bytes at which COPY writes a decoded batch, which limits batches of wide rows.
+const BATCH_BYTES: usize = 8 << 20;
 /// The fewest rows for which column builders reserve room. A smaller builder would store long texts in many small blocks.
 const RESERVED_ROWS_MIN: usize = 1024;
 /// The most characters of a bad value that an error's context shows, as in PostgreSQL.
@@ -110,6 +115,21 @@ impl CopyDecoder {
     /// Takes the texts of the notices about skipped rows.
     pub fn take_notices(&mut self) -> Vec<String> {
         self.rows.skipped.as_mut().map(|skipped| std::mem::take(&mut skipped.notices)).unwrap_or_default()
+    }
+
+    /// Returns the number of rows that ON_ERROR has skipped, with those of earlier files.
+    pub fn skipped_rows(&self) -> u64 {
+        self.rows.skipped.as_ref().map_or(0, |skipped| skipped.earlier + skipped.count)
+    }
+
+    /// Counts the rows that the same COPY has skipped in earlier files against REJECT_LIMIT.
+    pub fn set_skipped_earlier(&mut self, count: u64) {
+        self.rows.skipped.iter_mut().for_each(|skipped| skipped.earlier = count);
+    }
+
+    /// Whether enough rows are decoded to be taken as a batch.
+    pub fn has_batch(&self) -> bool {
+        self.buffered_rows() >= BATCH_ROWS || self.buffered_bytes() >= BATCH_BYTES
     }
 
     /// Estimates the size in bytes of the decoded rows that have not been taken.

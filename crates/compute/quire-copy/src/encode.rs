@@ -50,7 +50,8 @@ impl CopyEncoder {
         if let Some(at) = (0..names.len()).find(|at| has_names && names[..*at].contains(&names[*at])) {
             return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, format!("column \"{}\" specified more than once", names[at])));
         }
-        let parquet = (options.format == CopyFormat::Parquet).then(|| ParquetEncoder::new(&names, &types).map(Box::new)).transpose()?;
+        let new_parquet = || ParquetEncoder::new(&names, &types, options.compression).map(Box::new);
+        let parquet = (options.format == CopyFormat::Parquet).then(new_parquet).transpose()?;
         let arrow = (options.format == CopyFormat::Arrow).then(|| ArrowEncoder::new(&names, &types).map(Box::new)).transpose()?;
         let dialect = Dialect::new(&options)?;
         Ok(CopyEncoder {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowWriter, ArrowWriterOptions};
-use parquet::basic::{Compression, LogicalType, Repetition};
+use parquet::basic::{Compression as Codec, LogicalType, Repetition};
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{SchemaDescriptor, Type, TypePtr};
@@ -13,7 +13,7 @@ use quire_error::SqlError;
 use quire_types::{ROW_GROUP_ROWS, SqlType};
 
 use crate::file_columns::FileColumns;
-use crate::options::CopyFormat;
+use crate::options::{Compression, CopyFormat};
 
 /// The memory at which the Parquet writer flushes a row group, which it buffers until then.
 const ROW_GROUP_BYTES: usize = 64 << 20;
@@ -28,15 +28,20 @@ fn parquet_error(error: ParquetError) -> SqlError {
 }
 
 impl ParquetEncoder {
-    pub(crate) fn new(names: &[String], types: &[SqlType]) -> Result<ParquetEncoder, SqlError> {
+    pub(crate) fn new(names: &[String], types: &[SqlType], compression: Option<Compression>) -> Result<ParquetEncoder, SqlError> {
+        let codec = match compression {
+            Some(Compression::Snappy) | None => Codec::SNAPPY,
+            Some(Compression::None) => Codec::UNCOMPRESSED,
+            Some(Compression::Gzip) => Codec::GZIP(Default::default()),
+            Some(Compression::Zstd) => Codec::ZSTD(Default::default()),
+        };
         let columns = FileColumns::new(names, types, CopyFormat::Parquet)?;
         let writer = || {
             let plain = ArrowSchemaConverter::new().convert(&columns.schema)?;
             let fields =
                 plain.root_schema().get_fields().iter().zip(types).map(|(field, ty)| annotated(field, *ty)).collect::<Result<_, _>>()?;
             let annotated = SchemaDescriptor::new(Arc::new(Type::group_type_builder("schema").with_fields(fields).build()?));
-            let properties =
-                WriterProperties::builder().set_compression(Compression::SNAPPY).set_max_row_group_row_count(Some(ROW_GROUP_ROWS));
+            let properties = WriterProperties::builder().set_compression(codec).set_max_row_group_row_count(Some(ROW_GROUP_ROWS));
             let options =
                 ArrowWriterOptions::new().with_properties(properties.build()).with_skip_arrow_metadata(true).with_parquet_schema(annotated);
             ArrowWriter::try_new_with_options(vec![], columns.schema.clone(), options)

@@ -71,6 +71,22 @@ impl LogVerbosity {
         [("silent", LogVerbosity::Silent), ("default", LogVerbosity::Default), ("verbose", LogVerbosity::Verbose)];
 }
 
+/// COPY's COMPRESSION option, for the files of COPY TO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    None,
+    Gzip,
+    Zstd,
+    /// Only for the pages of Parquet.
+    Snappy,
+}
+
+impl Compression {
+    /// The values of the option COMPRESSION.
+    pub const NAMED: [(&'static str, Compression); 4] =
+        [("none", Compression::None), ("gzip", Compression::Gzip), ("zstd", Compression::Zstd), ("snappy", Compression::Snappy)];
+}
+
 /// The options of a COPY statement. A field is `None` or empty if the statement omits the option.
 #[derive(Clone, Debug)]
 pub struct CopyOptions {
@@ -90,6 +106,9 @@ pub struct CopyOptions {
     pub force_not_null: Vec<String>,
     pub force_null: Vec<String>,
     pub encoding: Option<String>,
+    pub compression: Option<Compression>,
+    /// The columns whose values COPY TO writes as `key=value` folders.
+    pub partition_by: Vec<String>,
     /// Whether other columns in JSON or Parquet data are skipped, which they are if the statement lists its columns.
     pub skips_other_columns: bool,
 }
@@ -111,12 +130,14 @@ impl CopyOptions {
             force_not_null: vec![],
             force_null: vec![],
             encoding: None,
+            compression: None,
+            partition_by: vec![],
             skips_other_columns: false,
         }
     }
 
     /// Checks the options that only COPY FROM of text or CSV has, and that no ENCODING is given for a format that has only UTF-8.
-    pub fn check_input_options(&self, is_from: bool) -> Result<(), SqlError> {
+    pub(crate) fn check_input_options(&self, is_from: bool) -> Result<(), SqlError> {
         let invalid = |message: &str| Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         let (is_text, skips_rows) = (matches!(self.format, CopyFormat::Text | CopyFormat::Csv), self.on_error == Some(OnError::Ignore));
         let mode = || format!("{:?}", self.format).to_uppercase();

@@ -15,6 +15,20 @@ pub struct CopyPart {
     pub rows: usize,
 }
 
+impl CopyPart {
+    /// Iterates over the bodies of the messages, which together are the bytes of a file.
+    pub fn bodies(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = self.messages.as_slice();
+        std::iter::from_fn(move || {
+            // The length counts itself, but not the type byte.
+            let length = u32::from_be_bytes(*rest.get(1..)?.first_chunk()?) as usize;
+            let (message, after) = rest.split_at(1 + length);
+            rest = after;
+            Some(&message[Output::HEADER_BYTES..])
+        })
+    }
+}
+
 pub(crate) fn part(out: Output, message_count: usize, rows: usize) -> CopyPart {
     CopyPart { data_bytes: out.end() - message_count * Output::HEADER_BYTES, messages: out.into_bytes(), rows }
 }

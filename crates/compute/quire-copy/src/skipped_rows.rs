@@ -8,6 +8,8 @@ use crate::options::{CopyOptions, LogVerbosity, OnError};
 /// The count of the rows that a COPY has skipped, and the notices about them that have not been taken.
 pub(crate) struct SkippedRows {
     pub(crate) count: u64,
+    /// The number of rows that the same COPY has skipped in earlier files, which count against the limit too.
+    pub(crate) earlier: u64,
     limit: Option<u64>,
     verbosity: LogVerbosity,
     pub(crate) notices: Vec<String>,
@@ -16,7 +18,7 @@ pub(crate) struct SkippedRows {
 impl SkippedRows {
     /// Returns an empty count, or `None` if the options let no row be skipped.
     pub(crate) fn new(options: &CopyOptions) -> Option<SkippedRows> {
-        let none = SkippedRows { count: 0, limit: options.reject_limit, verbosity: options.log_verbosity, notices: vec![] };
+        let none = SkippedRows { count: 0, earlier: 0, limit: options.reject_limit, verbosity: options.log_verbosity, notices: vec![] };
         (options.on_error == Some(OnError::Ignore)).then_some(none)
     }
 
@@ -30,7 +32,7 @@ impl SkippedRows {
         if self.verbosity == LogVerbosity::Verbose {
             self.notices.push(format!("skipping row due to data type incompatibility at line {line} for column \"{column}\": \"{value}\""));
         }
-        let Some(limit) = self.limit.filter(|limit| self.count > *limit) else { return Ok(()) };
+        let Some(limit) = self.limit.filter(|limit| self.earlier + self.count > *limit) else { return Ok(()) };
         let message = format!("skipped more than REJECT_LIMIT ({limit}) rows due to data type incompatibility");
         Err(ValueError::new(sqlstate::INVALID_TEXT_REPRESENTATION, message))
     }

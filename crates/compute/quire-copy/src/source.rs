@@ -5,7 +5,7 @@ use quire_values::ValueError;
 use quire_values::encodings::{Decoder, Encoding};
 
 /// The longest prefix by which the format or encoding of COPY data is recognized: that of Parquet.
-const MARK_BYTES_MAX: usize = 5;
+pub(crate) const MARK_BYTES_MAX: usize = 5;
 pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(crate) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
 
