@@ -1,6 +1,6 @@
 //! How far a COPY or a CREATE INDEX has come, for others to see while it runs.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
@@ -42,6 +42,8 @@ pub struct Progress {
     pub table: Option<TableId>,
     /// The number of rows that a COPY or CREATE INDEX is expected to process, or 0 if it is unknown.
     pub rows_expected: u64,
+    /// The stored size of the files that a COPY reads, or 0 if it writes files. It stays unset for a COPY with the client.
+    pub file_bytes: OnceLock<u64>,
     done: Mutex<ProgressCounts>,
     /// The query whose scanned rows count as the progress of a COPY or CREATE INDEX, if the command runs one.
     query: Mutex<Option<Arc<dyn ExecutionPlan>>>,
@@ -49,7 +51,7 @@ pub struct Progress {
 
 impl Progress {
     pub fn new(work: Work, table: Option<TableId>, rows_expected: u64) -> Arc<Progress> {
-        Arc::new(Progress { work, table, rows_expected, done: Mutex::default(), query: Mutex::default() })
+        Arc::new(Progress { work, table, rows_expected, file_bytes: OnceLock::new(), done: Mutex::default(), query: Mutex::default() })
     }
 
     pub fn add(&self, more: ProgressCounts) {

@@ -1,4 +1,4 @@
-//! A running COPY FROM STDIN: decodes the client's data into rows and writes them.
+//! A running COPY FROM: writes its rows, and decodes them from the client's data for STDIN.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_copy::{CopyDecoder, CopyError};
 use quire_error::sqlstate;
-use quire_node::progress::{Progress, ProgressCounts, Work};
+use quire_node::progress::{Progress, ProgressCounts};
 use quire_types::TableDef;
 
 use crate::SqlError;
@@ -23,27 +23,26 @@ use crate::dml::write_context::WriteContext;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// The number of rows that COPY decodes before it checks and writes them: large enough to amortize overhead, small enough for the CPU
-/// cache.
-const BATCH_ROWS: usize = 16_384;
-/// The size in bytes at which COPY writes a decoded batch, which limits batches of wide rows.
-const BATCH_BYTES: usize = 8 << 20;
-
 /// The state of a running COPY FROM STDIN. Dropping it discards all of its rows.
 pub struct CopyIn {
     /// Whether the COPY data is in a binary format.
     pub binary: bool,
     /// The number of columns in each row that the client sends.
     pub columns: usize,
-    pub(crate) table: Arc<TableDef>,
     /// The table positions of the columns that the client sends.
     targets: Vec<usize>,
     decoder: CopyDecoder,
-    pub(crate) taken: TakenRows,
-    /// The WHERE condition of the COPY. Only rows for which it is true are inserted.
-    pub(crate) wanted: Option<Arc<dyn PhysicalExpr>>,
+    pub(crate) writer: CopyWriter,
     /// The implicit transaction of the COPY; `None` inside a transaction block, whose transaction stays with the session.
     pub(crate) own: Option<Box<Transaction>>,
+}
+
+/// Completes, filters and writes the rows of a COPY FROM, wherever they come from.
+pub(crate) struct CopyWriter {
+    pub(super) table: Arc<TableDef>,
+    pub(super) taken: TakenRows,
+    /// The WHERE condition of the COPY. Only rows for which it is true are inserted.
+    pub(super) wanted: Option<Arc<dyn PhysicalExpr>>,
     pub(crate) progress: Arc<Progress>,
 }
 
@@ -59,9 +58,8 @@ pub(crate) enum TakenRows {
 }
 
 impl CopyIn {
-    pub(crate) fn new(table: Arc<TableDef>, targets: Vec<usize>, binary: bool, decoder: CopyDecoder, taken: TakenRows) -> CopyIn {
-        let progress = Progress::new(Work::CopyFrom, Some(table.id), 0);
-        CopyIn { binary, columns: targets.len(), table, targets, decoder, taken, wanted: None, own: None, progress }
+    pub(crate) fn new(targets: Vec<usize>, binary: bool, decoder: CopyDecoder, writer: CopyWriter) -> CopyIn {
+        CopyIn { binary, columns: targets.len(), targets, decoder, writer, own: None }
     }
 
     pub(crate) fn owning(mut self, transaction: Transaction) -> CopyIn {
@@ -78,10 +76,8 @@ impl CopyIn {
         let before = self.decoder.buffered_rows();
         let decoded = self.decoder.push(data);
         self.report(session, decoded)?;
-        // With WHERE, rows are counted later, after filtering.
-        let rows = if self.wanted.is_none() { self.decoder.buffered_rows() - before } else { 0 };
-        self.progress.add(ProgressCounts { bytes: data.len() as u64, rows: rows as u64, rows_excluded: 0 });
-        if self.decoder.buffered_rows() >= BATCH_ROWS || self.decoder.buffered_bytes() >= BATCH_BYTES {
+        self.writer.count_read(data.len() as u64, self.decoder.buffered_rows() - before);
+        if self.decoder.has_batch() {
             let batch = self.decoder.take_and_reserve();
             self.write(session, batch, transaction).await?;
         }
@@ -94,11 +90,7 @@ impl CopyIn {
         self.report(session, decoded)?;
         while let Some(batch) = self.decoder.next_of_file().map_err(|e| self.error(e))? {
             quire_kit::cancel::check()?;
-            self.progress.add(ProgressCounts {
-                bytes: 0,
-                rows: if self.wanted.is_none() { batch.num_rows() as u64 } else { 0 },
-                rows_excluded: 0,
-            });
+            self.writer.count_read(0, batch.num_rows());
             self.write(session, batch, transaction).await?;
         }
         let batch = self.decoder.take();
@@ -113,13 +105,37 @@ impl CopyIn {
 
     /// Writes the batch that was last taken from the decoder.
     async fn write(&mut self, session: &mut StatementContext, batch: RecordBatch, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let asking = self.decoder.take_defaults();
+        self.writer.write(session, self.targets.clone(), batch, &asking, transaction).await
+    }
+
+    fn error(&self, error: CopyError) -> SqlError {
+        SqlError::from(error).on_table(&self.writer.table)
+    }
+}
+
+impl CopyWriter {
+    /// Adds what has been read to the progress. With WHERE, rows are counted later, after filtering.
+    pub(crate) fn count_read(&self, bytes: u64, rows: usize) {
+        self.progress.add(ProgressCounts { bytes, rows: if self.wanted.is_none() { rows as u64 } else { 0 }, rows_excluded: 0 });
+    }
+
+    /// Writes rows with the table's columns `targets`. `asking` has the row and the column of each field that asks for its default.
+    pub(crate) async fn write(
+        &mut self,
+        session: &mut StatementContext,
+        targets: Vec<usize>,
+        batch: RecordBatch,
+        asking: &[(usize, usize)],
+        transaction: &mut Transaction,
+    ) -> Result<(), SqlError> {
         if batch.num_rows() == 0 {
             return Ok(());
         }
-        let (given, asking) = (GivenRows { targets: self.targets.clone(), batch }, self.decoder.take_defaults());
+        let given = GivenRows { targets, batch };
         let runs = match asking.is_empty() {
             true => vec![given],
-            false => Box::pin(with_defaults(session, &self.table, given, &asking, transaction)).await?,
+            false => Box::pin(with_defaults(session, &self.table, given, asking, transaction)).await?,
         };
         for run in runs {
             self.write_run(session, run, transaction).await?;
@@ -159,27 +175,18 @@ impl CopyIn {
         Ok(())
     }
 
-    fn error(&self, error: CopyError) -> SqlError {
-        SqlError::from(error).on_table(&self.table)
+    /// Finishes the COPY and returns its row count. Rows that were buffered are inserted now.
+    pub(crate) async fn finish(self, cx: &mut WriteContext, transaction: &mut Transaction) -> Result<u64, SqlError> {
+        let CopyWriter { table, taken, wanted, progress: _shown } = self;
+        let rows = match taken {
+            TakenRows::Written(sink) => return finish_rows(cx, *sink, transaction).await,
+            TakenRows::Held(rows) => NewRows::Complete(rows),
+            TakenRows::Staged(runs) => {
+                let runs = runs.into_iter().map(|(targets, batch)| (targets, StagedRows::of_batches(vec![batch]))).collect();
+                NewRows::Staged { table: table.clone(), runs, wanted }
+            }
+        };
+        let written = insert_batches(cx, &table, rows, "COPY FROM", None, transaction).await?;
+        Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
     }
-}
-
-/// Finishes a COPY FROM and returns its row count. Rows that were buffered are inserted now.
-pub(crate) async fn end_copy(
-    cx: &mut WriteContext,
-    table: &Arc<TableDef>,
-    taken: TakenRows,
-    wanted: Option<Arc<dyn PhysicalExpr>>,
-    transaction: &mut Transaction,
-) -> Result<u64, SqlError> {
-    let rows = match taken {
-        TakenRows::Written(sink) => return finish_rows(cx, *sink, transaction).await,
-        TakenRows::Held(rows) => NewRows::Complete(rows),
-        TakenRows::Staged(runs) => {
-            let runs = runs.into_iter().map(|(targets, batch)| (targets, StagedRows::of_batches(vec![batch]))).collect();
-            NewRows::Staged { table: table.clone(), runs, wanted }
-        }
-    };
-    let written = insert_batches(cx, table, rows, "COPY FROM", None, transaction).await?;
-    Ok(written.iter().map(|rows| rows.num_rows() as u64).sum())
 }

@@ -11,12 +11,12 @@ use futures::stream::{self, StreamExt};
 use quire_binder::tree::{TableReaders, as_table};
 use quire_binder::updatable::has_instead;
 use quire_binder::{Binder, Clause, Options};
-use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
+use quire_copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyOptions};
 use quire_error::sqlstate;
 use quire_node::progress::{Progress, ProgressCounts, Work};
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::parse::parse;
-use quire_syntax::statements::copy::{CopyOption, CopyStatement, CopySubject, CopyValue};
+use quire_syntax::statements::copy::{CopyChannel, CopyStatement, CopySubject};
 use quire_types::{PolicyCommand, TableDef};
 use quire_values::TimeContext;
 use sqlparser::ast::{Expr, Ident, Statement};
@@ -24,7 +24,7 @@ use sqlparser::ast::{Expr, Ident, Statement};
 use crate::SqlError;
 use crate::base::result::{CopyOut, Rows};
 use crate::dml::batches::row_sink::row_sink;
-use crate::dml::copy_in::{CopyIn, TakenRows};
+use crate::dml::copy_in::{CopyIn, CopyWriter, TakenRows};
 use crate::dml::generated_columns::stored_expression;
 use crate::dml::own_queries::{compile, whole_row_expansion};
 use crate::dml::response::Response;
@@ -33,32 +33,46 @@ use crate::lower::environment::SessionEnvironment;
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
-/// Parses and validates the options of a COPY statement. The encoding defaults to the client's.
-pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
-    if !copy.uses_client_stream {
-        let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported");
-        return Err(error.with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client."));
-    }
-    let mut options = options(&copy.options)?;
-    options.check_input_options(copy.is_from)?;
-    options.skips_other_columns = matches!(&copy.what, CopySubject::Table { columns, .. } if !columns.is_empty());
-    if options.encoding.is_none()
-        && let Some(client) = &cx.in_force().encoding
-    {
-        options.encoding = Some(client.name().to_string());
-    }
-    if !copy.is_from && options.header == Header::Match {
-        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot use \"match\" with HEADER in COPY TO"));
-    }
-    Ok(options)
+/// Builds the error for a COPY that names a program, or a file while the cluster has no lake.
+pub(crate) fn server_file_error() -> SqlError {
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY from or to a file or program of the server is not supported")
+        .with_hint("Use COPY FROM STDIN or TO STDOUT; psql's \\copy command does so for a file of the client.")
 }
 
+/// Returns the name of the client's encoding, which is the default of the option ENCODING, or `None` for UTF-8.
+pub(crate) fn client_encoding(cx: &StatementContext) -> Option<String> {
+    cx.in_force().encoding.as_ref().map(|client| client.name().to_string())
+}
+
+/// Parses and validates the options of a COPY statement. Fails for PROGRAM.
+pub(crate) fn copy_options(cx: &StatementContext, copy: &CopyStatement) -> Result<CopyOptions, SqlError> {
+    if copy.channel == CopyChannel::Program {
+        return Err(server_file_error());
+    }
+    CopyOptions::of_statement(copy, copy.address().unwrap_or_default(), client_encoding(cx).as_deref())
+}
+
+/// Begins a COPY FROM STDIN.
 pub(crate) async fn copy_from(
     cx: &mut StatementContext,
     copy: &CopyStatement,
     transaction: &mut Transaction,
 ) -> Result<Response, SqlError> {
     let options = copy_options(cx, copy)?;
+    let (table, targets) = copy_target(cx, copy, transaction)?;
+    let binary = options.format.is_binary();
+    let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
+    let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_time_context())?;
+    let writer = copy_writer(cx, copy, table, &targets, transaction).await?;
+    Ok(Response::CopyIn(Box::new(CopyIn::new(targets, binary, decoder, writer))))
+}
+
+/// Returns the table of a COPY FROM, and the positions of the copied columns.
+pub(crate) fn copy_target(
+    cx: &StatementContext,
+    copy: &CopyStatement,
+    transaction: &Transaction,
+) -> Result<(Arc<TableDef>, Vec<usize>), SqlError> {
     let CopySubject::Table { name, columns } = &copy.what else { return Err(SqlError::syntax("COPY FROM needs a table")) };
     let path = cx.search_path();
     let resolver = cx.resolver(transaction, &path);
@@ -75,21 +89,27 @@ pub(crate) async fn copy_from(
             .with_hint("Use INSERT statements instead."));
     }
     let targets = copy_columns(&table, columns)?;
-    let binary = options.format.is_binary();
-    let defs = targets.iter().map(|&t| table.columns[t].clone()).collect();
+    Ok((table, targets))
+}
+
+/// Opens the table of a COPY FROM for its rows, and shows the statement's progress.
+pub(crate) async fn copy_writer(
+    cx: &mut StatementContext,
+    copy: &CopyStatement,
+    table: Arc<TableDef>,
+    targets: &[usize],
+    transaction: &mut Transaction,
+) -> Result<CopyWriter, SqlError> {
     // With the option DEFAULT, any field may ask for its column's default.
-    let always_given = if options.default.is_some() { &[] } else { targets.as_slice() };
-    let decoder = CopyDecoder::new(options, table.name.clone(), defs, cx.statement_time_context())?;
+    let always_given = if copy.options.iter().any(|option| option.name == "default") { &[] } else { targets };
     let wanted = copy.condition.as_ref().map(|condition| condition_on(cx, &table, condition)).transpose()?;
     let taken = match has_triggers(&table, transaction.catalog()) {
         _ if TableReaders::see_new_rows(&table, always_given, transaction.catalog()) => TakenRows::Staged(VecDeque::new()),
         true => TakenRows::Held(vec![]),
         false => TakenRows::Written(Box::new(row_sink(cx, &table, "COPY FROM", transaction).await?)),
     };
-    let mut copy = CopyIn::new(table, targets, binary, decoder, taken);
-    copy.wanted = wanted;
-    cx.cell.show_progress(copy.progress.clone());
-    Ok(Response::CopyIn(Box::new(copy)))
+    let progress = cx.cell.show_progress(Progress::new(Work::CopyFrom, Some(table.id), 0));
+    Ok(CopyWriter { table, taken, wanted, progress })
 }
 
 /// Compiles the WHERE condition of a COPY FROM over the table's rows.
@@ -139,8 +159,9 @@ pub(crate) fn copy_to_statement(cx: &StatementContext, what: &CopySubject, trans
         return Err(error.with_hint("Try the COPY (SELECT ...) TO variant."));
     }
     let table = resolver.table(name)?;
-    if table.is_partitioned() {
-        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from partitioned table \"{}\"", table.name))
+    if table.is_partitioned() || table.is_foreign() {
+        let kind = if table.is_foreign() { "foreign" } else { "partitioned" };
+        return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from {kind} table \"{}\"", table.name))
             .with_hint("Try the COPY (SELECT ...) TO variant."));
     }
     let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
@@ -150,6 +171,13 @@ pub(crate) fn copy_to_statement(cx: &StatementContext, what: &CopySubject, trans
     Ok(parse(&format!("SELECT {} FROM ONLY {}", columns.join(", "), name.join(".")))?.remove(0))
 }
 
+/// Returns the schema of the rows of a COPY TO, and the rows with the values that its format writes.
+pub(crate) fn rows_for_format(rows: Rows, format: CopyFormat) -> (Schema, Rows) {
+    let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
+    let rows = rows.in_formats(&vec![format == CopyFormat::Binary; fields.len()]);
+    (Schema::new(fields), rows)
+}
+
 /// Encodes a statement's rows as the data stream of a COPY TO.
 pub(crate) fn copy_out_stream(
     rows: Rows,
@@ -157,10 +185,9 @@ pub(crate) fn copy_out_stream(
     progress: Arc<Progress>,
     time_context: TimeContext<'static>,
 ) -> Result<CopyOut, SqlError> {
-    let fields: Vec<Field> = rows.columns.iter().map(|c| c.ty.stored().field(&c.name, true)).collect();
     let binary = options.format.is_binary();
-    let rows = rows.in_formats(&vec![options.format == CopyFormat::Binary; fields.len()]);
-    let encoder = CopyEncoder::new(options, &Schema::new(fields), rows.style, time_context)?;
+    let (schema, rows) = rows_for_format(rows, options.format);
+    let encoder = CopyEncoder::new(options, &schema, rows.style, time_context)?;
     let count = Arc::new(AtomicU64::new(0));
     let counted = count.clone();
     // Header, then the rows of each batch in parts, then the trailer.
@@ -221,64 +248,5 @@ fn copy_columns(table: &TableDef, columns: &[Ident]) -> Result<Vec<usize>, SqlEr
         Some(column) => Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, format!("column \"{}\" is a generated column", column.name))
             .with_detail("Generated columns cannot be used in COPY.")),
         None => Ok(positions),
-    }
-}
-
-fn format_of(name: &str) -> Result<CopyFormat, SqlError> {
-    match name.to_lowercase().as_str() {
-        "text" => Ok(CopyFormat::Text),
-        "csv" => Ok(CopyFormat::Csv),
-        "binary" => Ok(CopyFormat::Binary),
-        "json" | "jsonl" => Ok(CopyFormat::Json),
-        "parquet" => Ok(CopyFormat::Parquet),
-        "arrow" => Ok(CopyFormat::Arrow),
-        other => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("COPY format \"{other}\" not recognized"))),
-    }
-}
-
-/// Converts the option list of a COPY, in the old or the new syntax. Fails with 42601 for a repeated or unknown option.
-fn options(given: &[CopyOption]) -> Result<CopyOptions, SqlError> {
-    for (i, option) in given.iter().enumerate() {
-        if given[..i].iter().any(|other| other.name == option.name) {
-            return Err(SqlError::syntax("conflicting or redundant options").or_at_place(option.place.line, option.place.column));
-        }
-    }
-    let format = given.iter().find(|option| option.name == "format").map(|option| format_of(&option.text()?)).transpose()?;
-    let mut out = CopyOptions::new(format.unwrap_or(CopyFormat::Text));
-    for option in given {
-        match option.name.as_str() {
-            "format" => {}
-            // FREEZE has no effect: rows become visible when the transaction commits, as always.
-            "freeze" => drop(option.boolean()?),
-            "delimiter" => out.delimiter = Some(option.character()?),
-            "null" => out.null = Some(option.text()?),
-            "default" => out.default = Some(option.text()?),
-            "on_error" => out.on_error = Some(option.one_of(&OnError::NAMED)?),
-            "reject_limit" => out.reject_limit = Some(option.positive()?),
-            "log_verbosity" => out.log_verbosity = option.one_of(&LogVerbosity::NAMED)?,
-            "header" => out.header = header(option)?,
-            "quote" => out.quote = Some(option.character()?),
-            "escape" => out.escape = Some(option.character()?),
-            "force_quote" => out.force_quote = option.columns()?,
-            "force_not_null" => out.force_not_null = option.columns()?,
-            "force_null" => out.force_null = option.columns()?,
-            "encoding" => out.encoding = Some(option.text()?),
-            other => {
-                let error = SqlError::syntax(format!("option \"{other}\" not recognized"));
-                return Err(error.or_at_place(option.place.line, option.place.column));
-            }
-        }
-    }
-    Ok(out)
-}
-
-fn header(option: &CopyOption) -> Result<Header, SqlError> {
-    match &option.value {
-        CopyValue::Text(text) if text.eq_ignore_ascii_case("match") => Ok(Header::Match),
-        _ => match option.boolean() {
-            Ok(true) => Ok(Header::Present),
-            Ok(false) => Ok(Header::Absent),
-            Err(_) => Err(SqlError::syntax("header requires a Boolean value or \"match\"")),
-        },
     }
 }

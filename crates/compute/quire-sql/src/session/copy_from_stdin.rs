@@ -8,7 +8,7 @@ use quire_error::sqlstate;
 use crate::SqlError;
 
 use crate::dml::constraints::error_values::with_readable_values;
-use crate::dml::copy_in::{CopyIn, end_copy};
+use crate::dml::copy_in::CopyIn;
 use crate::session::connection::Session;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::state::Transaction;
@@ -67,8 +67,7 @@ impl Session {
     async fn write_and_commit_copy(&mut self, mut copy: CopyIn) -> Result<String, SqlError> {
         let (mut transaction, is_own) = self.copy_transaction(&mut copy)?;
         copy.write_rest(&mut self.statement, &mut transaction).await?;
-        let CopyIn { table, taken, wanted, progress: _shown, .. } = copy;
-        let rows = end_copy(&mut self.statement, &table, taken, wanted, &mut transaction).await?;
+        let rows = copy.writer.finish(&mut self.statement, &mut transaction).await?;
         transaction.count_memory(&self.statement.engine.held_rows.tallies);
         match is_own {
             true => self.commit(*transaction).await.map(drop)?,

@@ -73,6 +73,7 @@ impl Session {
             let may_commit = is_nested || is_outside && self.shared != Some(ImplicitTransaction::QueryString);
             let is_own = is_outside && self.shared.is_none();
             let (mut attempt, advisory) = (1, self.advisory_locks.attempt());
+            let file_writes = self.locker.file_writes();
             loop {
                 let ended = self.procedural.ended;
                 if is_own {
@@ -98,6 +99,7 @@ impl Session {
                     }
                 };
                 match done {
+                    done if self.locker.file_writes() != file_writes => return done,
                     Err(error) if self.may_retry(&error) && attempt < ATTEMPTS_MAX && ended == self.procedural.ended => {
                         tracing::debug!(attempt, %error, "a block lost to another transaction, trying again on a fresh snapshot");
                         self.statement.notices.clear();

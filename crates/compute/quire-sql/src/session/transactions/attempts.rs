@@ -43,6 +43,7 @@ impl Session {
         let is_alone = may_restart || !transaction.read_only;
         let (locks, notices, advisory) = (transaction.locks().clone(), self.statement.notices.len(), self.advisory_locks.attempt());
         let (mut restarts, mut escalated) = (0, vec![]);
+        let file_writes = locks.file_writes();
         loop {
             self.statement.cell.set(transaction.scope());
             let is_first = restarts == 0 && is_outermost;
@@ -65,7 +66,8 @@ impl Session {
                     && done
                         .as_ref()
                         .is_err_and(|error| locks.is_restart(error) || is_first && transaction.is_at_hand() && may_be_outdated(error));
-            let Some(before) = before.filter(|_| runs_again) else {
+            let has_left_files = done.is_err() && locks.file_writes() != file_writes;
+            let Some(before) = before.filter(|_| runs_again && !has_left_files) else {
                 if is_alone {
                     locks.begin_attempt(false);
                     locks.release(escalated);

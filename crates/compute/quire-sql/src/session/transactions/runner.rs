@@ -129,6 +129,7 @@ impl Session {
         let inserts_values = change.is_some_and(|change| change.inserts_values()) && set.isolation != Isolation::Serializable;
         let mut early = inserts_values.then(|| self.view_for_inserts()).flatten();
         let mut attempt = 1;
+        let file_writes = self.locker.file_writes();
         loop {
             self.advisory_locks.undo(advisory);
             let (locks, is_early) = (self.locker.begin(), early.is_some());
@@ -161,6 +162,7 @@ impl Session {
             // The statement's functions may have left cursors open.
             self.end_cursors(result.is_ok());
             match result {
+                result if self.locker.file_writes() != file_writes => return result,
                 Err(error) if is_early && may_come_from_old_view(&error) => {
                     tracing::debug!(sqlstate = error.code, "statement failed on the latest snapshot, trying again on a fresh one");
                     self.statement.notices.clear();

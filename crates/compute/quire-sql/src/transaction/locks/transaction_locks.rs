@@ -4,7 +4,7 @@
 //! transaction keeps the newest such view, and uses it to check keys and to see whether a row has changed since it was found. If a row has,
 //! a statement at READ COMMITTED is *restarted*: it runs again on that view, and keeps its locks.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -44,6 +44,9 @@ pub(crate) struct Locker {
     /// Whether a lock release has been sent to the leader and not yet awaited.
     is_releasing: AtomicBool,
     back_off: BackOff,
+    /// The number of the session's COPY statements that have written files. No statement runs again across a change of this number,
+    /// since a rollback leaves the files.
+    file_writes: AtomicU64,
 }
 
 impl Locker {
@@ -61,6 +64,7 @@ impl Locker {
             listed,
             is_releasing: AtomicBool::new(false),
             back_off: BackOff::default(),
+            file_writes: AtomicU64::new(0),
         })
     }
 
@@ -86,6 +90,10 @@ impl Locker {
         metrics::counter!("quire_sql_lock_waits_total", "lock" => kind).increment(1);
         metrics::counter!("quire_sql_turns_waited_total").increment(u64::from(wait == Wait::Row));
         Box::new(ShownWait { _waiting: self.listed.clone().waits_for(wait), kind, began: clock::now() })
+    }
+
+    pub(crate) fn file_writes(&self) -> u64 {
+        self.file_writes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_releasing(&self) -> bool {
@@ -419,6 +427,18 @@ impl Locks {
     pub(crate) fn restart(&self, error: SqlError) -> SqlError {
         self.state().into_iter().for_each(|mut state| state.restarts = true);
         error
+    }
+
+    /// Returns [`Locker::file_writes`] of the session that has begun the transaction.
+    pub(crate) fn file_writes(&self) -> u64 {
+        self.0.as_ref().map_or(0, |held| held.locker.file_writes())
+    }
+
+    /// Records that a COPY has written files, so that no statement around it is restarted or retried.
+    pub(crate) fn note_file_write(&self) {
+        if let Some(held) = &self.0 {
+            held.locker.file_writes.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// Whether an error of the current statement requests a restart.
