@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_types::{Catalog, FunctionDef, PolicyDef, RoleId, TableDef};
 
 use crate::builtins::FunctionKind;
-use crate::tree::{Constant, Expr, Position, Source, Volatility};
+use crate::tree::{Constant, Expr, Files, Position, Source, Volatility};
 use crate::{Binder, Result, Type};
 
 /// The catalog, settings and services of the session that a statement is bound for.
@@ -35,6 +35,9 @@ pub trait Environment {
     /// Looks up a relation that is not in the [`Catalog`]. With a schema, that is a system catalog or a relation of Quire's own queries;
     /// without one, a trigger's transition table.
     fn external_relation(&self, schema: Option<&str>, name: &str) -> Option<ExternalRelation>;
+
+    /// Infers the columns of files in the lake, after checking that the role may read them. Blocks until the lake has answered.
+    fn file_columns(&self, files: &Files) -> Result<Vec<(String, Type)>>;
 
     /// Returns the policies of a table that apply to a role or its groups, or `None` if row security does not apply to the role.
     fn policies(&self, table: &TableDef, role: RoleId) -> Result<Option<Vec<PolicyDef>>>;

@@ -6,6 +6,7 @@
 mod aggregates;
 mod arguments;
 mod candidates;
+mod files;
 mod lenient;
 mod name;
 mod operators;
@@ -15,6 +16,7 @@ mod tablefunc;
 
 pub(crate) use arguments::Arguments;
 use candidates::{Candidate, FunctionSet};
+pub(crate) use files::{ALL_COLUMNS, FileCall, file_format};
 pub(crate) use name::QualifiedName;
 use quire_error::sqlstate;
 use quire_types::{ArgumentMode, FunctionDef};

@@ -140,6 +140,7 @@ impl<'a> Printer<'a> {
             Source::Functions { functions, with_ordinality } => {
                 return format!("{lateral}{}", self.functions(functions, *with_ordinality, &alias, &columns));
             }
+            Source::Files(files) => return self.files(files, &alias, &columns),
             Source::Subquery(query) => (
                 format!("{lateral}({})", self.query(query, &[], true)),
                 None,

@@ -3,6 +3,7 @@
 mod calls;
 mod change;
 mod expr;
+mod files;
 mod from;
 mod legacy;
 mod query;

@@ -9,6 +9,7 @@ use sqlparser::ast::{self, FunctionArg, TableAlias};
 
 use super::rename_columns;
 use super::select::check_width;
+use crate::calls::{FileCall, file_format};
 use crate::expr::start;
 use crate::scope::Item;
 use crate::tree::{Expr, ExprKind, Relation, Source, TableFunction};
@@ -22,7 +23,23 @@ pub(super) struct TableCall {
 }
 
 impl Binder<'_> {
-    pub(super) fn table_calls(&mut self, name: &ast::ObjectName, args: &[FunctionArg]) -> Result<Vec<TableCall>> {
+    /// Binds a FROM item that is written as one call.
+    pub(super) fn called_relation(
+        &mut self,
+        name: &ast::ObjectName,
+        args: &[FunctionArg],
+        alias: Option<&TableAlias>,
+        with_ordinality: bool,
+    ) -> Result<(Relation, Item)> {
+        let calls = match file_format(name).map(|format| self.file_call(format, name, args)).transpose()? {
+            Some(FileCall::Builtin(files)) => return self.file_relation(files, alias, with_ordinality),
+            Some(FileCall::User(call)) => vec![TableCall { expr: *call, name: split(name)?.1, defined: vec![] }],
+            None => self.table_calls(name, args)?,
+        };
+        self.function_relation(calls, alias, with_ordinality)
+    }
+
+    fn table_calls(&mut self, name: &ast::ObjectName, args: &[FunctionArg]) -> Result<Vec<TableCall>> {
         if is_named(name, "unnest") && args.len() > 1 {
             return self.unnest_calls(plain_arguments(args)?);
         }

@@ -3,6 +3,7 @@
 mod aggregates;
 mod as_of_joins;
 mod extensions;
+mod files;
 mod from;
 mod functions;
 mod grouping;

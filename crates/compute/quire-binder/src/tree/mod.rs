@@ -5,6 +5,7 @@
 mod change;
 mod equality;
 mod expr;
+mod files;
 pub(crate) mod implication;
 mod keyed_relations;
 mod properties;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 
 pub use change::*;
 pub use expr::*;
+pub use files::{FileFormat, Files};
 pub use keyed_relations::{KeyCondition, KeyValues, KeyedRelation};
 pub use query::*;
 use sqlparser::tokenizer::Span;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use quire_types::{LockMode, SequenceDef, TableDef, ViewDef};
 
-use super::{Call, Column, DefinitionRef, Expr, ExprKind, Id, Statement};
+use super::{Call, Column, DefinitionRef, Expr, ExprKind, Files, Id, Statement};
 use crate::Type;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -305,6 +305,7 @@ pub enum Source {
     System(&'static str, &'static str),
     /// Rows that the session holds under this number: a trigger's transition table, or the rows that a data-modifying statement returned.
     Ephemeral(u64),
+    Files(Box<Files>),
     Subquery(Box<Query>),
     Cte(Id),
     /// Function calls whose rows are placed side by side, as in ROWS FROM. With ordinality, the relation's last column numbers the rows.

@@ -165,6 +165,7 @@ macro_rules! define_walk {
                     }
                     Source::View(_, Some(query)) | Source::Subquery(query) => query.$walk(visit),
                     Source::Functions { functions, .. } => each!(function in functions => function.expr.$walk(visit)),
+                    Source::Files(files) => files.address.$walk(visit),
                     Source::View(_, None) | Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::Cte(_) => {}
                 }
             }

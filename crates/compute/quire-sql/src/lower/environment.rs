@@ -3,7 +3,7 @@
 use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
-use quire_binder::tree::{Constant, Expr, Source};
+use quire_binder::tree::{Constant, Expr, Files, Source};
 use quire_binder::{Environment, ExternalRelation, ForeignSignature, Type};
 use quire_settings::postgres_version::PostgresVersion;
 use quire_settings::settings::PlanSettings;
@@ -12,6 +12,7 @@ use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::constants;
+use crate::lower::files;
 use crate::lower::kernels::foreign_signature;
 use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;
@@ -38,6 +39,7 @@ pub(crate) struct SessionEnvironment<'a> {
 
     has_transient_literal: Cell<bool>,
     has_timed_literal: Cell<bool>,
+    has_inferred_columns: Cell<bool>,
     inlined_bytes: Cell<usize>,
 }
 
@@ -55,6 +57,7 @@ impl<'a> SessionEnvironment<'a> {
 
             has_transient_literal: Cell::new(false),
             has_timed_literal: Cell::new(false),
+            has_inferred_columns: Cell::new(false),
             inlined_bytes: Cell::new(0),
         }
     }
@@ -79,7 +82,12 @@ impl<'a> SessionEnvironment<'a> {
         self.has_timed_literal.get()
     }
 
-    fn time_context(&self) -> &TimeContext<'static> {
+    /// Whether the binder inferred columns from files, which may have others the next time.
+    pub(crate) fn has_inferred_columns(&self) -> bool {
+        self.has_inferred_columns.get()
+    }
+
+    pub(super) fn time_context(&self) -> &TimeContext<'static> {
         let LiteralContext { planning, now } = &self.literals;
         let time_context = || TimeContext::new(planning.time_zone.to_string(), *now).styled(planning.style);
         self.time_context.get_or_init(|| self.cell.types.add_to_context(time_context()).with_types_of(self.catalog.clone()))
@@ -130,6 +138,11 @@ impl Environment for SessionEnvironment<'_> {
         let relation = relations::find_in(self.literals.planning.postgres_version, schema?, name)?;
         let columns = relation.columns.iter().map(|column| (column.name.to_string(), column.sql_type())).collect();
         Some(ExternalRelation { source: Source::System(relation.schema, relation.name), oid: relation.oid as u32, columns })
+    }
+
+    fn file_columns(&self, read: &Files) -> Result<Vec<(String, Type)>, SqlError> {
+        self.has_inferred_columns.set(true);
+        files::infer_columns(self.cell, read)
     }
 
     fn policies(&self, table: &TableDef, role: RoleId) -> Result<Option<Vec<PolicyDef>>, SqlError> {

@@ -10,6 +10,7 @@ pub(crate) mod definitions;
 pub(crate) mod domain_checks;
 pub(crate) mod environment;
 pub(crate) mod expr;
+pub(crate) mod files;
 pub(crate) mod kernels;
 pub(crate) mod keys;
 pub(crate) mod numeric;

@@ -167,7 +167,7 @@ impl Lowering<'_> {
         let missing = || SqlError::internal(format!("relation \"{}\" has no query", relation.name));
         let rows = match &relation.source {
             Source::Table(table) => return self.table(relation, table),
-            Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => return self.provided_rows(relation),
+            Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::Files(_) => return self.provided_rows(relation),
             Source::Subquery(query) | Source::View(_, Some(query)) => self.query(query, Handles::Inherited)?,
             Source::View(_, None) => return Err(missing()),
             Source::Cte(id) => self.with_query_rows(*id)?.ok_or_else(missing)?,

@@ -11,7 +11,7 @@ use crate::lower::query::sought_relations::{self, Sought};
 pub(crate) struct Survey {
     /// The ids of the columns and WITH queries that the query reads.
     pub(crate) read: HashSet<Id>,
-    /// The tables (without their expressions), sequences, catalogs and ephemeral rows that the query reads, by relation id.
+    /// The tables (without their expressions), sequences, catalogs, files and ephemeral rows that the query reads, by relation id.
     pub(crate) stored: Vec<(Id, Source)>,
     /// The one relation that the query asks a system catalog about, by the catalog's relation id.
     pub(crate) sought: HashMap<Id, Option<Sought>>,
@@ -67,7 +67,9 @@ impl Survey {
                 }
                 self.stored.push((relation, Source::Table(Table { def: table.def.clone(), policy: None, sample: None, ..*table })));
             }
-            Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => self.stored.push((relation, source.clone())),
+            Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::Files(_) => {
+                self.stored.push((relation, source.clone()))
+            }
             Source::Cte(id) => self.read.extend([*id]),
             Source::View(..) | Source::Subquery(_) | Source::Functions { .. } => {}
         }

@@ -77,7 +77,7 @@ impl Lowering<'_> {
         Ok(Rows { plan: LogicalPlan::Projection(list.build()?), values })
     }
 
-    /// Lowers the scan of a system catalog, a sequence or ephemeral rows. Only a catalog's qualifier has a schema.
+    /// Lowers the scan of a system catalog, a sequence, files or ephemeral rows. Only a catalog's qualifier has a schema.
     pub(super) fn provided_rows(&mut self, relation: &Relation) -> Result<LogicalPlan> {
         let name = match &relation.source {
             Source::System(schema, _) => TableReference::partial(*schema, self.unique_name(&relation.name)),
