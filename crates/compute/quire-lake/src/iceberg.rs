@@ -154,11 +154,7 @@ impl Lake {
         }
         let bytes = match bytes {
             Some(bytes) => bytes,
-            None => {
-                let locations = Box::pin(self.locations()).await?;
-                let inside = locations.iter().find(|known| known.name == location).and_then(|known| relative_path(&known.url, path));
-                self.existing_file(location, inside.unwrap_or(path)).await?.bytes
-            }
+            None => self.existing_file(location, path).await?.bytes,
         };
         let avro = self.whole_file(location, &unchanging_file(path.to_string(), bytes), AVRO_BYTES_MAX).await?;
         let decoded = Box::pin(self.readers.run(job, avro)).await.map_err(|reason| damaged(path, reason))?;
@@ -187,14 +183,6 @@ impl Lake {
 /// Describes a file that a manifest names. Iceberg never changes it, so it needs no ETag.
 fn unchanging_file(path: String, bytes: u64) -> FileInfo {
     FileInfo { path, bytes, etag: String::new(), modified_micros: 0 }
-}
-
-/// Returns the part of a URL below a location's. Writers spell a scheme in several ways, so this leaves its check to storage.
-fn relative_path<'a>(location_url: &str, url: &'a str) -> Option<&'a str> {
-    fn without_scheme(url: &str) -> &str {
-        url.split_once(":/").map_or(url, |(_, rest)| rest).trim_start_matches('/')
-    }
-    without_scheme(url).strip_prefix(without_scheme(location_url))
 }
 
 fn too_large(message: String) -> SqlError {
