@@ -5,6 +5,8 @@
 //!
 //! Data flow: [`Objects`] checks the key, waits for one of a bounded number of request slots, and calls either `local` (our own code, since
 //! the `object_store` crate does not fsync) or the `object_store` crate, which signs and retries.
+//!
+//! [`Locations`] are apart from all that: the folders and buckets of the lake, with files that others write and replace.
 #![forbid(unsafe_code)]
 
 mod error;
@@ -19,6 +21,9 @@ pub use health::Outage;
 
 mod write_lock;
 pub use write_lock::WriteLock;
+
+mod lake;
+pub use lake::{Location, LocationError, LocationSettings, Locations, NewFile, OwnPlace};
 
 mod remote;
 

@@ -1,5 +1,7 @@
 //! Buckets, by the `object_store` crate: signing, retries, conditional puts.
 
+pub(crate) mod foreign;
+
 use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use crate::objects::{ObjectInfo, PutOutcome};
 use crate::s3_delete::S3Delete;
 use crate::stragglers::Stragglers;
 use crate::timeouts::{BytesReceived, ConnectionKind, Failure, POOLED_REQUEST_TIMEOUT, first_answer, first_answer_to_put};
+use foreign::Lister;
 
 /// The largest gap between two ranges that are read in one request. Requests run side by side, so one more costs no wait, but more processor
 /// time than these bytes. A wider gap would often be a whole page of dates or keys.
@@ -39,7 +42,11 @@ pub(crate) struct Remote {
     /// A client for the same bucket that opens a new connection for each request and has no HTTP timeout.
     over_new_connections: Arc<dyn ObjectStore>,
     s3_delete: Option<Arc<S3Delete>>,
+    /// The two clients once more, for listings by any start of a key. A store that a test has made has none.
+    listers: Option<[Arc<dyn Lister>; 2]>,
     prefix: Path,
+    /// Whether special characters in keys are escaped, as they are for Quire's own objects.
+    escapes_keys: bool,
     stragglers: Arc<Stragglers>,
 }
 
@@ -81,7 +88,7 @@ impl Remote {
                 let options = client_options(environment, "AWS_", timeout);
                 let store = build(options.clone())?;
                 let s3_delete = Some(Arc::new(S3Delete::new(store.clone(), &options)?));
-                Ok(Remote { s3_delete, ..Remote::of(store, build(unpooled(&options))?, prefix) })
+                Ok(Remote { s3_delete, ..Remote::listing(store, build(unpooled(&options))?, prefix) })
             }
             "gs" => {
                 let mut builder = GoogleCloudStorageBuilder::new().with_url(url).with_retry(retry);
@@ -91,7 +98,7 @@ impl Remote {
                 let builder = environment.configure("GOOGLE_", builder, GoogleCloudStorageBuilder::with_config);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
                 let options = client_options(environment, "GOOGLE_", timeout);
-                Ok(Remote::of(build(options.clone())?, build(unpooled(&options))?, prefix))
+                Ok(Remote::listing(build(options.clone())?, build(unpooled(&options))?, prefix))
             }
             _ => {
                 let mut builder = environment.configure("AZURE_", MicrosoftAzureBuilder::new(), MicrosoftAzureBuilder::with_config);
@@ -101,7 +108,7 @@ impl Remote {
                 let builder = builder.with_url(url).with_retry(retry);
                 let build = |options| builder.clone().with_client_options(options).build().map(Arc::new);
                 let options = client_options(environment, "AZURE_", timeout);
-                Ok(Remote::of(build(options.clone())?, build(unpooled(&options))?, prefix))
+                Ok(Remote::listing(build(options.clone())?, build(unpooled(&options))?, prefix))
             }
         }
     }
@@ -112,7 +119,13 @@ impl Remote {
     }
 
     fn of(store: Arc<dyn ObjectStore>, over_new_connections: Arc<dyn ObjectStore>, prefix: Path) -> Remote {
-        Remote { store, over_new_connections, s3_delete: None, prefix, stragglers: Arc::default() }
+        Remote { store, over_new_connections, s3_delete: None, listers: None, prefix, escapes_keys: true, stragglers: Arc::default() }
+    }
+
+    fn listing<S: ObjectStore + Lister>(store: Arc<S>, over_new_connections: Arc<S>, prefix: Path) -> Remote {
+        let pooled: Arc<dyn Lister> = store.clone();
+        let unpooled: Arc<dyn Lister> = over_new_connections.clone();
+        Remote { listers: Some([pooled, unpooled]), ..Remote::of(store, over_new_connections, prefix) }
     }
 
     /// Keeps the reads that are sent again out of the metrics.
@@ -252,7 +265,8 @@ impl Remote {
     }
 
     fn path(&self, key: &str) -> Path {
-        self.prefix.parts().chain(Path::from(key).parts()).collect()
+        let path = if self.escapes_keys { Path::from(key) } else { Path::parse(key).expect("a location has checked the key") };
+        self.prefix.parts().chain(path.parts()).collect()
     }
 
     fn info(&self, meta: ObjectMeta) -> ObjectInfo {
