@@ -1,5 +1,5 @@
-//! A compute node's only access to storage: snapshots, locks, commits, uploads, deltas and pages. It also reaches other compute nodes,
-//! which storage lists.
+//! A compute node's only access to storage: snapshots, locks, commits, uploads, deltas, pages and the files of the lake. It also reaches
+//! other compute nodes, which storage lists.
 //!
 //! A [`StorageClient`] needs only the addresses of some storage nodes. It discovers the group's members and leader, and rediscovers them
 //! when they change. Every call has a deadline and fails by then with a reason. Only idempotent calls are retried: snapshots and reads

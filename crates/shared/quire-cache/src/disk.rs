@@ -36,6 +36,8 @@ const FRONT_BYTES: usize = 4 << 20;
 
 /// The row group in the key of a slice of a whole segment, which no other part of a segment has. The column is the slice's number.
 const SLICE: u32 = u32::MAX - 3;
+/// The row group in the key of a range of a lake's file.
+pub(crate) const FILE_RANGE: u32 = u32::MAX - 4;
 /// The size of a slice of a whole segment, about that of a page of numbers.
 const SLICE_BYTES: usize = 256 << 10;
 

@@ -60,6 +60,11 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Pages/ReadPages", NODES),
     ("Pages/Scan", NODES),
     ("Pages/Upload", NODES),
+    ("Files/Locations", COMPUTE),
+    ("Files/List", COMPUTE),
+    ("Files/Read", COMPUTE),
+    ("Files/Put", COMPUTE),
+    ("Files/AskCatalog", COMPUTE),
     ("Locks/Attach", NODES),
     ("Locks/Renew", NODES),
     ("Locks/Hold", NODES),
@@ -141,6 +146,7 @@ mod tests {
     fn every_call_of_the_protocol_has_its_callers() {
         let protocol = [
             include_str!("../../../../proto/admin.proto"),
+            include_str!("../../../../proto/files.proto"),
             include_str!("../../../../proto/locks.proto"),
             include_str!("../../../../proto/members.proto"),
             include_str!("../../../../proto/pages.proto"),

@@ -11,5 +11,7 @@ pub mod v1 {
 mod brief_changes;
 pub use brief_changes::{decode_brief, encode_brief};
 
+mod files;
+
 mod convert;
 pub use convert::{Malformed, decode_entry, decode_regions, decode_rows, encode_entry, encode_regions, encode_rows};

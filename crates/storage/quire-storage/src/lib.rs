@@ -14,6 +14,7 @@
 
 mod options;
 pub use options::StorageOptions;
+pub use quire_objects::{LocationSettings, Locations, OwnPlace};
 
 mod error;
 pub use error::StorageError;

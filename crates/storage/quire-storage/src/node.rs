@@ -50,6 +50,7 @@ use crate::rpc::MESSAGE_BYTES_MAX;
 use crate::rpc::admin::AdminService;
 use crate::rpc::announced::AnnouncedServers;
 use crate::rpc::directory::DirectoryService;
+use crate::rpc::files::FileService;
 use crate::rpc::holds::Holds;
 use crate::rpc::indexes::IndexService;
 use crate::rpc::known_segments::KnownSegments;
@@ -239,6 +240,7 @@ impl StorageNode {
             }))
             .add_service(v1::directory_server::DirectoryServer::from_arc(directory.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(IndexService::server(pages.clone(), segments, Some((replica.clone(), compactor.clone()))))
+            .add_service(FileService::server(options.lake.clone(), pages.clone()))
             .add_service(v1::tables_server::TablesServer::new(tables))
             .add_service(v1::locks_server::LocksServer::new(locks.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .add_service(v1::admin_server::AdminServer::new(AdminService {

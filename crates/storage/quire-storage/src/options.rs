@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quire_link::Trust;
+use quire_objects::Locations;
 use quire_types::NodeId;
 
 use crate::collect::KeepOptions;
@@ -32,6 +33,8 @@ pub struct StorageOptions {
     pub data_dir: PathBuf,
     /// URL of the object store.
     pub object_store: String,
+    /// The locations of the lake, whose files compute nodes reach through this node.
+    pub lake: Locations,
     /// The capacity of the node's on-disk page cache, in bytes.
     pub cache_disk_bytes: u64,
     /// The thresholds at which a table's recently committed rows (its delta) are written out as segments.

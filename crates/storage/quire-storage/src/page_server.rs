@@ -12,7 +12,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_kit::{Shutdown, clock, task};
 use quire_link::Trust;
-use quire_objects::Objects;
+use quire_objects::{Locations, Objects};
 use tonic::service::Routes;
 
 use crate::StorageError;
@@ -22,6 +22,7 @@ use crate::jobs::budget::Budget;
 use crate::pages::PageStore;
 use crate::raft::peer_connections::Connector;
 use crate::rpc::announcer::Announcer;
+use crate::rpc::files::FileService;
 use crate::rpc::indexes::IndexService;
 use crate::rpc::jobs::JobService;
 use crate::rpc::known_segments::KnownSegments;
@@ -52,6 +53,8 @@ pub struct PageServerOptions {
     pub insecure: bool,
     /// The URL of the storage group's object store.
     pub object_store: String,
+    /// The locations of the lake, whose files compute nodes reach through this node.
+    pub lake: Locations,
     /// The directory of the page cache; `None` for no cache.
     pub cache_dir: Option<PathBuf>,
     /// The capacity of the page cache, in bytes.
@@ -101,6 +104,7 @@ impl PageServer {
         };
         let services = Routes::new(PageService::new(pages.clone(), log, Scans::new(segments.clone(), None)).into_server())
             .add_service(IndexService::server(pages.clone(), segments, None))
+            .add_service(FileService::server(options.lake.clone(), pages.clone()))
             .add_service(jobs.into_server());
         let has_left = Shutdown::new();
         let leaving = has_left.clone();

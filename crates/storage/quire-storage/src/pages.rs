@@ -66,6 +66,11 @@ impl PageStore {
         &self.objects
     }
 
+    /// Returns the cache, whose disk also keeps ranges of the lake's files.
+    pub(crate) fn cache(&self) -> &PageCache {
+        &self.cache
+    }
+
     /// Returns the options of a node's page cache, which has up to `disk_bytes` in `dir`.
     pub(crate) fn cache_options(dir: Option<PathBuf>, disk_bytes: u64) -> CacheOptions {
         CacheOptions { dir, memory_bytes: MEMORY_BYTES, disk_bytes, has_scans: false, name: "storage" }

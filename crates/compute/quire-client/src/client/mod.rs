@@ -5,6 +5,7 @@ mod commits;
 mod deltas;
 mod discovery;
 pub(crate) mod earlier_points;
+mod files;
 pub(crate) mod follow;
 mod indexes;
 mod locking;
@@ -88,6 +89,7 @@ struct Inner {
     known_level: AtomicU32,
     /// This node's incarnation, or 0 while the node has none.
     incarnation: AtomicU64,
+    lake: files::LakeState,
 }
 
 /// Returns this machine's host name, or an empty string if the system does not provide it.
@@ -126,6 +128,7 @@ impl StorageClient {
             past: PastViewCache::default(),
             known_level: AtomicU32::new(0),
             incarnation: AtomicU64::new(0),
+            lake: files::LakeState::new(),
             nodes,
         };
         StorageClient { inner: Arc::new(inner) }

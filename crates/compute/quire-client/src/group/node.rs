@@ -7,6 +7,7 @@ use quire_link::{ReusableCall, Trust};
 use quire_proto::v1;
 use quire_proto::v1::admin_client::AdminClient;
 use quire_proto::v1::directory_client::DirectoryClient;
+use quire_proto::v1::files_client::FilesClient;
 use quire_proto::v1::indexes_client::IndexesClient;
 use quire_proto::v1::locks_client::LocksClient;
 use quire_proto::v1::members_client::MembersClient;
@@ -122,6 +123,10 @@ impl Node {
     pub(crate) fn pages(&self) -> Result<PagesClient<Line>, Status> {
         let client = PagesClient::new(self.channel(&self.bulk)?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    pub(crate) fn files(&self) -> Result<FilesClient<Line>, Status> {
+        Ok(FilesClient::new(self.channel(&self.bulk)?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     pub(crate) fn admin(&self) -> Result<AdminClient<Line>, Status> {

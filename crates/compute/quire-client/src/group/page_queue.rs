@@ -91,6 +91,11 @@ impl PageQueue {
         self.state.lock().down_until.is_some_and(|until| clock::now() < until)
     }
 
+    /// Notes that another kind of request to the node has failed, so that the node is tried last for a while.
+    pub(crate) fn mark_down(&self) {
+        self.state.lock().down_until = Some(clock::now() + DOWN);
+    }
+
     /// Whether the node says that a page read waits for the object store.
     pub(crate) fn waits_for_store(&self) -> bool {
         self.state.lock().store_waits > 0

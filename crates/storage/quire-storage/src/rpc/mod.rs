@@ -14,6 +14,7 @@ pub(crate) mod announcer;
 mod decisions;
 mod descriptions;
 pub(crate) mod directory;
+pub(crate) mod files;
 mod follow;
 pub(crate) mod holds;
 pub(crate) mod indexes;

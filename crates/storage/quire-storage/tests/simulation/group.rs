@@ -137,6 +137,7 @@ impl Group {
             insecure: true,
             data_dir: self.data_dir(name),
             object_store: String::new(),
+            lake: quire_storage::Locations::default(),
             cache_disk_bytes: 0,
             seal: self.seal.clone(),
             compact: CompactOptions::default(),

@@ -110,6 +110,7 @@ impl World {
             trust: None,
             insecure: true,
             object_store: String::new(),
+            lake: quire_storage::Locations::default(),
             cache_dir: None,
             cache_disk_bytes: 0,
             job_memory_bytes: 1 << 30,
