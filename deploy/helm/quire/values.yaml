@@ -32,6 +32,11 @@ objectStore:
   # A ReadWriteMany claim, which is mounted at /objects.
   claim: ""
 
+# The folders and buckets whose files SQL may read and write: docs/operating/lake.md.
+lake:
+  # A secret with the key lake.toml, and the files of credentials that it names. Storage pods and page servers have it at /lake-config.
+  secret: ""
+
 # The secret with the key `password`, for the role quire. Default: NAME-password.
 passwordSecret: ""
 

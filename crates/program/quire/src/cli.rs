@@ -11,6 +11,9 @@ use quire_link::{Trust, TrustFiles};
 use quire_sql::PostgresVersion;
 use quire_types::NodeId;
 
+use lake::LakeFile;
+
+pub(crate) mod lake;
 pub(crate) mod serve;
 
 /// A SQL database whose compute and storage scale apart
@@ -102,6 +105,11 @@ pub(crate) struct Dev {
     /// Object store; by default `objects` in the data directory
     #[arg(long, env = "QUIRE_OBJECT_STORE", value_name = "URL")]
     pub(crate) object_store: Option<String>,
+    /// A folder or bucket whose files SQL may read and write, by default named after its last component; may be repeated
+    #[arg(long, env = "QUIRE_LAKE", value_name = "[NAME=]URL", value_delimiter = ',')]
+    pub(crate) lake: Vec<String>,
+    #[command(flatten)]
+    pub(crate) lake_file: LakeFile,
     #[command(flatten)]
     pub(crate) access: AccessFiles,
     #[command(flatten)]
@@ -139,6 +147,8 @@ pub(crate) struct Storage {
     /// Object store: file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, env = "QUIRE_OBJECT_STORE", value_name = "URL")]
     pub(crate) object_store: String,
+    #[command(flatten)]
+    pub(crate) lake_file: LakeFile,
     #[command(flatten)]
     pub(crate) log: LogStore,
     /// Move the log out of --log-store into the data directory, for good

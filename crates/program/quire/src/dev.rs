@@ -13,9 +13,10 @@ use anyhow::{Context, anyhow, bail};
 use quire_kit::{Shutdown, clock, telemetry};
 use quire_pg::Access;
 use quire_sql::DEFAULT_GROUP;
-use quire_storage::{StorageError, StorageOptions};
+use quire_storage::{Locations, StorageError, StorageOptions};
 use quire_types::NodeId;
 
+use crate::cli::lake::OwnPlaces;
 use crate::cli::{Dev, PeerPort, Switch};
 use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
 use crate::otlp::EventSettings;
@@ -44,6 +45,8 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let stop_compute = Shutdown::new();
     let signals = life::stop_at_signal(&stop_compute)?;
     let access = access::open(&args.access, &stop_compute)?;
+    let own = OwnPlaces::default().directory("--data-dir", Some(&args.data_dir)).store("--object-store", args.object_store.as_ref());
+    let lake = args.lake_file.open(&args.lake, &own.logins(&args.access))?;
     std::fs::create_dir_all(&args.data_dir).with_context(|| format!("cannot make the data directory {}", args.data_dir.display()))?;
     let data_dir = args.data_dir.canonicalize()?;
     let _lock = lock(&data_dir)?;
@@ -64,7 +67,7 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         ports::check_free(nth(first.postgres, i)?, "--listen")?;
     }
     ports::check_free(first.http, "--http")?;
-    for options in storage_options(&args, first.storage, &data_dir, &group.nodes)? {
+    for options in storage_options(&args, first.storage, &data_dir, &group.nodes, &lake)? {
         let starting = storage_side.spawn(SupervisedNode::start(options, stop_storage.clone()));
         let started = starting.await.context("a storage node failed to start")?;
         storage_nodes.push(started.map_err(|error| with_port_advice(error, &group, first.storage))?);
@@ -208,7 +211,13 @@ async fn announce(args: &Dev, first: Addresses, storage: &[String], access: &Acc
     }
 }
 
-fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes: &[NodeId]) -> anyhow::Result<Vec<StorageOptions>> {
+fn storage_options(
+    args: &Dev,
+    first_address: SocketAddr,
+    data_dir: &Path,
+    nodes: &[NodeId],
+    lake: &Locations,
+) -> anyhow::Result<Vec<StorageOptions>> {
     let port = |node: &NodeId| u16::try_from(node.0 - 1).with_context(|| format!("there is no port for node {node}"));
     let listen: Vec<SocketAddr> = nodes.iter().map(|node| nth(first_address, port(node)?)).collect::<anyhow::Result<_>>()?;
     let peers: BTreeMap<NodeId, String> = nodes.iter().copied().zip(listen.iter().map(ToString::to_string)).collect();
@@ -228,6 +237,7 @@ fn storage_options(args: &Dev, first_address: SocketAddr, data_dir: &Path, nodes
         peers: peers.clone(),
         data_dir: data_dir.join(group::directory(node_id)),
         object_store: object_store.clone(),
+        lake: lake.clone(),
         cache_disk_bytes: args.cache_disk.as_u64(),
         seal: storage::seal_options(args.seal),
         compact: storage::compact_options(args.upkeep),

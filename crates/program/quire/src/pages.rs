@@ -9,6 +9,7 @@ use clap::Args;
 use quire_kit::{Shutdown, telemetry};
 use quire_storage::{PageServer, PageServerOptions};
 
+use crate::cli::lake::{LakeFile, OwnPlaces};
 use crate::cli::{NodeFiles, short_text, touched};
 use crate::{allocator, certs, http, life};
 
@@ -20,6 +21,8 @@ pub(crate) struct Pages {
     /// Object store of the storage nodes
     #[arg(long, env = "QUIRE_OBJECT_STORE", value_name = "URL")]
     object_store: String,
+    #[command(flatten)]
+    lake_file: LakeFile,
     /// Address to listen on
     #[arg(long, env = "QUIRE_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:7201")]
     listen: SocketAddr,
@@ -66,6 +69,10 @@ async fn serve(args: Pages) -> anyhow::Result<ExitCode> {
     let (metrics, shutdown, trust) = (http::collect_metrics()?, Shutdown::new(), args.node.open()?);
     life::stop_at_signal(&shutdown)?;
     let certificate = trust.clone().map(|trust| certs::expiry::watch(trust, shutdown.clone()));
+    let own = OwnPlaces::default()
+        .store("--object-store", Some(&args.object_store))
+        .directory("--cache-dir", args.cache_dir.as_ref())
+        .secret(args.node.node_key.as_ref());
     let options = PageServerOptions {
         name: args.node_name,
         host: quire_client::host_name(),
@@ -75,6 +82,7 @@ async fn serve(args: Pages) -> anyhow::Result<ExitCode> {
         trust,
         insecure: args.insecure,
         object_store: args.object_store,
+        lake: args.lake_file.open(&[], &own)?,
         cache_dir: args.cache_dir,
         cache_disk_bytes: args.cache_disk.as_u64(),
         job_memory_bytes: args.job_memory.as_u64(),

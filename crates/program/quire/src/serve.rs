@@ -13,6 +13,7 @@ use quire_link::Trust;
 use quire_storage::{StorageError, StorageOptions};
 use tokio::runtime::Handle;
 
+use crate::cli::lake::OwnPlaces;
 use crate::cli::serve::Serve;
 use crate::cli::{NodeFiles, Switch};
 use crate::compute::{self, NodeOptions, Role, access};
@@ -120,6 +121,14 @@ fn compute_role(args: &Serve) -> anyhow::Result<Role> {
 }
 
 fn storage_options(args: &Serve) -> anyhow::Result<StorageOptions> {
+    let own = OwnPlaces::default()
+        .directory("--data-dir", Some(&args.data_dir))
+        .directory("--cache-dir", args.cache_dir.as_ref())
+        .store("--object-store", Some(&args.object_store))
+        .other_stores(&args.log, &args.standby)
+        .secret(args.node.node_key.as_ref())
+        .secret(args.storage_key.as_ref())
+        .logins(&args.access);
     Ok(StorageOptions {
         node_id: args.node_id,
         listen: args.storage_listen,
@@ -130,6 +139,7 @@ fn storage_options(args: &Serve) -> anyhow::Result<StorageOptions> {
         // The layout is that of `quire storage`, which can take the directory over, and of `quire restore`.
         data_dir: args.data_dir.clone(),
         object_store: args.object_store.clone(),
+        lake: args.lake_file.open(&[], &own)?,
         cache_disk_bytes: args.cache_disk.as_u64(),
         seal: storage::seal_options(args.seal),
         compact: storage::compact_options(args.upkeep),

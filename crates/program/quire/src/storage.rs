@@ -13,6 +13,7 @@ use quire_storage::{
     CompactOptions, KeepOptions, LogStoreOptions, PressureOptions, SealOptions, StandbyOptions, StorageError, StorageNode, StorageOptions,
 };
 
+use crate::cli::lake::OwnPlaces;
 use crate::cli::{LogStore, Seal, Standby, Storage, StorageLimits};
 use crate::{allocator, certs, http, life};
 
@@ -178,6 +179,11 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
     let standby = standby_options(&args.standby)?;
     let log_store = log_store_options(&args.log)?.map(|options| LogStoreOptions { leaves: args.leave_log_store, ..options });
     ensure!(log_store.is_some() || !args.leave_log_store, "--leave-log-store needs --log-store");
+    let own_places = OwnPlaces::default()
+        .directory("--data-dir", Some(&args.data_dir))
+        .store("--object-store", Some(&args.object_store))
+        .other_stores(&args.log, &args.standby)
+        .secret(args.node.node_key.as_ref());
     let count = args.peers.len();
     let peers: BTreeMap<_, _> = args.peers.into_iter().collect();
     ensure!(peers.len() == count, "--peers names a node twice");
@@ -193,6 +199,7 @@ fn options(args: Storage) -> anyhow::Result<StorageOptions> {
         insecure: args.insecure,
         data_dir: args.data_dir,
         object_store: args.object_store,
+        lake: args.lake_file.open(&[], &own_places)?,
         cache_disk_bytes: args.cache_disk.as_u64(),
         seal: seal_options(args.seal),
         compact: compact_options(args.upkeep),

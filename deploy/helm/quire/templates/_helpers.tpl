@@ -308,6 +308,19 @@ tls-key: /etc/quire/tls.key
       {{- end }}
 {{- end }}
 
+{{/* The flag, the mount and the volume of the lake's secret, each as YAML, and empty without one. They take $. */}}
+{{- define "quire.lakeFlags" -}}
+{{- if (.Values.lake).secret }}lake-file: /lake-config/lake.toml{{ end }}
+{{- end }}
+
+{{- define "quire.lakeMounts" -}}
+{{- if (.Values.lake).secret }}[{name: lake-config, mountPath: /lake-config, readOnly: true}]{{ end }}
+{{- end }}
+
+{{- define "quire.lakeVolumes" -}}
+{{- with (.Values.lake).secret }}[{name: lake-config, secret: {defaultMode: 288, secretName: {{ quote . }} }}]{{ end }}
+{{- end }}
+
 {{/* The volume with ca.crt, ROLE.crt and ROLE.key, for a role whose nodes share one certificate. Takes (list $ ROLE). */}}
 {{- define "quire.certificateVolume" -}}
 {{- $root := index . 0 }}

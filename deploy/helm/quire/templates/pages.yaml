@@ -57,6 +57,7 @@ spec:
             {{- $flags := dict "listen" "0.0.0.0:7201" "advertise" "$(POD_IP):7201" "node-name" "$(POD_NAME)" "http" "0.0.0.0:8080" }}
             {{- $flags = merge $flags (dict "node-ca" "/certs/ca.crt" "node-cert" "/certs/pages.crt" "node-key" "/certs/pages.key") }}
             {{- $flags = merge $flags (dict "storage" (include "quire.storageHosts" .) "object-store" $store.url "cache-dir" "/var/lib/quire/cache") }}
+            {{- $flags = merge $flags (include "quire.lakeFlags" . | fromYaml) }}
             {{- include "quire.settings" (list . "pages" $flags $pages) | nindent 12 }}
           {{- with $store.secret }}
           envFrom:
@@ -81,6 +82,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list (include "quire.lakeMounts" . | fromYamlArray) 12) }}
             {{- include "quire.more" (list $pages.extraVolumeMounts 12) }}
       volumes:
         - name: cache
@@ -94,6 +96,7 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list (include "quire.lakeVolumes" . | fromYamlArray) 8) }}
         {{- include "quire.more" (list $pages.extraVolumes 8) }}
 ---
 apiVersion: autoscaling/v2

@@ -53,6 +53,7 @@ spec:
             {{- $_ := set $flags "drain-timeout" (printf "%ds" (int $serve.drainSeconds)) }}
             {{- $_ := set $flags "spill-limit" (include "quire.spillLimit" $serve.spillVolumeSize) }}
             {{- $flags = merge $flags (include "quire.clientFlags" . | fromYaml) }}
+            {{- $flags = merge $flags (include "quire.lakeFlags" . | fromYaml) }}
             {{- include "quire.settings" (list . "serve" $flags $serve) | nindent 12 }}
           {{- with $store.secret }}
           envFrom:
@@ -77,6 +78,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list (include "quire.lakeMounts" . | fromYamlArray) 12) }}
             {{- include "quire.more" (list $serve.extraVolumeMounts 12) }}
       volumes:
         {{- include "quire.loginVolume" . | nindent 8 }}
@@ -91,5 +93,6 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list (include "quire.lakeVolumes" . | fromYamlArray) 8) }}
         {{- include "quire.more" (list $serve.extraVolumes 8) }}
 {{- end }}

@@ -89,6 +89,7 @@ spec:
           env:
             {{- $flags := dict "listen" "0.0.0.0:7101" "http" "0.0.0.0:8080" "node-ca" "/certs/ca.crt" "data-dir" "/var/lib/quire/data" }}
             {{- $flags = merge $flags (dict "peers" (join "," $peers) "object-store" $store.url) }}
+            {{- $flags = merge $flags (include "quire.lakeFlags" . | fromYaml) }}
             {{- include "quire.settings" (list . "storage" $flags $storage) | nindent 12 }}
           {{- with $store.secret }}
           envFrom:
@@ -114,6 +115,7 @@ spec:
             - name: objects
               mountPath: /objects
             {{- end }}
+            {{- include "quire.more" (list (include "quire.lakeMounts" . | fromYamlArray) 12) }}
             {{- include "quire.more" (list $storage.extraVolumeMounts 12) }}
       volumes:
         - name: certs
@@ -143,6 +145,7 @@ spec:
           persistentVolumeClaim:
             claimName: {{ quote . }}
         {{- end }}
+        {{- include "quire.more" (list (include "quire.lakeVolumes" . | fromYamlArray) 8) }}
         {{- include "quire.more" (list $storage.extraVolumes 8) }}
   volumeClaimTemplates:
     - metadata:

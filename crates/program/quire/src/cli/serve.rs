@@ -8,6 +8,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use quire_types::NodeId;
 
+use super::lake::LakeFile;
 use super::{AccessFiles, ComputeMemory, LogStore, NodeFiles, PeerPort, Seal, Serving, Standby, StatementEvents, StorageLimits};
 use super::{duration, group_name, node_id};
 
@@ -16,6 +17,8 @@ pub(crate) struct Serve {
     /// Object store: file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(long, env = "QUIRE_OBJECT_STORE", value_name = "URL")]
     pub(crate) object_store: String,
+    #[command(flatten)]
+    pub(crate) lake_file: LakeFile,
     #[command(flatten)]
     pub(crate) log: LogStore,
     #[command(flatten)]
