@@ -140,7 +140,7 @@ lints:
 # Short parts of the suites, with the program that was built last. They mostly wait, so several run at once, the longest first.
 # A slice has no prerequisite, or make would start it last.
 SLICES := console-slice contention-slice packages-slice elastic-slice migrate-slice replication-slice fuzz-slice files-slice \
-	distributed-slice applications-slice isolation-slice analysts-slice python-tests
+	lake-slice distributed-slice applications-slice isolation-slice analysts-slice python-tests
 
 slices:
 	@$(TIMED) slices $(SIDE_BY_SIDE) --jobs 3 $(SLICES)
@@ -288,8 +288,13 @@ files: setup release #: load other programs' files, and compare with pandas and 
 files-slice:
 	@$(TIMED) files $(SUITE) files --only text parquet
 
-lake: setup release #: read published tables with PyIceberg, Polars, DuckDB and Spark; check buckets and encryption
+lake: setup release #: read published tables with PyIceberg, Polars, DuckDB and Spark; check foreign tables, ingestion, buckets and encryption; ONLY= chooses parts
 	@$(SUITE) lake
+
+# The other checks write large or many files.
+lake-slice:
+	@$(TIMED) lake $(SUITE) lake.slice --places bucket \
+		--checks other_columns key_folders lying_bounds new_files replaced_files missing_files other_role copies exported_partitions
 
 migrate: setup-tests release #: migrate from PostgreSQL under pgbench and kills
 	@$(SUITE) migrate
@@ -335,13 +340,14 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
-BENCHES := quick analysts commits clicks joins keys kinds links load memory planning ssb start tpcds tpch-versions views
+BENCHES := quick analysts commits clicks joins keys kinds lake links load memory planning ssb start tpcds tpch-versions views
 BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_analysts := asof_frames
 BENCH_applications := oltp
 BENCH_commits := quick --only commits
+BENCH_lake := foreign_tpch
 BENCH_log-store := log_store $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_replication := streaming
 BENCH_results := large_results

@@ -15,7 +15,10 @@ from harness import Failed, parts, psql
 
 from .calls import CALL_TARGETS
 from .handover import HANDOVER_TARGETS
+from .iceberg import ICEBERG_TARGETS
+from .lake_parquet import LAKE_PARQUET_TARGETS
 from .load import LOAD_TARGETS
+from .locations import LOCATION_TARGETS
 from .migrate import MIGRATE_TARGETS
 from .nesting import nesting
 from .page_servers import PAGE_SERVER_TARGETS
@@ -23,6 +26,7 @@ from .replication import replication
 from .samples import TABLES
 from .standalone import STANDALONE_TARGETS, strict_node
 from .targets import TARGETS, Case
+from .text_files import TEXT_FILE_TARGETS
 from .traces import TRACE_TARGETS
 from .transactions import TRANSACTION_TARGETS
 from .vectors import vectors
@@ -33,9 +37,13 @@ WITH_OWN_PROCESSES = (
     | CALL_TARGETS
     | PAGE_SERVER_TARGETS
     | HANDOVER_TARGETS
+    | ICEBERG_TARGETS
     | TRANSACTION_TARGETS
+    | LAKE_PARQUET_TARGETS
     | LOAD_TARGETS
+    | LOCATION_TARGETS
     | MIGRATE_TARGETS
+    | TEXT_FILE_TARGETS
     | TRACE_TARGETS
 )
 WITH_SESSIONS: dict[str, Callable[[Callable[..., Connection]], Case]] = {

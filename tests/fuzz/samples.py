@@ -66,6 +66,10 @@ COPY_BINARY = (
 )  # fmt: skip
 
 STATEMENTS = [
+    "CREATE SERVER IF NOT EXISTS s TYPE 't' VERSION '1' FOREIGN DATA WRAPPER lake OPTIONS (location 'l')",
+    "CREATE FOREIGN TABLE f (a int OPTIONS (column_name 'A') NOT NULL, b text) SERVER s OPTIONS (path 'p/*')",
+    "ALTER FOREIGN TABLE f ADD c int OPTIONS (field_id '3'), ALTER a OPTIONS (DROP x), OPTIONS (SET path 'q')",
+    "IMPORT FOREIGN SCHEMA web LIMIT TO (a, b) FROM SERVER s INTO public",
     "SELECT a.id, b.* FROM a JOIN b USING (id) WHERE a.price > $1 AND b.k @> ARRAY[1] ORDER BY 1 DESC NULLS LAST LIMIT 5 OFFSET $2",
     "SELECT DISTINCT ON (name) name, count(*) FILTER (WHERE id > 1) OVER (PARTITION BY name ORDER BY at ROWS BETWEEN 1 PRECEDING AND CURRENT ROW) FROM a",
     "CREATE COLLATION IF NOT EXISTS ci ( provider = icu , locale = 'de_DE@colStrength=primary;colNumeric=yes' , deterministic = false )",

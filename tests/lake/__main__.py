@@ -5,7 +5,7 @@ import pathlib
 import harness
 from harness import parts
 
-from . import foreign, ingest
+from . import foreign, foreign_iceberg, ingest
 from .buckets import buckets
 from .catalog import catalog
 from .confinement import confinement
@@ -29,4 +29,4 @@ if __name__ == "__main__":
     ingest.add_options(parser, files=1000, kills=20, pauses=4)
     from_sql = (foreign.foreign, foreign_memory, foreign_cluster, confinement, ingest.ingest)
     tables = (types, numerics, vectors, partitions, tpch, released, freshness, snapshots, expiry, many_tables)
-    parts.run(parser, *tables, catalog, files, frames, buckets, encryption, spark, *from_sql)
+    parts.run(parser, *tables, catalog, files, frames, buckets, encryption, spark, *from_sql, *foreign_iceberg.PARTS)

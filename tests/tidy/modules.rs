@@ -169,7 +169,7 @@ fn named_below<'a>(mut text: &'a str, mut base: Vec<String>, named: &mut Vec<Vec
 #[test]
 fn few_files_need_each_other() -> Result<()> {
     let (mut modules, mut imports) = (0, 0);
-    for name in ["sql", "table", "operators", "values", "functions", "client"] {
+    for name in ["sql", "passes", "table", "operators", "values", "functions", "client"] {
         let (its_modules, its_imports) = check_circles(&format!("crates/compute/quire-{name}/src/"))?;
         ensure!(its_imports > its_modules, "the files of quire-{name} name hardly any others");
         (modules, imports) = (modules + its_modules, imports + its_imports);

@@ -166,6 +166,11 @@ impl CopyDecoder {
         taken
     }
 
+    /// Whether text or CSV data has had the line `\.`, after which the rest is ignored.
+    pub fn has_met_end_marker(&self) -> bool {
+        matches!(&self.format, Format::Text(decoder) if decoder.has_met_end_marker())
+    }
+
     /// Decodes the next piece of COPY data.
     pub fn push(&mut self, data: &[u8]) -> Result<(), CopyError> {
         match &mut self.format {

@@ -61,6 +61,10 @@ impl TextDecoder {
         Ok(TextDecoder { source: Source::new(options.encoding()?), lines })
     }
 
+    pub(crate) fn has_met_end_marker(&self) -> bool {
+        self.lines.ended
+    }
+
     /// Decodes the next piece of text or CSV data. `is_complete` says that it is the last.
     pub(crate) fn push(&mut self, data: &[u8], is_complete: bool, rows: &mut DecodedRows) -> Result<(), CopyError> {
         if self.lines.ended {

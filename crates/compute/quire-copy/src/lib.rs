@@ -37,5 +37,7 @@ pub use first_row::FirstRow;
 pub use options::{Compression, CopyError, CopyFormat, CopyOptions, Header, LogVerbosity, OnError};
 pub use parquet_process::READ_PARQUET;
 pub use parquet_reader::read_parquet;
+pub use parquet_values::assigned;
 pub use part::CopyPart;
 pub use partitioned_rows::{PartitionedRows, SpilledPartition};
+pub use source::Source;

@@ -10,7 +10,7 @@ pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 pub(crate) const UNMARKED_UTF16: &str = "The data seems to be UTF-16 without a byte order mark: save it as UTF-8.";
 
 /// Converts COPY's text to UTF-8 as it arrives in pieces.
-pub(crate) struct Source {
+pub struct Source {
     declared: Option<Encoding>,
     /// The first bytes of the data, buffered until there are enough to recognize a byte order mark.
     beginning: Option<Vec<u8>>,
@@ -23,12 +23,13 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn new(declared: Option<Encoding>) -> Source {
+    /// Creates a converter for data in this encoding. Without one, the data is UTF-8 unless a byte order mark says otherwise.
+    pub fn new(declared: Option<Encoding>) -> Source {
         Source { declared, beginning: Some(vec![]), decoder: None, is_utf16: false, has_lines: false, text: vec![] }
     }
 
     /// Converts the next piece of data to UTF-8, as far as its characters are complete. `is_complete` says that it is the last piece.
-    pub(crate) fn read<'a>(&'a mut self, data: &'a [u8], is_complete: bool) -> Result<&'a [u8], ValueError> {
+    pub fn read<'a>(&'a mut self, data: &'a [u8], is_complete: bool) -> Result<&'a [u8], ValueError> {
         if let Some(mut beginning) = self.beginning.take() {
             beginning.extend_from_slice(data);
             if beginning.len() < MARK_BYTES_MAX && !is_complete {

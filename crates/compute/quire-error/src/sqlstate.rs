@@ -214,6 +214,7 @@ pub const IDLE_SESSION_TIMEOUT: &str = "57P05";
 pub const SYSTEM_ERROR: &str = "58000";
 pub const IO_ERROR: &str = "58030";
 pub const UNDEFINED_FILE: &str = "58P01";
+pub const DUPLICATE_FILE: &str = "58P02";
 
 // Class 72: snapshot failure.
 pub const SNAPSHOT_TOO_OLD: &str = "72000";

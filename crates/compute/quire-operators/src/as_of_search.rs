@@ -68,7 +68,9 @@ fn carrying_arguments(function: &Arc<dyn WindowExpr>) -> Option<&[Arc<dyn Physic
 
 fn search_for(window: &Plan) -> Result<Option<Plan>> {
     let bounded = window.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
-    let Some(functions) = bounded.or_else(|| window.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr)) else { return Ok(None) };
+    let Some(functions) = bounded.or_else(|| window.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr)) else {
+        return Ok(None);
+    };
     let Some(join) = Join::of(functions, window.schema()) else { return Ok(None) };
     let Some(union) = window.children()[0].downcast_ref::<UnionExec>() else { return Ok(None) };
     let time_type = join.time.expr.data_type(&union.schema())?;
@@ -78,7 +80,8 @@ fn search_for(window: &Plan) -> Result<Option<Plan>> {
     let branches = |side: i16| -> Vec<Plan> {
         let has_side = |branch: &&Plan| {
             let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(branch.schema().field(join.side).name(), join.side));
-            branch.equivalence_properties().is_expr_constant(&column) == Some(AcrossPartitions::Uniform(Some(ScalarValue::Int16(Some(side)))))
+            branch.equivalence_properties().is_expr_constant(&column)
+                == Some(AcrossPartitions::Uniform(Some(ScalarValue::Int16(Some(side)))))
         };
         union.inputs().iter().filter(has_side).cloned().collect()
     };
@@ -147,8 +150,16 @@ struct AsOfSearchExec {
 impl AsOfSearchExec {
     fn new(join: Arc<Join>, left: Plan, right: Plan) -> AsOfSearchExec {
         let partitioning = Partitioning::UnknownPartitioning(left.output_partitioning().partition_count());
-        let properties = PlanProperties::new(EquivalenceProperties::new(join.schema.clone()), partitioning, EmissionType::Final, Boundedness::Bounded);
-        AsOfSearchExec { join, left, right, properties: Arc::new(properties), right_rows: Mutex::default(), metrics: ExecutionPlanMetricsSet::new() }
+        let properties =
+            PlanProperties::new(EquivalenceProperties::new(join.schema.clone()), partitioning, EmissionType::Final, Boundedness::Bounded);
+        AsOfSearchExec {
+            join,
+            left,
+            right,
+            properties: Arc::new(properties),
+            right_rows: Mutex::default(),
+            metrics: ExecutionPlanMetricsSet::new(),
+        }
     }
 }
 
@@ -188,7 +199,8 @@ impl ExecutionPlan for AsOfSearchExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let read = || RightRows::read(self.join.clone(), self.right.clone(), context.clone()).map(|rows| rows.map(Arc::new).map_err(Arc::new));
+        let read =
+            || RightRows::read(self.join.clone(), self.right.clone(), context.clone()).map(|rows| rows.map(Arc::new).map_err(Arc::new));
         let right_rows = self.right_rows.lock().get_or_insert_with(|| read().boxed().shared()).clone();
         let join = self.join.clone();
         let left = self.left.clone();

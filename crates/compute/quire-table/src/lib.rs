@@ -11,6 +11,7 @@ pub mod aggregations;
 pub mod cursor;
 mod delta_runs;
 pub mod document_parts;
+pub mod foreign;
 pub mod indexes;
 pub mod join_keys;
 mod kept_parts;

@@ -165,7 +165,7 @@ impl PageColumns {
 
     /// Evicts the cached segments and delta rows that the newest snapshot does not have, if a sweep is due. Under steady updates the caches
     /// would otherwise fill with rows that are never read again. Called whenever a segment or delta rows are new to the caches.
-    fn sweep_if_due(&self) {
+    pub fn sweep_if_due(&self) {
         let Some(mut swept) = self.swept.try_lock().filter(|swept| clock::since(**swept) >= SWEEP_INTERVAL) else { return };
         *swept = clock::now();
         let Some(view) = self.client.known_view() else { return };

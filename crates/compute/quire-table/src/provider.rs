@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::{Constraint, Constraints, DFSchema, DataFusionError, Result, Statistics};
+use datafusion::common::{ColumnStatistics, Constraint, Constraints, DFSchema, DataFusionError, Result, Statistics};
 use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
@@ -20,12 +20,13 @@ use quire_optimizer::{Estimate, OptimizerOptions, TableStatistics};
 use quire_scan::{OwnRows, Pushdown, ScanSpec, row_id_field};
 use quire_types::{ColumnId, Lsn, RowId, TableDef, TableView};
 
+use crate::foreign::{ForeignPages, ForeignRows, ForeignView};
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::page_reader::PageColumns;
 use crate::partition_pruning::PrunablePartition;
 use crate::read_set::TableReadSet;
 use crate::samples::TestedConditions;
-use crate::scan_exec::{ScanEstimate, ScanExec};
+use crate::scan_exec::{ScanEstimate, ScanExec, awaits_value};
 use crate::stored_comparisons::with_bare_columns;
 
 /// DataFusion's table provider for one table at one snapshot, with the transaction's own changes.
@@ -51,6 +52,10 @@ pub struct QuireTable {
     pub has_excluded_others: bool,
     /// The error with which a scan fails if the statement has no permit for the table.
     refusal: Option<SqlError>,
+    /// The files of a foreign table.
+    pub files: Option<Arc<dyn ForeignRows>>,
+    /// The source of a foreign table's pages, if `view` has all its files. Otherwise each scan describes the files that it needs.
+    pub(crate) foreign_pages: Option<Arc<dyn ForeignPages>>,
 }
 
 impl QuireTable {
@@ -97,7 +102,21 @@ impl QuireTable {
             place: 0,
             has_excluded_others: false,
             refusal: None,
+            files: None,
+            foreign_pages: None,
         }
+    }
+
+    /// Creates a foreign table with the files that a transaction has listed.
+    pub fn foreign(def: Arc<TableDef>, files: Arc<dyn ForeignRows>, source: Arc<PageColumns>) -> QuireTable {
+        let (view, foreign_pages) = files.whole().map(|whole| (whole.view, whole.pages)).unzip();
+        let table = QuireTable::new(def, view.unwrap_or_default(), Lsn::default(), OwnRows::default(), source);
+        QuireTable { files: Some(files), foreign_pages, ..table }
+    }
+
+    /// Whether `view` has all of the table's segments, as a cached plan needs. The scans of a foreign table may each choose their own.
+    pub fn has_whole_view(&self) -> bool {
+        self.files.is_none() || self.foreign_pages.is_some()
     }
 
     /// Creates a table that the statement has no permit for. Scans fail with `refusal`, but its columns can be described, as CREATE VIEW
@@ -128,7 +147,13 @@ impl QuireTable {
     pub fn estimated(&self) -> QuireTable {
         let statistics = OnceLock::from(Arc::new(self.statistics().as_ref().clone().to_inexact()));
         let table = QuireTable::new(self.def.clone(), self.view.clone(), self.lsn, self.own.clone(), self.source.clone());
-        QuireTable { statistics, refusal: self.refusal.clone(), ..table }
+        QuireTable {
+            statistics,
+            refusal: self.refusal.clone(),
+            files: self.files.clone(),
+            foreign_pages: self.foreign_pages.clone(),
+            ..table
+        }
     }
 
     /// Returns the table's delta rows, each batch with the id of its first row. Every scan begins here, also that of a cached plan.
@@ -147,7 +172,11 @@ impl QuireTable {
     /// Returns the statistics of the table's rows, computing them once.
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
         let delta = || self.source.delta_at_hand(&self.def, &self.view);
-        let make = || Arc::new(self.source.statistics.of(&self.def, &self.schema, &self.view, &self.own, delta));
+        let make = || match &self.files {
+            None => Arc::new(self.source.statistics.of(&self.def, &self.schema, &self.view, &self.own, delta)),
+            Some(files) if self.has_columns_only() => files.statistics(),
+            Some(files) => Arc::new(Statistics::clone(&files.statistics()).add_column_statistics(ColumnStatistics::new_unknown())),
+        };
         self.statistics.get_or_init(make).clone()
     }
 }
@@ -199,7 +228,7 @@ impl QuireTable {
             }
             let schema = DFSchema::try_from(self.schema.clone())?;
             let mut expected = ScanEstimate { table: self.statistics(), selectivity: 1.0 };
-            let filters = match conjunction(filters.to_vec()) {
+            let filters: Vec<_> = match conjunction(filters.to_vec()) {
                 Some(filter) => {
                     let filter = with_bare_columns(filter)?;
                     expected.selectivity = quire_optimizer::selectivity(&filter, &schema, &Estimate::of_table(&expected.table));
@@ -208,10 +237,19 @@ impl QuireTable {
                 }
                 None => vec![],
             };
+            let (view, foreign_pages) = match self.files.as_ref().filter(|_| !self.has_whole_view()) {
+                Some(files) => {
+                    let known: Vec<_> = filters.iter().filter(|filter| !awaits_value(filter)).cloned().collect();
+                    let ForeignView { view, pages } = files.matching(&self.schema, &known).await.map_err(sql_error)?;
+                    (view, Some(pages))
+                }
+                None => (self.view.clone(), self.foreign_pages.clone()),
+            };
+            let pushdown = state.config().get_extension::<Pushdown>().map(|pushdown| *pushdown).unwrap_or_default();
             let spec = ScanSpec {
                 table: self.def.clone(),
                 schema: self.schema.clone(),
-                view: self.view.clone(),
+                view,
                 delta,
                 own: self.own.clone(),
                 projection: projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect()),
@@ -223,11 +261,12 @@ impl QuireTable {
                 ordered: None,
                 first: None,
                 top: None,
-                pushdown: state.config().get_extension::<Pushdown>().map(|pushdown| *pushdown).unwrap_or_default(),
+                pushdown: if self.def.is_foreign() { Pushdown::Off } else { pushdown },
                 share: None,
             };
             let scan = ScanExec::try_new(spec, filters, self.source.clone(), state.config().target_partitions(), expected)?;
-            Ok(Arc::new(scan.searching(ComputedIndexes::of_session(state, &self.source, &self.def))) as Arc<dyn ExecutionPlan>)
+            Ok(Arc::new(scan.reading(foreign_pages).searching(ComputedIndexes::of_session(state, &self.source, &self.def)))
+                as Arc<dyn ExecutionPlan>)
         }
         .boxed()
     }

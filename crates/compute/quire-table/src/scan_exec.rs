@@ -40,6 +40,7 @@ use quire_scan::{
 use quire_types::{ROW_GROUP_ROWS, RowId, TableId, TableView, TopRows};
 use quire_walk::Walk;
 
+use crate::foreign::ForeignPages;
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::join_keys::JoinKey;
 use crate::provider::QuireTable;
@@ -54,6 +55,8 @@ const PUSHED_SELECTIVITY_MAX: f64 = 0.25;
 pub struct ScanExec {
     spec: ScanSpec,
     source: Arc<dyn ColumnSource>,
+    /// The source of a foreign table's pages, which takes the place of `source`.
+    foreign: Option<Arc<dyn ForeignPages>>,
     computed: Option<Arc<ComputedIndexes>>,
     /// Pushed-down conjuncts, over the table's schema.
     filters: Vec<Arc<dyn PhysicalExpr>>,
@@ -98,6 +101,7 @@ impl ScanExec {
             expected,
             spec,
             source,
+            foreign: None,
             computed: None,
             filters,
             keys: vec![],
@@ -112,6 +116,15 @@ impl ScanExec {
     /// Sets the expression indexes and inverted indexes that the scan may search.
     pub(crate) fn searching(self, computed: Option<Arc<ComputedIndexes>>) -> ScanExec {
         ScanExec { computed, ..self }
+    }
+
+    /// Sets the source of the pages, if the table is foreign.
+    pub(crate) fn reading(self, foreign: Option<Arc<dyn ForeignPages>>) -> ScanExec {
+        ScanExec { foreign, ..self }
+    }
+
+    fn pages(&self) -> Arc<dyn ColumnSource> {
+        self.foreign.clone().map_or_else(|| self.source.clone(), |foreign| foreign)
     }
 
     fn finders(&self, filters: &[Arc<dyn PhysicalExpr>]) -> Vec<Arc<dyn RowFinder>> {
@@ -132,7 +145,7 @@ impl ScanExec {
         if key.is_none() || self.spec.projection.get(column).copied() != key {
             return Ok(None);
         }
-        let ranges = KeyRanges::of(&self.spec, self.source.as_ref()).map_err(external)?;
+        let ranges = KeyRanges::of(&self.spec, self.pages().as_ref()).map_err(external)?;
         let Some(ranges) = ranges.filter(KeyRanges::are_many) else { return Ok(None) };
         let spec = ScanSpec { ordered: Some(Arc::new(ranges)), ..self.spec.clone() };
         self.with(spec, self.filters.clone()).map(Some)
@@ -158,7 +171,8 @@ impl ScanExec {
 
     fn with(&self, spec: ScanSpec, filters: Vec<Arc<dyn PhysicalExpr>>) -> Result<ScanExec> {
         let partitions = self.properties.partitioning.partition_count();
-        Ok(ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())?.searching(self.computed.clone()))
+        let scan = ScanExec::try_new(spec, filters, self.source.clone(), partitions, self.expected.clone())?;
+        Ok(scan.reading(self.foreign.clone()).searching(self.computed.clone()))
     }
 
     /// Whether the scan has the dynamic filter with this id.
@@ -197,7 +211,7 @@ impl ScanExec {
         let spec = ScanSpec { view: table.view.clone(), delta, own: table.own.clone(), ..self.spec.clone() };
         let expected = ScanEstimate { table: table.statistics(), ..self.expected };
         let statistics = Arc::new(expected.of_output(&spec, !filters.is_empty()));
-        ScanExec { spec, filters, expected, statistics, ..self.anew() }
+        ScanExec { spec, filters, expected, statistics, foreign: table.foreign_pages.clone(), ..self.anew() }
     }
 
     /// Returns a copy of the scan with other filters of the same shape as its own.
@@ -210,7 +224,7 @@ impl ScanExec {
         let spec = ScanSpec { view: Arc::default(), delta: vec![], own: OwnRows::default(), ..self.spec.clone() };
         let statistics = Arc::new(Statistics::new_unknown(&self.schema()));
         let expected = ScanEstimate { table: Arc::new(Statistics::new_unknown(&self.spec.schema)), ..self.expected };
-        ScanExec { spec, expected, statistics, ..self.anew() }
+        ScanExec { spec, expected, statistics, foreign: None, ..self.anew() }
     }
 
     /// Returns a copy of the scan with its run-time state reset.
@@ -218,6 +232,7 @@ impl ScanExec {
         ScanExec {
             spec: self.spec.clone(),
             source: self.source.clone(),
+            foreign: self.foreign.clone(),
             computed: self.computed.clone(),
             filters: self.filters.clone(),
             keys: self.keys.clone(),
@@ -241,7 +256,7 @@ impl ScanExec {
     /// outputs. Returns `None` if they extract nothing.
     #[allow(clippy::type_complexity)]
     pub(crate) fn giving_parts(&self, exprs: &[Arc<dyn PhysicalExpr>]) -> Result<Option<(ScanExec, Vec<Arc<dyn PhysicalExpr>>)>> {
-        let Some((spec, exprs)) = self.spec.giving_parts(exprs, self.source.as_ref())? else { return Ok(None) };
+        let Some((spec, exprs)) = self.spec.giving_parts(exprs, self.pages().as_ref())? else { return Ok(None) };
         let scan = ScanExec { keys: self.keys.clone(), ..self.with(spec, self.filters.clone())? };
         Ok(Some((scan, exprs)))
     }
@@ -337,8 +352,7 @@ impl ScanExec {
 
     /// Whether a filter uses the value of a scalar subquery, and so cannot be applied before that has run.
     fn awaits_value(&self) -> bool {
-        let is_value = |expr: &Arc<dyn PhysicalExpr>| Ok(expr.is::<ScalarSubqueryExpr>());
-        self.filters.iter().any(|filter| filter.exists(is_value).unwrap_or(true))
+        self.filters.iter().any(awaits_value)
     }
 
     fn rows(&self, partition: usize, output: Output) -> Result<SendableRecordBatchStream> {
@@ -382,10 +396,15 @@ impl ScanExec {
         let filters = self.filters.iter().map(by_ids).collect::<Result<Vec<_>>>()?;
         spec.predicates = self.predicates(&filters)?;
         let finders = self.finders(&filters);
-        let scan = Scan::new(spec, filters, finders, self.source.clone(), self.counters.clone()).map_err(external)?;
+        let scan = Scan::new(spec, filters, finders, self.pages(), self.counters.clone()).map_err(external)?;
         *running = Some(scan.clone());
         Ok(scan)
     }
+}
+
+/// Whether a filter uses the value of a scalar subquery.
+pub(crate) fn awaits_value(filter: &Arc<dyn PhysicalExpr>) -> bool {
+    filter.exists(|expr: &Arc<dyn PhysicalExpr>| Ok(expr.is::<ScalarSubqueryExpr>())).unwrap_or(true)
 }
 
 /// Starts the first reads of the scans that would otherwise wait for a plan's scalar subqueries, since storage may be far away.

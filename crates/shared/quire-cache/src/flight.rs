@@ -10,22 +10,24 @@ use quire_kit::task;
 use quire_types::PageId;
 
 /// The fetches or decodes in flight, by page, which concurrent callers share.
-pub(crate) struct Flights<T: Clone> {
+pub struct Flights<T: Clone> {
     under_way: Arc<Mutex<HashMap<PageId, Shared<BoxFuture<'static, Option<T>>>>>>,
 }
 
-impl<T: Clone + Send + Sync + 'static> Flights<T> {
-    pub(crate) fn new() -> Flights<T> {
+impl<T: Clone> Default for Flights<T> {
+    fn default() -> Flights<T> {
         Flights { under_way: Arc::default() }
     }
+}
 
+impl<T: Clone + Send + Sync + 'static> Flights<T> {
     pub(crate) fn has(&self, page: &PageId) -> bool {
         self.under_way.lock().contains_key(page)
     }
 
     /// Joins the work in flight for this page, or starts it at once. The result is `None` if the work panicked. The work runs in its own
     /// task, and finishes even if callers stop waiting.
-    pub(crate) fn join<F>(&self, page: PageId, work: impl FnOnce() -> F) -> Shared<BoxFuture<'static, Option<T>>>
+    pub fn join<F>(&self, page: PageId, work: impl FnOnce() -> F) -> Shared<BoxFuture<'static, Option<T>>>
     where
         F: Future<Output = T> + Send + 'static,
     {

@@ -14,6 +14,7 @@ mod filters;
 pub use filters::FilterSlot;
 
 mod flight;
+pub use flight::Flights;
 
 mod memory_cache;
 mod packed_form;

@@ -1,5 +1,6 @@
 //! The page cache: looks a page up in memory, then on disk, then asks its source.
 
+mod file_ranges;
 mod loading;
 
 use std::collections::{HashMap, HashSet};
@@ -155,6 +156,8 @@ struct Inner {
     capacity: Mutex<Capacity>,
     /// The ids of the pages that were put into the memory tier, which cannot list them itself; some are evicted by now.
     inserted: Mutex<HashMap<SegmentId, HashSet<PageId>>>,
+    /// The segments that describe foreign files. No manifest lists them, so they are forgotten only once their pages are evicted.
+    foreign: Mutex<HashSet<SegmentId>>,
     disk: Option<DiskTier>,
     source: Arc<dyn PageSource>,
     decoding: Flights<Result<(ArrayRef, Tier), CacheError>>,
@@ -233,12 +236,13 @@ impl PageCache {
             filters: Mutex::default(),
             capacity: Mutex::new(Capacity { whole: memory_bytes, overhead: 0, pages: memory_bytes, applied: memory_bytes }),
             inserted: Mutex::default(),
+            foreign: Mutex::default(),
             disk,
             source,
-            decoding: Flights::new(),
+            decoding: Flights::default(),
             decoders: Semaphore::new(processors),
             small_decoders: Semaphore::new(processors),
-            fetching: Flights::new(),
+            fetching: Flights::default(),
             remote_micros: AtomicU64::new(0),
             counters: Counters::default(),
         };
@@ -385,9 +389,13 @@ impl PageCache {
         pages.insert(page);
     }
 
-    /// Evicts from memory the pages and Bloom filters of all segments that are not in `segments`.
+    /// Evicts from memory the pages and Bloom filters of all segments that are not in `segments`. The pages of foreign files stay.
     pub fn retain_segments(&self, segments: &HashSet<SegmentId>) {
-        let others: Vec<_> = self.inner.inserted.lock().extract_if(|segment, _| !segments.contains(segment)).collect();
+        let mut foreign = self.inner.foreign.lock();
+        let mut inserted = self.inner.inserted.lock();
+        foreign.retain(|segment| inserted.get(segment).is_some_and(|pages| pages.iter().any(|page| self.is_resident(page))));
+        let others: Vec<_> = inserted.extract_if(|segment, _| !segments.contains(segment) && !foreign.contains(segment)).collect();
+        drop((inserted, foreign));
         for page in others.iter().flat_map(|(_, pages)| pages) {
             self.inner.memory.remove(page);
         }
@@ -425,6 +433,22 @@ impl PageCache {
             Some(array) => Ok((array, Tier::Disk)),
             None => self.load(read, None, Some(scan), Box::new(decode)).await,
         }
+    }
+
+    /// Returns a page of a foreign file if memory or the packed tier has it. The call may block on the disk.
+    pub fn find_foreign(&self, page: PageId, scan: ScanExtent) -> Option<(ArrayRef, Tier)> {
+        if let Some(array) = self.decoded_if_resident(&page) {
+            return Some((array, Tier::Memory));
+        }
+        let array = self.packed(page, scan)?;
+        self.inner.foreign.lock().insert(page.segment);
+        Some((array, Tier::Disk))
+    }
+
+    /// Caches a page of a foreign file that the caller has decoded for a scan. The cache's source does not have such pages.
+    pub fn keep_foreign(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) {
+        self.keep_scanned(page, array, scan);
+        self.inner.foreign.lock().insert(page.segment);
     }
 
     /// Starts to read a page from the packed tier. Returns whether the page is there, so that a scan need not prefetch it.

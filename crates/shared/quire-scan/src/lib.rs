@@ -32,7 +32,7 @@ mod build_keys;
 pub use build_keys::BuildKeys;
 
 mod prune;
-pub use prune::{datum_scalar, scalars_to_array, unpruned_share};
+pub use prune::{NULLS_UNKNOWN, datum_scalar, scalars_to_array, unpruned_row_groups, unpruned_share};
 
 mod seek;
 pub use seek::{SeekTarget, indexes_for};

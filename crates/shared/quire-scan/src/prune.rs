@@ -24,6 +24,9 @@ mod integers;
 
 use integers::WantedIntegers;
 
+/// The number of NULLs in a page of a foreign file whose statistics do not tell. It is neither zero nor any page's number of rows.
+pub const NULLS_UNKNOWN: u32 = u32::MAX;
+
 /// The longest IN list that DataFusion's pruning handles.
 const LISTED_MAX: usize = 20;
 
@@ -39,6 +42,19 @@ pub fn unpruned_share(spec: &ScanSpec, filters: &[Arc<dyn PhysicalExpr>]) -> Res
     let rows = sample.iter().flat_map(|segment| &segment.row_groups).map(|group| f64::from(group.rows));
     let verdicts = rows.clone().zip(pruning.surviving_row_groups(&spec.table, &spec.schema, &sample));
     Ok(verdicts.filter_map(|(rows, survives)| survives.then_some(rows)).sum::<f64>() / rows.sum::<f64>().max(1.0))
+}
+
+/// Returns, for each row group of a segment, whether its bounds allow a row that passes all filters.
+pub fn unpruned_row_groups(
+    table: &TableDef,
+    schema: &SchemaRef,
+    segment: &SegmentMeta,
+    filters: &[Arc<dyn PhysicalExpr>],
+) -> Result<Vec<bool>> {
+    Ok(match conjunction_opt(filters.iter().cloned()).map(|all| Pruning::of(&all, schema)).transpose()?.flatten() {
+        Some(pruning) if !segment.row_groups.is_empty() => pruning.surviving_row_groups(table, schema, &[segment]),
+        _ => vec![true; segment.row_groups.len()],
+    })
 }
 
 /// A predicate prepared for pruning row groups by their bounds.

@@ -162,6 +162,9 @@ pub use history::{Event, EventKind, NameAndOwner};
 mod publication;
 pub use publication::Publication;
 
+mod files;
+pub use files::{CatalogQuestion, FILE_PART_BYTES_MAX, FileError, FileInfo, LISTED_FILES_MAX, LocationInfo};
+
 mod page_source;
 pub use page_source::{PageError, PageRead, PageSource, PendingPage, ScanExtent};
 

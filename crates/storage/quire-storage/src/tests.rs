@@ -81,6 +81,7 @@ fn members(dir: &Path, size: u64) -> Vec<Member> {
             peers: peers.clone(),
             data_dir: dir.join(format!("node-{id}")),
             object_store: format!("file://{}", dir.join("objects").display()),
+            lake: crate::Locations::default(),
             cache_disk_bytes: 128 << 20,
             seal: SealOptions { age_max: Duration::from_secs(3600), ..SealOptions::default() },
             compact: CompactOptions::default(),

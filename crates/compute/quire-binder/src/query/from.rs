@@ -59,8 +59,7 @@ impl Binder<'_> {
             }
             TableFactor::Table { name, alias, args: Some(ast::TableFunctionArgs { args, .. }), with_ordinality, .. }
             | TableFactor::Function { name, alias, args, with_ordinality, .. } => {
-                let calls = self.table_calls(name, args)?;
-                self.function_relation(calls, alias.as_ref(), *with_ordinality)
+                self.called_relation(name, args, alias.as_ref(), *with_ordinality)
             }
             TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
                 let calls = self.unnest_calls(array_exprs.iter().collect())?;

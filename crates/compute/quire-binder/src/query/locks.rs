@@ -119,7 +119,7 @@ impl Binder<'_> {
             Source::System(..) => "a system catalog",
             Source::Ephemeral(_) => "a named tuplestore",
             Source::Cte(_) => "a WITH query",
-            Source::Functions { .. } => "a function",
+            Source::Functions { .. } | Source::Files(_) => "a function",
         };
         if locking.of.is_some() { Err(locking.refusal(&format!("cannot be applied to {unlockable}"))) } else { Ok(()) }
     }

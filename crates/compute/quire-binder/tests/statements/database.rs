@@ -147,6 +147,10 @@ impl Environment for Database {
         None
     }
 
+    fn file_columns(&self, _: &quire_binder::tree::Files) -> Result<Vec<(String, Type)>> {
+        Err(SqlError::unsupported("reading files in this test"))
+    }
+
     fn policies(&self, _: &TableDef, _: RoleId) -> Result<Option<Vec<PolicyDef>>> {
         Ok(None)
     }

@@ -54,7 +54,8 @@ pub(super) fn joined(
     let with_partners = move |rows: Result<RecordBatch>| {
         let rows = rows?;
         let sides = rows.column(join.side);
-        let values = carried.iter_mut().zip(join.values_of(&rows)?).map(|(carried, values)| carried.carry(&[values, sides.clone()], &|_| false));
+        let values =
+            carried.iter_mut().zip(join.values_of(&rows)?).map(|(carried, values)| carried.carry(&[values, sides.clone()], &|_| false));
         let is_left = BooleanArray::from_unary(sides.as_primitive::<Int16Type>(), |side| side == LEFT_SIDE);
         Ok(filter_record_batch(&join.joined(&rows, values.collect::<Result<_>>()?)?, &is_left)?)
     };

@@ -224,7 +224,9 @@ impl Index {
         let buckets = times.values().iter().map(|time| self.bucket(*time));
         let ranges: Vec<(usize, usize)> = buckets.map(|bucket| (self.starts[bucket] as usize, self.starts[bucket + 1] as usize)).collect();
         let time_at = |position: usize| self.entries.get(position).map_or(0, |entry| entry.time);
-        std::hint::black_box(ranges.iter().fold(0, |all, (first, end)| all ^ time_at(first.wrapping_sub(1)) ^ time_at(end.wrapping_sub(1))));
+        std::hint::black_box(
+            ranges.iter().fold(0, |all, (first, end)| all ^ time_at(first.wrapping_sub(1)) ^ time_at(end.wrapping_sub(1))),
+        );
         let partner = |(time, (first, end)): (Option<i64>, (usize, usize))| {
             let time = time?;
             let before = self.entries[first..end].partition_point(|entry| entry.time < time || takes_equal && entry.time == time);

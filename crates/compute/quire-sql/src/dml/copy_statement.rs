@@ -82,7 +82,9 @@ pub(crate) fn copy_target(
             let hint = "To enable copying to a view, provide an INSTEAD OF INSERT trigger.";
             return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy to view \"{}\"", view.name)).with_hint(hint));
         }
-        None => resolver.table(name)?,
+        None => resolver.table_or(name, |name| {
+            SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("cannot insert into foreign table \"{name}\""))
+        })?,
     };
     if cx.cell.is_restricted(&table) {
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY FROM not supported with row-level security")
@@ -158,7 +160,8 @@ pub(crate) fn copy_to_statement(cx: &StatementContext, what: &CopySubject, trans
         let error = SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from view \"{}\"", split(name)?.1));
         return Err(error.with_hint("Try the COPY (SELECT ...) TO variant."));
     }
-    let table = resolver.table(name)?;
+    let foreign = resolver.find_table(name)?.filter(|table| table.is_foreign());
+    let table = foreign.map_or_else(|| resolver.table(name), Ok)?;
     if table.is_partitioned() || table.is_foreign() {
         let kind = if table.is_foreign() { "foreign" } else { "partitioned" };
         return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("cannot copy from {kind} table \"{}\"", table.name))

@@ -84,14 +84,14 @@ pub(crate) fn of_pg(statement: &PgStatement, resolver: &Resolver<'_>) -> Result<
     match statement {
         PgStatement::Copy(copy) => {
             // The query of COPY TO checks its own privileges.
-            if let (true, CopySubject::Table { name, columns }) = (copy.is_in(), &copy.what)
+            if let (true, CopySubject::Table { name, columns }) = (copy.is_from, &copy.what)
                 && let Some(table) = resolver.find_table(name)?
             {
                 let columns = columns.iter().map(fold).collect::<Vec<_>>();
                 privileges.push(listed(&table, &columns, Rights::INSERT));
                 privileges.extend(default_sequences(&table, &columns));
             }
-            if let (true, CopySubject::Table { name, .. }) = (copy.is_in(), &copy.what)
+            if let (true, CopySubject::Table { name, .. }) = (copy.is_from, &copy.what)
                 && let Some(view) = resolver.find_view(name)?
             {
                 privileges.push(Privilege::whole(RightsTarget::Relation(view.id), Rights::INSERT));

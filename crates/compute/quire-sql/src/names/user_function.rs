@@ -102,7 +102,7 @@ impl Calls {
 }
 
 /// Completes when the statement of the polling thread is cancelled.
-async fn cancelled() -> SqlError {
+pub(crate) async fn cancelled() -> SqlError {
     while cancel::check().is_ok() {
         clock::sleep(LOOK_EVERY).await;
     }

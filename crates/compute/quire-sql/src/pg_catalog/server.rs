@@ -117,9 +117,9 @@ pub(super) fn progress(cell: &ScopeCell, of_copies: bool) -> Vec<Row> {
         row.extend(Row::from([("relid", oid(progress.table.map_or(0, |table| table.0))), ("command", text(progress.work.command()))]));
         row.extend(match of_copies {
             true => Row::from([
-                ("type", text("PIPE")),
+                ("type", text(if progress.file_bytes.get().is_some() { "FILE" } else { "PIPE" })),
                 ("bytes_processed", int(done.bytes as i64)),
-                ("bytes_total", int(0)),
+                ("bytes_total", int(progress.file_bytes.get().map_or(0, |bytes| *bytes as i64))),
                 ("tuples_processed", int(done.rows as i64)),
                 ("tuples_excluded", int(done.rows_excluded as i64)),
             ]),

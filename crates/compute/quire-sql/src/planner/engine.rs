@@ -12,6 +12,7 @@ use quire_client::{Peers, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
 use quire_kit::Shutdown;
+use quire_lake::Lake;
 use quire_node::admission::Admission;
 use quire_node::notifications::Listeners;
 use quire_node::open_sessions::OpenSessions;
@@ -31,6 +32,7 @@ use crate::transaction::sequences::Sequences;
 pub struct Engine {
     pub(crate) client: StorageClient,
     pub(crate) source: Arc<PageColumns>,
+    pub(crate) lake: Arc<Lake>,
     pub(crate) sequences: Arc<Sequences>,
     /// Groups concurrent autocommit statements that change the same rows by key, so that one of them runs the others in its transaction.
     pub(crate) hosts: Arc<JointTransactions>,

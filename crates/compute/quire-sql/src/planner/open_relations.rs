@@ -5,16 +5,19 @@ use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::execution::SessionState;
+use futures::future::join_all;
 use quire_binder::tree::{self, Constant, HiddenColumn, Id, KeyCondition, Source, Table};
 use quire_operators::errors::datafusion_error;
 use quire_table::page_reader::PageColumns;
 use quire_table::partition_pruning::{PrunablePartition, add_excluded};
 use quire_table::permits::Purpose;
+use quire_table::provider::QuireTable;
 use quire_types::{Catalog, ROW_ID_FIELD, SqlType, TableDef};
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::constants;
+use crate::lower::files;
 use crate::lower::query::OpenRelation;
 use crate::lower::query::sought_relations::Sought;
 use crate::lower::query::survey::Survey;
@@ -38,6 +41,8 @@ enum RowIds {
 /// Opens each stored relation of a query. Relations with the same source share their table providers.
 pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &Survey) -> Result<HashMap<Id, OpenRelation>, SqlError> {
     let (mut relations, mut opened) = (HashMap::new(), HashMap::<(&Source, RowIds, Option<&Sought>, &[KeyCondition]), Providers>::new());
+    let tables = survey.stored.iter().filter_map(|(_, source)| if let Source::Table(table) = source { Some(&table.def.0) } else { None });
+    cell.list_foreign(&tables.filter(|table| table.is_foreign()).cloned().collect::<Vec<_>>()).await.map_err(datafusion_error)?;
     for (id, source) in &survey.stored {
         let lock = if let Source::Table(table) = source { table.lock } else { None };
         let reads = |column: HiddenColumn| survey.read.contains(&column.id(*id));
@@ -55,7 +60,25 @@ pub(super) async fn open(state: &SessionState, cell: &Arc<ScopeCell>, survey: &S
         opened.insert((source, row_ids, sought, conditions), providers.clone());
         relations.insert(*id, OpenRelation { providers, locker: lock.map(|lock| RowLocker::new(lock, cell)) });
     }
+    if relations.len() > 1 {
+        sample_foreign(&relations, survey).await;
+    }
     Ok(relations)
+}
+
+/// Samples the columns that a query reads of its foreign tables, so that the optimizer can order joins.
+async fn sample_foreign(relations: &HashMap<Id, OpenRelation>, survey: &Survey) {
+    let mut samples = vec![];
+    for (id, relation) in relations {
+        if let Some(files) = relation.providers.first().and_then(|provider| provider.downcast_ref::<QuireTable>()?.files.clone()) {
+            let columns = survey.places_read(*id);
+            samples.push(async move { files.sample(&columns).await });
+        }
+    }
+    // A scan reports the same error if it needs the sampled file.
+    for error in join_all(samples).await.into_iter().filter_map(Result::err) {
+        tracing::debug!(error = error.message, "a foreign table is planned without a sample");
+    }
 }
 
 async fn providers_of(
@@ -73,6 +96,7 @@ async fn providers_of(
             let schema = system_schema(state, schema).ok_or_else(|| SqlError::internal("a system schema is gone"))?;
             schema.open(name, sought).await.map_err(datafusion_error)?
         }
+        Source::Files(read) => Some(Box::pin(files::open(state, cell, read)).await?),
         Source::Ephemeral(number) => cell.ephemeral.get(*number),
         _ => None,
     };

@@ -33,6 +33,8 @@ use quire_functions::functions::{CAST, ONLY_VALUE};
 use quire_kit::cancel;
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{Estimator, contains_node};
+use quire_passes::per_row_subqueries::{of_optimized, or_with_calls};
+use quire_passes::table_of;
 use quire_settings::settings::{EffectiveSettings, PlanSettings};
 use quire_table::permits::Purpose;
 use quire_table::provider::{Manifests, QuireTable};
@@ -45,11 +47,10 @@ use crate::base::result::OutputColumn;
 use crate::lower::Lowering;
 use crate::planner::plan_cache::open::OpenPlan;
 use crate::planner::plan_cache::operators::Operators;
-use crate::planner::plan_cache::plan_tables::{table_of, with_tables};
+use crate::planner::plan_cache::plan_tables::with_tables;
 use crate::planner::plan_cache::statement_key::{COLUMN_BYTES, PlanKey, cacheable_bytes, casts_object_names, is_in, shared_tables};
 use crate::planner::query::{self, PlannedQuery, Query};
 use crate::planner::statement_context::StatementContext;
-use crate::planner::subqueries::per_row_subqueries::{of_optimized, or_with_calls};
 use crate::transaction::scope::ScopeCell;
 
 /// The capacity of a node's plan cache. An entry's size is estimated from its statement, plus a fixed amount for each operator and output
@@ -220,11 +221,15 @@ impl CachedPlan {
         }
         let config = context.state_ref().read().config_options().clone();
         let Some(values) = self.plan.values(&asked.literals, &config) else { return Ok(CacheLookup::ForOtherLiterals) };
+        cell.list_foreign(&self.tables).await?;
         let mut read: HashMap<TableId, Arc<QuireTable>> = HashMap::new();
         for ScanEstimate { table, .. } in &self.scans {
             if !read.contains_key(table) {
                 read.extend(cell.new_table(*table, Purpose::Select).await?.map(|now| (*table, Arc::new(now))));
             }
+        }
+        if !read.values().all(|table| table.has_whole_view()) {
+            return Ok(CacheLookup::NoValidPlan);
         }
         let mut tables = vec![];
         let plan = with_tables(&self.plan.plan, &values, |then| {
@@ -439,7 +444,9 @@ fn is_plan_cacheable(plan: &LogicalPlan) -> Result<bool> {
     let mut is_plan_cacheable = true;
     plan.apply_throughout(|node| {
         is_plan_cacheable &= match node {
-            LogicalPlan::TableScan(scan) => table_of(scan).is_some_and(QuireTable::has_columns_only) || is_of_recursion(scan),
+            LogicalPlan::TableScan(scan) => {
+                table_of(scan).is_some_and(|table| table.has_columns_only() && table.has_whole_view()) || is_of_recursion(scan)
+            }
             LogicalPlan::Extension(_) => false,
             _ => true,
         };

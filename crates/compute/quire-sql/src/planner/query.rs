@@ -15,6 +15,8 @@ use quire_kit::threads::{self, WorkerTask};
 use quire_operators::cancellable_rules::unless_cancelled;
 use quire_operators::errors::datafusion_error;
 use quire_operators::phases::{self, Phase};
+use quire_passes::per_row_subqueries::{State, physical_plan};
+use quire_passes::pipeline;
 use quire_types::SqlType;
 
 use crate::SqlError;
@@ -24,9 +26,7 @@ use crate::lower::Lowering;
 use crate::lower::query::LoweredQuery;
 use crate::lower::query::survey::Survey;
 use crate::planner::open_relations;
-use crate::planner::passes::pipeline;
 use crate::planner::query_run;
-use crate::planner::subqueries::per_row_subqueries::{State, physical_plan};
 use crate::transaction::locks::row_handles::HANDLE_COLUMN;
 use crate::transaction::scope::ScopeCell;
 

@@ -28,11 +28,11 @@ use quire_node::open_sessions::OpenSession;
 use quire_operators::guarded_operators::union_order;
 use quire_operators::task_context::{task_context_for, with_runtime};
 use quire_optimizer::contains_expression;
+use quire_passes::per_row_subqueries;
 use quire_table::scan_exec::begin_scans;
 
 use crate::SqlError;
 use crate::planner::query_size::is_large;
-use crate::planner::subqueries::per_row_subqueries;
 use crate::transaction::scope::ScopeCell;
 
 /// The interval at which the retry of a query that ran out of memory polls the memory pool, while it waits for memory to be released. After

@@ -53,7 +53,7 @@ impl StatementContext {
     /// Returns a copy of the current scope in which calls of user-defined functions fail, for expressions that are compiled only to
     /// validate them. The compiler folds constants, and must not run a function that may belong to another role.
     pub(crate) fn scope_without_calls(&self) -> ScopeCell {
-        let cell = ScopeCell::new(self.engine.source.clone()).of_session(self.settings.clone(), &self.options);
+        let cell = ScopeCell::new(self.engine.source.clone(), self.engine.lake.clone()).of_session(self.settings.clone(), &self.options);
         let cell = cell.in_database(self.cell.database());
         cell.set(self.cell.get());
         cell.set_state(self.context.state_weak_ref());

@@ -1,5 +1,6 @@
 //! Runs a query through DataFusion, when no row program can run it.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use arrow::array::ArrayRef;
@@ -7,12 +8,16 @@ use arrow::datatypes::{Fields, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::datasource::MemTable;
 use datafusion::physical_plan::SendableRecordBatchStream;
-use futures::TryStreamExt;
-use quire_binder::tree::walk::NodeMut;
-use quire_binder::tree::{Column, Query, Source};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::future::{Either, select};
+use futures::{StreamExt, TryStreamExt};
+use quire_binder::tree::walk::{Node, NodeMut};
+use quire_binder::tree::{Column, Function, Query, Source};
+use quire_lake::PresumedFiles;
 use quire_operators::errors::datafusion_error;
-use quire_types::{SqlType, TypeId};
+use quire_types::{SqlType, TableDef, TypeId};
 
+use super::conditions::is_effect;
 use crate::SqlError;
 use crate::base::row_value::RowValue;
 use crate::base::value_rows::ValueRows;
@@ -34,6 +39,59 @@ pub(super) async fn start(
     staged: &[&[RecordBatch]],
 ) -> Result<SendableRecordBatchStream, SqlError> {
     let _relations = stage(context, &mut bound, staged)?;
+    if let Some(tables) = repeatable_foreign_reads(&bound)
+        && let Some(presumed) = context.cell.presume_files(tables)?
+        && let Some(stream) = Box::pin(start_on_presumed(context, transaction, bound.clone(), presumed)).await?
+    {
+        return Ok(stream);
+    }
+    plan_and_start(context, transaction, bound).await
+}
+
+/// Returns the foreign tables of a query that has any, and that may be abandoned and run again because it has no side effects.
+fn repeatable_foreign_reads(query: &Query) -> Option<Vec<Arc<TableDef>>> {
+    let mut tables = vec![];
+    let mut is_repeatable = true;
+    query.walk(&mut |node| {
+        match node {
+            Node::Expr(expr) => is_repeatable &= !is_effect(expr),
+            Node::Aggregate(aggregate) => is_repeatable &= !matches!(aggregate.call.function, Function::User(_)),
+            Node::Query(query) => is_repeatable &= query.locks.is_empty(),
+            Node::Relation(relation) => match &relation.source {
+                Source::Table(table) if table.def.is_foreign() => tables.push(table.def.0.clone()),
+                _ => {}
+            },
+        }
+        is_repeatable
+    });
+    (is_repeatable && !tables.is_empty()).then_some(tables)
+}
+
+/// Runs a query while its foreign tables are listed. Returns `None` if their files are not the presumed ones.
+async fn start_on_presumed(
+    context: &mut StatementContext,
+    transaction: &mut Transaction,
+    bound: Query,
+    presumed: PresumedFiles,
+) -> Result<Option<SendableRecordBatchStream>, SqlError> {
+    let stream = match Box::pin(plan_and_start(context, transaction, bound)).await {
+        Ok(stream) => query::drive_on_workers(stream),
+        Err(error) => return if presumed.confirm().await? { Err(error) } else { Ok(None) },
+    };
+    let schema = stream.schema();
+    let mut stream = stream.peekable();
+    let are_confirmed = match select(pin!(presumed.confirm()), Pin::new(&mut stream).peek()).await {
+        Either::Left((are_confirmed, _)) => are_confirmed?,
+        Either::Right((_, confirming)) => confirming.await?,
+    };
+    Ok(are_confirmed.then(|| Box::pin(RecordBatchStreamAdapter::new(schema, stream)) as SendableRecordBatchStream))
+}
+
+async fn plan_and_start(
+    context: &mut StatementContext,
+    transaction: &mut Transaction,
+    bound: Query,
+) -> Result<SendableRecordBatchStream, SqlError> {
     let Runnable { query, physical, origin } = Box::pin(context.planned(bound)).await?;
     let physical = Box::pin(context.distributed(&query, &physical, origin)).await?.unwrap_or(physical);
     let served = context.serve_calls(&query);

@@ -102,11 +102,11 @@ impl Survey {
 
     fn note_source(&mut self, source: &Source) -> bool {
         match source {
-            Source::Table(table) if table.sample.is_none() => self.tables.push(table.def.0.clone()),
+            Source::Table(table) if table.sample.is_none() && !table.def.is_foreign() => self.tables.push(table.def.0.clone()),
             Source::Cte(id) => self.with_references.push(*id),
             Source::View(_, Some(_)) | Source::Subquery(_) | Source::Functions { .. } | Source::Ephemeral(_) => {}
             Source::System(..) => self.reads_catalogs = true,
-            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) => return false,
+            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::Files(_) => return false,
         }
         true
     }

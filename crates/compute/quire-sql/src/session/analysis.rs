@@ -94,7 +94,12 @@ impl Session {
         {
             statement.keep(executable);
         }
-        Ok(Prepared { statement, parameters, columns, analysed: analysed.filter(|_| !env.has_timed_literal()) })
+        Ok(Prepared {
+            statement,
+            parameters,
+            columns,
+            analysed: analysed.filter(|_| !env.has_timed_literal() && !env.has_inferred_columns()),
+        })
     }
 
     fn utility_columns(&self, statement: &Statement) -> Result<Option<Arc<Vec<OutputColumn>>>, SqlError> {

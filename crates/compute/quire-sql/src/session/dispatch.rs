@@ -222,6 +222,7 @@ impl Session {
 
     async fn run_own(&mut self, statement: &PgStatement, transaction: &mut Transaction) -> Result<Response, SqlError> {
         match statement {
+            PgStatement::Copy(copy) if let Some(address) = copy.address() => Box::pin(self.copy_files(copy, address, transaction)).await,
             PgStatement::Copy(copy) if !copy.is_from => Box::pin(self.copy_to(copy, transaction)).await,
             PgStatement::Routine(RoutineStatement::Call { call }) => Box::pin(call_procedure(&mut self.statement, call, transaction)).await,
             PgStatement::CreateSchema(made) => Box::pin(self.create_filled_schema(made, transaction)).await,
@@ -314,11 +315,8 @@ impl Session {
         let options = copy_options(&self.statement, copy)?;
         let statement = copy_to_statement(&self.statement, &copy.what, transaction)?;
         let progress = copy_progress(&self.statement, &copy.what, transaction)?;
-        let rows = match self.run_inner_statement(&statement, transaction).await? {
-            Response::Rows(rows) => rows,
-            Response::Values(values) => self.statement.streamed(values)?,
-            _ => return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "COPY query must have a RETURNING clause")),
-        };
+        let response = self.run_inner_statement(&statement, transaction).await?;
+        let rows = self.copied_rows(response)?;
         copy_out_stream(rows, options, progress, self.statement.statement_time_context()).map(Response::CopyOut)
     }
 }

@@ -84,7 +84,8 @@ enum Validity {
     Always,
     /// The bound statement is valid only in the transaction that began at this time, because it has a literal such as `'today'`.
     Transaction(i64),
-    /// The bound statement is valid for one execution only, because it contains the current position of a sequence.
+    /// The bound statement is valid for one execution only, because it contains the current position of a sequence, or columns
+    /// that were inferred from files.
     OneRun,
 }
 
@@ -121,7 +122,7 @@ impl Executable {
         }
         let may_be_name = |(_, ty): &(usize, Type)| *ty == Type::REGCONFIG || ty.sql_type(catalog).is_some_and(names_objects);
         let validity = match env.has_timed_literal() && !matches!(parameters.sender, StatementOrigin::Prepared(_)) {
-            _ if reads_sequence(&statement) => Validity::OneRun,
+            _ if reads_sequence(&statement) || env.has_inferred_columns() => Validity::OneRun,
             true => Validity::Transaction(cx.cell.moments.transaction()),
             false => Validity::Always,
         };

@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use quire_binder::Findings;
+use quire_binder::tree::FileFormat;
 use quire_syntax::identifiers::split;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
@@ -50,7 +51,7 @@ impl Session {
                 Statement::StartTransaction { .. } | Statement::Set(_) => true,
                 Statement::Commit { .. } | Statement::Rollback { savepoint: None, .. } => self.ends_briefly(),
                 Statement::Savepoint { .. } | Statement::ReleaseSavepoint { .. } => self.ends_briefly(),
-                Statement::Prepare { statement, .. } => self.binds_briefly(statement),
+                Statement::Prepare { statement, .. } => self.binds_briefly(statement) && !FileFormat::is_named_in(source),
                 _ => false,
             }
     }
@@ -60,7 +61,7 @@ impl Session {
     pub fn prepares_briefly(&self, parsed: &ParsedStatement) -> bool {
         let known = self.texts.prepared.get(&parsed.source).and_then(|known| known.analysed.as_ref());
         known.is_some_and(|known| self.statement.binding_context().is_ok_and(|context| context == known.context))
-            || is_short(&parsed.source) && self.is_analysed_briefly(parsed)
+            || is_short(&parsed.source) && !FileFormat::is_named_in(&parsed.source) && self.is_analysed_briefly(parsed)
     }
 
     /// Whether a statement is cheap to bind, or is a utility statement of which a Parse message binds nothing.
@@ -131,6 +132,10 @@ impl Session {
         self.enter_likely_scope()?;
         statement.executable(&self.statement).or_else(|| {
             let sql = statement.parsed.command.sql().filter(|_| !statement.is_template && may_bind(self))?;
+            // Binding may wait for the lake, and its result would not serve the execution.
+            if FileFormat::is_named_in(&statement.parsed.source) {
+                return None;
+            }
             self.enter_scope_to_prepare()?;
             Some(statement.keep(Executable::bind(&self.statement, sql, &statement.parameters, &mut Findings::default()).ok()?))
         })

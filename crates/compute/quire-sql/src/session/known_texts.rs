@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quire_binder::Type;
 use quire_binder::tree::walk::Node;
-use quire_binder::tree::{Source, Statement};
+use quire_binder::tree::{FileFormat, Source, Statement};
 use quire_syntax::parse;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
@@ -128,7 +128,7 @@ impl Session {
     /// Prepares a statement template (the text with parameters in place of its constants) if it is cheap to run and binds to the same tree
     /// as the original text. Returns `None` for an invalid text, whose error is reported when it runs.
     fn try_template(&self, sql: &str, template: &Template<'_>, given: Vec<Type>) -> Option<Prepared> {
-        if !is_short(sql) || long_names::cut(sql).is_some() {
+        if !is_short(sql) || long_names::cut(sql).is_some() || FileFormat::is_named_in(sql) {
             return None;
         }
         let (cx, text) = (&self.statement, ReusableStatement::of(only_statement(sql)?));

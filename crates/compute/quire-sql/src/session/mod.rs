@@ -3,6 +3,7 @@
 mod accounting;
 pub(crate) mod analysis;
 pub(crate) mod connection;
+mod copy_files;
 pub(crate) mod copy_from_stdin;
 pub(crate) mod cursors;
 pub(crate) mod dispatch;

@@ -1,5 +1,6 @@
 //! The scope of a statement: committed rows at a snapshot, its transaction's changes, and the session state that functions need.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
@@ -7,9 +8,12 @@ use std::sync::{Arc, Weak};
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
+use futures::FutureExt;
+use futures::future::try_join_all;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, StorageClient, View};
-use quire_functions::functions::{SessionTypes, StartTimes};
+use quire_functions::functions::{SessionTypes, StartTimes, sql_error};
+use quire_lake::{Lake, ListedTables, PresumedFiles};
 use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
 use quire_node::open_sessions::{OpenSession, OpenSessions};
@@ -99,6 +103,9 @@ pub(crate) struct ScopeCell {
     /// The user-defined types that the current statement sees.
     pub(crate) types: SessionTypes,
     source: Arc<PageColumns>,
+    lake: Arc<Lake>,
+    /// The files of the foreign tables that the transaction has read.
+    foreign_tables: Arc<ListedTables>,
     state: RwLock<Weak<RwLock<SessionState>>>,
     /// The newest catalog. Set when the statement's snapshot may be outdated.
     newest: RwLock<Option<Arc<Catalog>>>,
@@ -140,7 +147,7 @@ pub(crate) struct ScopeCell {
 }
 
 impl ScopeCell {
-    pub(crate) fn new(source: Arc<PageColumns>) -> ScopeCell {
+    pub(crate) fn new(source: Arc<PageColumns>, lake: Arc<Lake>) -> ScopeCell {
         let view = Arc::new(View::default());
         let moments = StartTimes::default();
         let began = moments.transaction();
@@ -163,6 +170,8 @@ impl ScopeCell {
             types: SessionTypes::default(),
             scope: RwLock::new(scope),
             source,
+            lake,
+            foreign_tables: Arc::default(),
             state: RwLock::default(),
             newest: RwLock::default(),
             ephemeral: Arc::default(),
@@ -189,6 +198,10 @@ impl ScopeCell {
 
     pub(crate) fn source(&self) -> &Arc<PageColumns> {
         &self.source
+    }
+
+    pub(crate) fn lake(&self) -> &Arc<Lake> {
+        &self.lake
     }
 
     /// Sets the allocator from which the session gets sequence values.
@@ -282,6 +295,7 @@ impl ScopeCell {
             inbox: caller.inbox.clone(),
             listed: StatementsAndCursors { statements: Arc::default(), statements_of_client, cursors },
             imported: caller.imported.clone(),
+            foreign_tables: caller.foreign_tables.clone(),
             trigger_depth: caller.trigger_depth.clone(),
             ..self
         }
@@ -334,6 +348,9 @@ impl ScopeCell {
             Ok(permit) => permit,
             Err(refusal) => return Ok(Some(QuireTable::refused(def, self.source.clone(), refusal))),
         };
+        if def.is_foreign() {
+            return self.foreign_table(def, &scope).await.map(Some);
+        }
         let view = scope.target_view.as_ref().filter(|_| purpose == Purpose::Find).unwrap_or(&scope.view);
         let rows = self.source.rows(view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let own = scope.own.get(&id).cloned().unwrap_or_default();
@@ -349,6 +366,9 @@ impl ScopeCell {
             Ok(permit) => permit,
             Err(refusal) => return Ok(QuireTable::refused(Arc::new(def), self.source.clone(), refusal)),
         };
+        if def.is_foreign() {
+            return self.foreign_table(Arc::new(def), &scope).await;
+        }
         let rows = self.source.rows(&scope.view, permit).await.map_err(|e| DataFusionError::External(Box::new(e)))?;
         let mut own = scope.own.get(&def.id).cloned().unwrap_or_default();
         let widened = own.batches.iter().map(|batch| widen(&def, batch.clone()));
@@ -356,6 +376,26 @@ impl ScopeCell {
         scope.note_read(def.id);
         let reads = scope.reads_of(def.id);
         Ok(QuireTable::new(Arc::new(def), rows, scope.view.lsn, own, self.source.clone()).certified(reads))
+    }
+
+    async fn foreign_table(&self, def: Arc<TableDef>, scope: &Scope) -> Result<QuireTable> {
+        Box::pin(self.lake.table(def, &scope.catalog, &self.foreign_tables, scope.txn_id)).await.map_err(sql_error)
+    }
+
+    /// Lists the files of the foreign tables among these all at once, so that opening the tables does not wait for each in turn.
+    pub(crate) async fn list_foreign(&self, tables: &[Arc<TableDef>]) -> Result<()> {
+        let ids: BTreeSet<TableId> = tables.iter().filter(|table| table.is_foreign()).map(|table| table.id).collect();
+        if ids.len() > 1 {
+            try_join_all(ids.into_iter().map(|id| self.new_table(id, Purpose::Find).boxed()).collect::<Vec<_>>()).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets the statement begin on the files that the node has listed last for those foreign tables that it may read.
+    pub(crate) fn presume_files(&self, mut tables: Vec<Arc<TableDef>>) -> Result<Option<PresumedFiles>, SqlError> {
+        let scope = self.get();
+        tables.retain(|table| self.permits.table(table, Purpose::Find, &scope.catalog).is_ok());
+        self.lake.presume(&tables, &scope.catalog, &self.foreign_tables, scope.txn_id)
     }
 
     /// Sends a request to all compute nodes and merges their replies. The client gets a warning for each node that does not answer.

@@ -1,6 +1,7 @@
 //! A scan that several compute nodes share: each reads some row groups.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -12,10 +13,11 @@ use futures::FutureExt;
 use quire_client::{ScanShare, StorageClient};
 use quire_kit::threads;
 use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
-use quire_types::{Lsn, SegmentId, SegmentMeta, TableView};
+use quire_types::{Lsn, SegmentId, Segments, TableDef, TableView};
 use serde::{Deserialize, Serialize};
 
 use super::{ScanEstimate, ScanExec, external};
+use crate::foreign::ForeignView;
 use crate::indexes::computed_indexes::ComputedIndexes;
 use crate::page_reader::PageColumns;
 
@@ -41,21 +43,39 @@ struct Encoded {
     is_ordered: bool,
     /// The scan's pushdown to storage: `None` for off, false for automatic, true for always.
     pushdown: Option<bool>,
+    /// The files of a foreign table that have the share's row groups.
+    files: Option<Bytes>,
 }
 
 impl ScanExec {
-    /// Returns the segments whose row groups a distributed query can divide among nodes. Returns `None` for an ordered scan with the
-    /// transaction's own segments, which would give this node other key ranges than the others.
-    pub fn shared_segments(&self) -> Option<Vec<&Arc<SegmentMeta>>> {
+    /// Returns the row groups that a distributed query can divide among nodes, each with its segment and its number of rows. Of those that
+    /// are read together, the first stands for all. Returns `None` for an ordered scan with the transaction's own segments, which would give
+    /// this node other key ranges than the others.
+    pub fn shared_row_groups(&self) -> Option<Vec<(SegmentId, usize, u32)>> {
         if self.spec.ordered.is_some() && !self.spec.own.segments.is_empty() {
             return None;
         }
-        Some(if self.spec.own.truncated { vec![] } else { self.spec.view.segments.iter().collect() })
+        let mut shared = vec![];
+        for segment in if self.spec.own.truncated { &[] } else { self.spec.view.segments.as_slice() } {
+            let mut first = 0;
+            while first < segment.row_groups.len() {
+                let together = self.read_together(segment.id, first);
+                shared.push((segment.id, first, segment.row_groups[together.clone()].iter().map(|group| group.rows).sum()));
+                first = together.end;
+            }
+        }
+        Some(shared)
+    }
+
+    fn read_together(&self, segment: SegmentId, row_group: usize) -> Range<usize> {
+        self.foreign.as_ref().map_or(row_group..row_group + 1, |foreign| foreign.read_together(segment, row_group))
     }
 
     /// Returns one node's part of a distributed scan, which reads only these row groups. The coordinator's part also reads the committed
     /// rows not yet in segments and the transaction's own rows; in an ordered scan, the whole key ranges that have such rows.
-    pub fn share(&self, mut row_groups: HashSet<(SegmentId, usize)>, is_coordinators: bool) -> ScanExec {
+    pub fn share(&self, firsts: impl Iterator<Item = (SegmentId, usize)>, is_coordinators: bool) -> ScanExec {
+        let together = |(segment, first): (SegmentId, usize)| self.read_together(segment, first).map(move |row_group| (segment, row_group));
+        let mut row_groups: HashSet<(SegmentId, usize)> = firsts.flat_map(together).collect();
         let mut share = self.anew();
         match &self.spec.ordered {
             Some(ranges) if is_coordinators => share.spec.ordered = Some(Arc::new(ranges.share(&row_groups))),
@@ -76,7 +96,9 @@ impl ScanExec {
         let mut deleted = spec.view.deleted.clone();
         deleted.add(&spec.own.deleted);
         let segments = spec.view.segments.iter().map(|segment| segment.id).collect();
+        let files = self.foreign.as_ref().map(|foreign| foreign.encode_files(&row_groups.iter().map(|(segment, _)| *segment).collect()));
         let encoded = Encoded {
+            files: files.map(Bytes::from),
             rows: ScanShare { table: spec.table.clone(), lsn, segments, row_groups, deleted }.encode().into(),
             row_id: spec.schema.fields().get(spec.table.columns.len()).map(|field| field.name().clone()),
             projection: spec.projection.clone(),
@@ -92,11 +114,12 @@ impl ScanExec {
         Ok(rmp_serde::to_vec(&encoded).expect("a share is plain data"))
     }
 
+    /// Deserializes a share of a scan. `files` describes the files of a foreign table.
     pub fn decode(
         bytes: &[u8],
         filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>,
         source: &Arc<PageColumns>,
-        client: &StorageClient,
+        files: &dyn Fn(&Arc<TableDef>, &[u8]) -> Result<ForeignView>,
     ) -> Result<ScanExec> {
         let encoded: Encoded = rmp_serde::from_slice(bytes).map_err(|error| internal_datafusion_err!("a malformed scan: {error}"))?;
         let ScanShare { table, lsn, segments, row_groups, deleted } =
@@ -104,12 +127,11 @@ impl ScanExec {
         if !(1..=SIZE_MAX).contains(&encoded.batch_rows) || !(1..=SIZE_MAX).contains(&encoded.partitions) {
             return Err(internal_datafusion_err!("a scan has too many rows in a batch, or too many partitions"));
         }
-        let name = || table.name.clone();
-        // Mostly they are known, and waiting would hand this thread's tasks to another thread.
-        let mut described = pin!(client.segments(table.id, &segments, lsn));
-        let segments = described.as_mut().now_or_never().unwrap_or_else(|| threads::wait(described));
-        let segments = segments.map_err(|error| external(ScanError::Manifest { table: name(), reason: error.to_string() }))?;
-        let segments = segments.ok_or_else(|| external(ScanError::SnapshotTooOld { table: name() }))?;
+        let foreign = encoded.files.as_ref().map(|encoded| files(&table, encoded)).transpose()?;
+        let segments = match &foreign {
+            Some(foreign) => foreign.view.segments.clone(),
+            None => described(&source.client, &table, &segments, lsn)?,
+        };
         let view = Arc::new(TableView { segments, deleted, ..TableView::default() });
         let row_id = encoded.row_id.map(|name| Arc::new(row_id_field().with_name(name)));
         let schema = Arc::new(Schema::new(table.arrow_schema().fields().iter().cloned().chain(row_id).collect::<Vec<_>>()));
@@ -141,6 +163,16 @@ impl ScanExec {
         }
         spec.share = Some(row_groups);
         let computed = ComputedIndexes::of_worker(source, &spec.table);
-        Ok(ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)?.searching(computed))
+        let scan = ScanExec::try_new(spec, filters, source.clone(), encoded.partitions, expected)?;
+        Ok(scan.reading(foreign.map(|foreign| foreign.pages)).searching(computed))
     }
+}
+
+/// Returns the descriptions of a table's segments.
+fn described(client: &StorageClient, table: &TableDef, segments: &[SegmentId], lsn: Lsn) -> Result<Arc<Segments>> {
+    // Mostly they are known, and waiting would hand this thread's tasks to another thread.
+    let mut described = pin!(client.segments(table.id, segments, lsn));
+    let segments = described.as_mut().now_or_never().unwrap_or_else(|| threads::wait(described));
+    let segments = segments.map_err(|error| external(ScanError::Manifest { table: table.name.clone(), reason: error.to_string() }))?;
+    segments.ok_or_else(|| external(ScanError::SnapshotTooOld { table: table.name.clone() }))
 }

@@ -2,14 +2,12 @@
 
 use anyhow::{Context, Result, ensure};
 use chrono::NaiveTime;
-use percent_encoding::percent_decode_str;
+use quire_files::{NULL_FOLDER, folder_text, raw_partition_keys};
 
 use super::args::LoadArgs;
 use super::dates::{DateOrder, Timestamp};
 use super::value::{Cell, excerpt};
 
-/// The folder value that Hive writes for NULL.
-const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
 pub(super) const ADVICE: &str = "give --no-folder-columns to ignore the folders' names";
 
 /// A partition folder in a file's path, named `key=value`.
@@ -21,16 +19,8 @@ pub(super) struct Folder {
 
 /// Returns the `key=value` folders in a path or URL, outermost first.
 pub(super) fn of(path: &str, args: &LoadArgs) -> Result<Vec<Folder>> {
-    let mut names = vec![];
-    for name in path.rsplit_once('/').filter(|_| !args.no_folder_columns).map_or("", |(folders, _)| folders).split('/') {
-        match name {
-            "" | "." => {}
-            ".." => names.truncate(names.len().saturating_sub(1)),
-            _ => names.push(name),
-        }
-    }
     let mut folders: Vec<Folder> = vec![];
-    for (key, value) in names.into_iter().filter_map(|name| name.split_once('=')).filter(|(key, _)| !key.is_empty()) {
+    for (key, value) in if args.no_folder_columns { vec![] } else { raw_partition_keys(path) } {
         let (key, value) = (decoded(key)?, decoded(value)?);
         ensure!(!folders.iter().any(|outer| outer.is_named(&key)), "two folders name the column {key:?}: {ADVICE}");
         folders.push(Folder::new(key, Some(value), args));
@@ -39,13 +29,12 @@ pub(super) fn of(path: &str, args: &LoadArgs) -> Result<Vec<Folder>> {
 }
 
 fn decoded(text: &str) -> Result<String> {
-    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
-    Ok(decoded.with_context(|| format!("{} in a folder's name is not percent-encoded text: {ADVICE}", excerpt(text)))?.into_owned())
+    folder_text(text).with_context(|| format!("{} in a folder's name is not percent-encoded text: {ADVICE}", excerpt(text)))
 }
 
 impl Folder {
     pub(super) fn new(key: String, value: Option<String>, args: &LoadArgs) -> Folder {
-        Folder { key, value: value.filter(|value| value != NULL && !args.null.contains(value)) }
+        Folder { key, value: value.filter(|value| value != NULL_FOLDER && !args.null.contains(value)) }
     }
 
     pub(super) fn is_named(&self, column: &str) -> bool {

@@ -101,7 +101,7 @@ impl PageCache {
 
     /// Caches a page that was decoded for a scan. Returns whether the page will probably stay in memory, so that no copy on disk would be
     /// read: a small scan has found free memory for it, and it was not evicted before.
-    fn keep_scanned(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) -> bool {
+    pub(super) fn keep_scanned(&self, page: PageId, array: &ArrayRef, scan: ScanExtent) -> bool {
         let is_admitted = self.inner.admits(page, array, scan);
         let room = self.inner.room();
         let is_free = room.counts_as_small(scan) && room.is_free_for(weight(array));

@@ -59,7 +59,7 @@ impl WantedIntegers {
     fn may_be_in(&self, page: &PageMeta, rows: u32) -> bool {
         let min = if let Some(Datum::Int(min)) = page.min { min } else { i64::MIN };
         let max = if let Some(Datum::Int(max)) = page.max { max } else { i64::MAX };
-        page.nulls < rows && self.has_any_between(min, max)
+        page.nulls != rows && self.has_any_between(min, max)
     }
 
     fn has_any_between(&self, min: i64, max: i64) -> bool {

@@ -54,7 +54,9 @@ pub(crate) fn deciding_tables(query: &Query, catalog: &Catalog) -> Option<BTreeS
                     tables.insert(table.def.id);
                     tables.extend(catalog.with_rows(&table.def.0).iter().map(|part| part.id));
                 }
-                Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::View(_, None) => is_decided = false,
+                Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::Files(_) | Source::View(_, None) => {
+                    is_decided = false
+                }
                 Source::View(..) | Source::Subquery(_) | Source::Cte(_) | Source::Functions { .. } => {}
             },
             Node::Query(_) => {}

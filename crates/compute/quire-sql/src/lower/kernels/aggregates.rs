@@ -16,6 +16,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::{self as kernels, INTERVAL_ADDEND, INTERVAL_AVERAGE, INTERVAL_INFINITY, INTERVAL_SUM};
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::varies;
+use quire_passes::IN_ORDER;
 use quire_types::{KeyKind, SqlType};
 use quire_walk::Walk;
 
@@ -26,9 +27,6 @@ use super::registry::{argument_field, unregistered};
 use super::table::Kernel;
 use crate::lower::value::{is_constant, is_repeatable, widened};
 use crate::lower::{Lowering, Value};
-
-/// The registered aggregates whose result depends on the order of the rows.
-pub(crate) const IN_ORDER: [&str; 5] = ["array_agg", "string_agg", "first_value", "last_value", "nth_value"];
 
 /// How an aggregate is computed.
 #[derive(Clone, Copy)]

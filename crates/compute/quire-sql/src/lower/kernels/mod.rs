@@ -17,7 +17,6 @@ mod text_search;
 mod trigrams;
 mod windows;
 
-pub(crate) use aggregates::IN_ORDER;
 pub(crate) use foreign::foreign_signature;
 pub(crate) use input_checks::{input_errors, input_is_valid, named_type};
 pub use missing::missing_functions;

@@ -8,9 +8,9 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, FromItem, HiddenColumn, Id, JoinKind, Relation, Source};
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{guarded, with_true_dependencies, without_dependencies};
+use quire_passes::correlation::{as_subquery, expr_has_subquery};
 
 use super::as_of_joins::Side;
-use super::correlation::{as_subquery, expr_has_subquery};
 use super::limits::{fenced, is_fence};
 use super::nodes::{self, List};
 use super::{Handles, Rows};

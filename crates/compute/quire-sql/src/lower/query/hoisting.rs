@@ -11,9 +11,9 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator, li
 use quire_binder::tree::{self, ExprKind};
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{expression_size, varies};
+use quire_passes::correlation::{expr_has_subquery, plan_varies, subquery_of};
 use quire_walk::Walk;
 
-use super::correlation::{expr_has_subquery, plan_varies, subquery_of};
 use super::nodes::List;
 use crate::SqlError;
 use crate::lower::{Lowering, Result, Value, too_many_copies};

@@ -15,8 +15,8 @@ use quire_error::sqlstate;
 use quire_functions::functions::sql_error;
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::guarded;
+use quire_passes::correlation::{expr_has_subquery, outer_references};
 
-use super::correlation::{expr_has_subquery, outer_references};
 use super::lock_rows::LockRows;
 use super::nodes::{self, List};
 use crate::SqlError;

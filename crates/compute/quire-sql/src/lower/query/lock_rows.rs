@@ -11,11 +11,6 @@ use quire_binder::tree::LockWait;
 
 use crate::transaction::locks::row_handles::RowLocker;
 
-/// Whether a plan node is a [`LockRows`].
-pub(crate) fn locks_rows(plan: &LogicalPlan) -> bool {
-    LockRows::of(plan).is_some()
-}
-
 /// A relation whose rows a query locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LockTarget {
@@ -73,7 +68,7 @@ impl PartialOrd for LockRows {
 
 impl UserDefinedLogicalNodeCore for LockRows {
     fn name(&self) -> &str {
-        "LockRows"
+        quire_passes::LOCK_ROWS
     }
 
     fn inputs(&self) -> Vec<&LogicalPlan> {

@@ -2,7 +2,6 @@
 
 mod as_of_joins;
 mod columns;
-pub(crate) mod correlation;
 mod frames;
 mod from;
 mod grouping;
@@ -28,7 +27,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::LogicalPlan;
 use quire_binder::tree::{self, Id};
-pub(crate) use subqueries::COMPARED_ROWS;
+use quire_passes::pipeline::Features;
 pub(crate) use tables::PLACE_BITS;
 
 use crate::lower::{Lowering, Result, Value};
@@ -40,15 +39,6 @@ pub(crate) struct OpenRelation {
     /// The table providers to scan: several for a table with partitions or children.
     pub(crate) providers: Vec<Arc<dyn TableProvider>>,
     pub(crate) locker: Option<RowLocker>,
-}
-
-/// The constructs that a lowered plan contains. Optimizer passes that would find nothing are skipped.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Features {
-    /// Whether the plan has subqueries in expressions, or LATERAL.
-    pub(crate) subqueries: bool,
-    pub(crate) sorts: bool,
-    pub(crate) aggregates: bool,
 }
 
 pub(crate) struct LoweredQuery {

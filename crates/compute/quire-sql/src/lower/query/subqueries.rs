@@ -12,15 +12,12 @@ use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Aggregate, Call, Expr, ExprKind, Function, Id, Quantifier, Query, SubqueryKind};
 use quire_binder::{Type, builtins};
 use quire_operators::errors::datafusion_error;
+use quire_passes::correlation::{COMPARED_ROWS, as_subquery, expr_has_subquery, outer_references, plan_varies};
 
-use super::correlation::{as_subquery, expr_has_subquery, outer_references, plan_varies};
 use super::nodes::{self, List};
 use super::select::labels;
 use super::{Handles, Rows};
 use crate::lower::{Lowering, Result, Value};
-
-/// The qualifier prefix of an uncorrelated subquery whose rows are compared with a value, as in IN or ANY.
-pub(crate) const COMPARED_ROWS: &str = "quire:rows";
 
 /// The most scalar subqueries that are remembered, so that an equal later subquery can share the plan.
 const REMEMBERED_MAX: usize = 16;

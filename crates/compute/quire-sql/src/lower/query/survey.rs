@@ -17,25 +17,27 @@ pub(crate) struct Survey {
     pub(crate) sought: HashMap<Id, Option<Sought>>,
     /// The conditions that may exclude partitions, by the relation id of a partitioned table.
     pub(crate) keyed: HashMap<Id, Vec<KeyCondition>>,
+    /// The id of each relation's whole row, with the ids of its columns.
+    rows: Vec<(Id, Vec<Id>)>,
 }
 
 impl Survey {
     /// Finds the relations and columns that a query reads. Also removes the needless targets of EXISTS subqueries.
     pub(crate) fn of(query: &mut Query) -> Survey {
-        let (mut survey, mut rows) = (Survey::default(), Vec::<(Id, Vec<Id>)>::new());
+        let mut survey = Survey::default();
         query.walk_mut(&mut |node| {
             match node {
                 NodeMut::Expr(expr) => survey.note_expr(&mut expr.kind),
                 NodeMut::Relation(relation) => {
-                    rows.push((HiddenColumn::WholeRow.id(relation.id), relation.columns.iter().map(|column| column.id).collect()));
+                    survey.rows.push((HiddenColumn::WholeRow.id(relation.id), relation.columns.iter().map(|column| column.id).collect()));
                     survey.note_source(relation.id, &relation.source);
                 }
                 NodeMut::Aggregate(_) | NodeMut::Query(_) => {}
             }
             true
         });
-        for (row, columns) in rows {
-            if survey.read.contains(&row) {
+        for (row, columns) in &survey.rows {
+            if survey.read.contains(row) {
                 survey.read.extend(columns);
             }
         }
@@ -48,6 +50,13 @@ impl Survey {
             survey.keyed.retain(|id, _| survey.stored.iter().filter(|(other, _)| other == id).count() == 1);
         }
         survey
+    }
+
+    /// Returns the positions of the columns that the query reads of a relation.
+    pub(crate) fn places_read(&self, relation: Id) -> Vec<usize> {
+        let row = self.rows.iter().find(|(row, _)| *row == HiddenColumn::WholeRow.id(relation));
+        let columns = row.into_iter().flat_map(|(_, columns)| columns.iter().enumerate());
+        columns.filter_map(|(place, column)| self.read.contains(column).then_some(place)).collect()
     }
 
     fn note_expr(&mut self, expr: &mut ExprKind) {

@@ -10,8 +10,8 @@ use quire_binder::tree::{Body, Cte, Id, Query, Statement};
 use quire_functions::functions::TERM;
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{copy_of, plan_size};
+use quire_passes::correlation::plan_varies;
 
-use super::correlation::plan_varies;
 use super::limits::{fenced, is_fence};
 use super::nodes::{self, List};
 use super::select::labels;

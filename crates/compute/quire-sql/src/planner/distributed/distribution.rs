@@ -11,9 +11,12 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use datafusion::prelude::SessionContext;
 use quire_client::Peer;
 use quire_distributed::{CutOutcome, Node};
+use quire_lake::text_files::is_text_scan;
 use quire_operators::aggregate_of;
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::{OptimizerOptions, contains_expression, is_fence, is_guard, is_once, is_shared};
+use quire_passes::per_row_subqueries::{self, reads_catalog};
+use quire_passes::table_of;
 use quire_settings::settings::Distribute;
 use quire_types::ROW_GROUP_ROWS;
 use quire_types::function_properties::{Properties, Property};
@@ -23,10 +26,8 @@ use crate::SqlError;
 use crate::planner::distributed::distribution_cost::{is_faster_distributed, is_small};
 use crate::planner::distributed::task_host::Cutting;
 use crate::planner::plan_cache::Origin;
-use crate::planner::plan_cache::plan_tables::table_of;
 use crate::planner::query::{self, Query};
 use crate::planner::statement_context::StatementContext;
-use crate::planner::subqueries::per_row_subqueries::{self, reads_catalog};
 use crate::transaction::state::Transaction;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -118,6 +119,7 @@ fn obstacle(plan: &LogicalPlan) -> Result<Option<&'static str>> {
     plan.apply_throughout(|node| {
         found = match node {
             LogicalPlan::RecursiveQuery(_) => Some("it is recursive"),
+            LogicalPlan::TableScan(scan) if is_text_scan(scan) => Some("it reads CSV or JSON files"),
             LogicalPlan::Extension(_) if is_once(node) => Some(VOLATILE),
             LogicalPlan::Extension(_) if !is_guard(node) && !is_fence(node) => Some("it locks rows"),
             LogicalPlan::TableScan(scan) if table_of(scan).is_some_and(|table| table.reads.is_some()) => Some("it is SERIALIZABLE"),

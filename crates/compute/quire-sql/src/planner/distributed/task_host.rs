@@ -1,5 +1,6 @@
 //! Lets this node run the tasks of distributed queries: encodes, decodes and divides scans, and applies the last optimizer rules.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use arrow::datatypes::Schema;
@@ -11,9 +12,11 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
-use quire_client::StorageClient;
+use futures::FutureExt;
 use quire_distributed::{Host, RowGroup, ScanRows};
-use quire_functions::functions::count_memory_in;
+use quire_functions::functions::{count_memory_in, sql_error};
+use quire_kit::threads;
+use quire_lake::Lake;
 use quire_operators::errors::datafusion_error;
 use quire_operators::fresh_operators;
 use quire_operators::guarded_operators::union_order;
@@ -21,6 +24,7 @@ use quire_operators::spill_limits::with_session_limit;
 use quire_optimizer::{PhysicalRule, rules_of_run};
 use quire_table::page_reader::PageColumns;
 use quire_table::scan_exec::{ScanExec, begin_scans};
+use quire_types::TableDef;
 
 use crate::SqlError;
 
@@ -72,18 +76,18 @@ impl PhysicalOptimizerRule for AfterCut {
 
 pub(crate) struct TaskHost {
     source: Arc<PageColumns>,
-    client: StorageClient,
+    lake: Arc<Lake>,
     config: SessionConfig,
     rules: Vec<PhysicalRule>,
 }
 
 impl TaskHost {
     /// Creates the environment in which this node runs the tasks of distributed queries. `template` is the initial state of sessions.
-    pub(crate) fn new(source: Arc<PageColumns>, client: StorageClient, template: &SessionState) -> TaskHost {
+    pub(crate) fn new(source: Arc<PageColumns>, lake: Arc<Lake>, template: &SessionState) -> TaskHost {
         let mut config = template.config().clone();
         count_memory_in(config.options_mut(), template.runtime_env().memory_pool.clone());
         let rules = rules_of_run(template.physical_optimizers()).1.iter().filter(|rule| !runs_before_cut(rule)).cloned().collect();
-        TaskHost { source, client, config, rules }
+        TaskHost { source, lake, config, rules }
     }
 }
 
@@ -100,24 +104,26 @@ fn copied(plan: &Plan) -> Result<Plan> {
 impl Host for TaskHost {
     fn scan_rows(&self, leaf: &dyn ExecutionPlan) -> Option<ScanRows> {
         let scan = leaf.downcast_ref::<ScanExec>()?;
-        let row_groups = scan.shared_segments()?.into_iter().flat_map(|segment| {
-            segment.row_groups.iter().enumerate().map(|(ordinal, group)| RowGroup { segment: segment.id, ordinal, rows: group.rows })
-        });
+        let row_groups = scan.shared_row_groups()?.into_iter().map(|(segment, ordinal, rows)| RowGroup { segment, ordinal, rows });
         let (_, schema) = scan.filters();
         Some(ScanRows { schema: schema.clone(), row_groups: row_groups.collect() })
     }
 
     fn share(&self, whole: &dyn ExecutionPlan, row_groups: &[RowGroup], is_coordinators: bool) -> Result<Plan> {
-        let row_groups = row_groups.iter().map(|group| (group.segment, group.ordinal)).collect();
+        let row_groups = row_groups.iter().map(|group| (group.segment, group.ordinal));
         Ok(Arc::new(scan(whole)?.share(row_groups, is_coordinators)))
     }
 
     fn encode_scan(&self, share: &dyn ExecutionPlan, filter: &dyn Fn(&Filter) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
-        scan(share)?.encode(self.client.known_view().map(|view| view.lsn).unwrap_or_default(), filter)
+        scan(share)?.encode(self.source.client.known_view().map(|view| view.lsn).unwrap_or_default(), filter)
     }
 
     fn decode_scan(&self, bytes: &[u8], filter: &dyn Fn(&[u8], &Schema) -> Result<Filter>) -> Result<Plan> {
-        Ok(Arc::new(ScanExec::decode(bytes, filter, &self.source, &self.client)?))
+        let files = |table: &Arc<TableDef>, encoded: &[u8]| {
+            let mut described = pin!(self.lake.shared_files(table, encoded));
+            described.as_mut().now_or_never().unwrap_or_else(|| threads::wait(described)).map_err(sql_error)
+        };
+        Ok(Arc::new(ScanExec::decode(bytes, filter, &self.source, &files)?))
     }
 
     fn config(&self) -> SessionConfig {

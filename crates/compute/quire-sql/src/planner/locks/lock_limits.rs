@@ -5,9 +5,9 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::logical_plan::{FetchType, SkipType, Sort};
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use quire_optimizer::{contains_node, is_guard};
+use quire_passes::correlation::plan_varies;
 use quire_walk::{PlanWalk, Walk};
 
-use crate::lower::query::correlation::plan_varies;
 use crate::lower::query::lock_rows::LockRows;
 
 /// With SKIP LOCKED and a limit, the number of rows that the sort keeps beyond the limit. If other transactions have locked more rows, the

@@ -1,20 +1,16 @@
-//! Finds and replaces the tables that a logical plan scans.
+//! Replaces the tables that a logical plan scans.
 
 use std::sync::Arc;
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::datasource::{DefaultTableSource, provider_as_source};
-use datafusion::logical_expr::logical_plan::TableScan;
+use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use quire_passes::table_of;
 use quire_table::provider::QuireTable;
 use quire_walk::PlanWalk;
 
 use crate::planner::plan_cache::open;
-
-pub(crate) fn table_of(scan: &TableScan) -> Option<&QuireTable> {
-    scan.source.downcast_ref::<DefaultTableSource>()?.table_provider.downcast_ref::<QuireTable>()
-}
 
 /// Returns a copy of a generic plan with `values` for its placeholders, and with each table replaced by the table that `other` returns for
 /// it, if any.

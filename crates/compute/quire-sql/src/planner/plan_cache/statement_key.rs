@@ -90,7 +90,7 @@ fn can_be_shared(node: Node<'_>) -> bool {
                 table.purpose == Purpose::Select && table.policy.is_none() && table.lock.is_none() && table.sample.is_none()
             }
             Source::Subquery(_) | Source::Cte(_) | Source::Functions { .. } => true,
-            Source::View(..) | Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) => false,
+            Source::View(..) | Source::Sequence(_) | Source::System(..) | Source::Ephemeral(_) | Source::Files(_) => false,
         },
     }
 }

@@ -45,7 +45,7 @@ impl Planner<'_> {
                 // The estimate of a lookup counts its condition already.
                 return Some(self.filter_with(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions, &|_| 1.0));
             }
-            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) => return None,
+            Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::Files(_) => return None,
         };
         Some(self.filter(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions))
     }

@@ -23,7 +23,7 @@ pub(crate) fn session_context(
     settings: SharedSettings,
 ) -> Result<StatementContext, SqlError> {
     let database = engine.database(&options.database)?.id;
-    let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(database);
+    let cell = ScopeCell::new(engine.source.clone(), engine.lake.clone()).of_session(settings.clone(), &options).in_database(database);
     let cell = Arc::new(cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()));
     let planner = open_planner(&engine, &cell);
     Ok(StatementContext::new(engine, options, settings, cell, planner))
@@ -36,7 +36,8 @@ pub(crate) fn nested_context(
     settings: SharedSettings,
     caller: &ScopeCell,
 ) -> StatementContext {
-    let cell = ScopeCell::new(engine.source.clone()).of_session(settings.clone(), &options).in_database(caller.database());
+    let cell =
+        ScopeCell::new(engine.source.clone(), engine.lake.clone()).of_session(settings.clone(), &options).in_database(caller.database());
     let cell = Arc::new(cell.with_sequences(engine.sequences.clone()).among(engine.open_sessions.clone()).called_from(caller));
     let planner = open_planner(&engine, &cell);
     StatementContext::new(engine, options, settings, cell, planner)

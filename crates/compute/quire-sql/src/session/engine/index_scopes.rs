@@ -50,7 +50,7 @@ pub(crate) fn owner_session(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer
 /// on the node's newest read view.
 fn index_scope(engine: &Arc<Engine>, catalog: Arc<Catalog>, definer: &Definer) -> Result<ScopeCell, SqlError> {
     let owner = owner_session(engine, catalog.clone(), definer)?.statement.cell.clone();
-    let (cell, client) = (ScopeCell::new(engine.source.clone()).in_database(catalog.database), engine.client.clone());
+    let (cell, client) = (ScopeCell::new(engine.source.clone(), engine.lake.clone()).in_database(catalog.database), engine.client.clone());
     cell.set(owner.get());
     cell.calls.set_read_only_runner(Arc::new(OwnerCalls { owner, client, catalog }));
     Ok(cell)

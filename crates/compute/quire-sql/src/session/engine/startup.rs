@@ -22,6 +22,7 @@ use quire_distributed::Node;
 use quire_error::sqlstate;
 use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
+use quire_lake::Lake;
 use quire_node::admission::Admission;
 use quire_node::open_sessions::OpenSessions;
 use quire_operators::cancellable_rules::{physical_until_cancelled, propagate_cancellation, until_cancelled};
@@ -31,6 +32,7 @@ use quire_operators::held_rows::HeldRows;
 use quire_operators::spill_limits::with_node_limit;
 use quire_operators::wide_rows;
 use quire_optimizer::OptimizerOptions;
+use quire_passes::pipeline;
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
 use quire_table::document_parts::DocumentParts;
@@ -45,7 +47,7 @@ use crate::SqlError;
 use crate::base::builtin::DATABASE;
 use crate::planner::distributed::task_host::{TaskHost, around_cut};
 use crate::planner::engine::Engine;
-use crate::planner::passes::pipeline;
+use crate::planner::locks::lock_limits;
 use crate::planner::plan_cache::PlanCache;
 use crate::session::connection::Session;
 use crate::session::engine::memory_pool::Budget;
@@ -86,6 +88,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let runtime = Arc::new(with_node_limit(&runtime, options.spill_limit_bytes));
         let held_rows = HeldRows::new(&runtime.memory_pool);
         let source = PageColumns::new(cache, client.clone(), held_rows.clone());
+        let lake = Lake::new(source.clone());
         propagate_cancellation();
         let functions = Functions::default();
         let template = template(&options, &runtime, &functions);
@@ -93,7 +96,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let target_partitions = options.target_partitions.max(1);
         let plans = Arc::new(PlanCache::new());
         let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
-        let tasks = Node::new(TaskHost::new(source.clone(), client.clone(), &template), peers.clone(), runtime.clone(), &functions);
+        let tasks = Node::new(TaskHost::new(source.clone(), lake.clone(), &template), peers.clone(), runtime.clone(), &functions);
         let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
         task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
         let holders = Arc::downgrade(&open_sessions);
@@ -107,6 +110,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let engine = Arc::new(Engine {
             client,
             source,
+            lake,
             sequences,
             hosts: Arc::default(),
             plans,
@@ -219,7 +223,7 @@ fn physical_plan<'a>(
     async move {
         let narrowed = with_smaller_batches(plan, session)?;
         let session = narrowed.as_deref().map_or(session, |state| state as &dyn PlannerSession);
-        let plan = pipeline::after_optimizer(plan.clone(), session.config_options())?;
+        let plan = pipeline::after_optimizer(lock_limits::apply(plan.clone())?, session.config_options())?;
         DefaultPhysicalPlanner::with_extension_planners(vec![
             Arc::new(quire_optimizer::OncePlanner),
             Arc::new(quire_optimizer::GuardPlanner),
@@ -259,6 +263,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = quire_optimizer::physical_rules(Arc::new(same_scan), Arc::new(scan_in_order));
     let place = rules.iter().position(|rule| rule.name() == "OrderedGrouping").expect("it is the first that replaces operators");
     rules.insert(place, Arc::new(DocumentParts));
+    rules.insert(1, Arc::new(quire_operators::AsOfSearches));
     rules.push(Arc::new(Aggregations));
     rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));

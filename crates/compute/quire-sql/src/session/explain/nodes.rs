@@ -29,7 +29,7 @@ use crate::session::explain::join_conditions;
 pub(super) const SPILLED_BYTES: &str = "spilled_bytes";
 
 /// The operators whose EXPLAIN node has no details, each with the name of that node.
-const PLAIN: [(&str, &str); 14] = [
+const PLAIN: [(&str, &str); 15] = [
     ("AsOfSearchExec", "ASOF Join"),
     ("LockRowsExec", "LockRows"),
     ("UnionExec", "Append"),
@@ -42,6 +42,7 @@ const PLAIN: [(&str, &str); 14] = [
     ("SharedExec", "Materialize"),
     ("DataSourceExec", "Values Scan"),
     ("LazyMemoryExec", "Function Scan"),
+    ("StreamingTableExec", "Function Scan"),
     ("PlaceholderRowExec", "Result"),
     ("EmptyExec", "Result"),
 ];
