@@ -58,13 +58,17 @@ def check_spellings(quire: Connection, place: Place) -> int:
         for path in paths:
             cases += [(place.definition("never", f"{path}/{end}"), sqlstates) for end in ("", "0.parquet")]
             cases += [(read, sqlstates) for top in (place.url, f"{place.name}/") for read in reads(f"{top}{path}/0.parquet")]
-    cases += [(f"ALTER FOREIGN TABLE open_{place.name} OPTIONS (SET path '{path}/')", (FORBIDDEN,)) for path in climbing]
     for address in (*elsewhere, *(f"{place.url}{path}" for path in climbing)):
         statements = [*reads(f"{address}/0.parquet"), *reads(f"{address}/*"), write(f"{address}/new.parquet"), write(f"{address}/new/")]
         cases += [(statement, (FORBIDDEN,) if "*" not in address else NOT_FOUND) for statement in statements]
     cases += [(place.definition("never", f"{private.url}0.parquet"), NOT_FOUND)]
     for statement, sqlstates in cases:
         refused(quire, statement, *sqlstates)
+    # ALTER reads no file, so the next query meets the refusal.
+    for path in climbing:
+        with quire.transaction(force_rollback=True):
+            quire.execute(f"ALTER FOREIGN TABLE open_{place.name} OPTIONS (SET path '{path}/')")
+            refused(quire, f"SELECT * FROM open_{place.name}", FORBIDDEN)
     # These may write oddly named files, but only within the location.
     keyed = f"SELECT 1 AS v, '/../../../{outside}/new' AS \"../../k\""
     partitioned = f"COPY ({keyed}) TO '{place.url}keyed/' (FORMAT parquet, PARTITION_BY (\"../../k\"))"

@@ -13,7 +13,7 @@ use quire_functions::functions::sql_error;
 use quire_scan::{ColumnSource, PrefetchWindow, ScanError, Tier};
 use quire_segment::{missing_values, pack, unpack};
 use quire_table::foreign::ForeignPages;
-use quire_types::{ColumnDef, Datum, PageId, PageMeta, ScanExtent, SegmentId, SegmentMeta, TableDef};
+use quire_types::{ColumnDef, ColumnId, Datum, PageId, PageMeta, ScanExtent, SegmentId, SegmentMeta, TableDef};
 use serde::{Deserialize, Serialize};
 
 use crate::Lake;
@@ -174,6 +174,10 @@ impl ColumnSource for FilePages {
 
     fn read_ahead(&self, page: PageId) -> bool {
         self.cache().read_ahead(&page)
+    }
+
+    fn sorted_by(&self, _segment: &SegmentMeta) -> Result<Option<ColumnId>, ScanError> {
+        Ok(self.table.clustering.first().copied())
     }
 
     async fn row_ids(&self, segment: &Arc<SegmentMeta>, _row_group: usize) -> Result<ArrayRef, ScanError> {

@@ -18,6 +18,7 @@ mod file_bytes;
 mod file_pages;
 mod folders;
 mod iceberg;
+mod key_columns;
 mod lake;
 mod listed_tables;
 mod listing;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quire_error::SqlError;
-use quire_scan::NULLS_UNKNOWN;
+use quire_scan::{KeyRanges, NULLS_UNKNOWN};
 use quire_segment::missing_values;
 use quire_types::{
     ColumnDef, ColumnStats, Datum, FileInfo, PageMeta, ROW_GROUP_ROWS, RowGroupMeta, RowId, RowIds, SegmentId, SegmentMeta, TableDef, Term,
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::errors::damaged;
+use crate::key_columns::SliceBounds;
 use crate::listing::ColumnMatch;
 use crate::parquet_files::{FileFooter, FileRowGroup};
 
@@ -34,6 +35,10 @@ pub(crate) struct ScannedFile {
     pub(crate) constants: Vec<(usize, Option<Datum>)>,
     /// The row id of the file's first row.
     pub(crate) first_row: u64,
+    /// The exact bounds of the table's clustering column, if the table has one.
+    pub(crate) key_bounds: SliceBounds,
+    /// The id of the file's segment, once it has one. It stays the same when the table's definition gains what the files have shown.
+    pub(crate) segment: Option<u64>,
 }
 
 /// Where the values of a table's column come from, in one file.
@@ -135,7 +140,7 @@ impl SlicedFile {
         location: &str,
         table: &TableDef,
         matches: &[ColumnMatch],
-        scanned: ScannedFile,
+        mut scanned: ScannedFile,
         footer: Arc<FileFooter>,
     ) -> Result<SlicedFile, SqlError> {
         let mut values = vec![];
@@ -144,7 +149,7 @@ impl SlicedFile {
                 Some((_, value)) => Values::Constant(value.clone()),
                 None => matched.position_in(&footer.columns).map_or_else(|| Values::Constant(matched.default.clone()), Values::Stored),
             };
-            if !column.nullable && matches!(own, Values::Constant(None)) {
+            if !column.nullable && matches!(own, Values::Constant(None)) && !footer.row_groups.is_empty() {
                 return Err(damaged(&scanned.file.path, format!("it has no values for the NOT NULL column \"{}\"", column.name)));
             }
             values.push(own);
@@ -156,7 +161,13 @@ impl SlicedFile {
             row_groups.extend(described_slices(table, &values, &footer, ordinal));
             groups.push(first..row_groups.len());
         }
-        let id = segment_id(location, table, matches, &scanned);
+        if let Some(key) = KeyRanges::column_of(table) {
+            for (slice, (min, max)) in row_groups.iter_mut().zip(&scanned.key_bounds) {
+                slice.pages[key] = PageMeta { nulls: 0, min: Some(Datum::Int(*min)), max: Some(Datum::Int(*max)), ..slice.pages[key] };
+            }
+        }
+        let id = scanned.segment.map_or_else(|| segment_id(location, table, matches, &scanned), SegmentId);
+        scanned.segment = Some(id.0);
         let segment =
             SegmentMeta { id, bytes: scanned.file.bytes, ..segment_of(table, table.columns.iter(), row_groups, scanned.first_row) };
         Ok(SlicedFile { scanned, footer, segment: Arc::new(segment), values, groups })

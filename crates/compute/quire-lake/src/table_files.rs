@@ -4,7 +4,7 @@
 //! only for each scan, after the scan's conditions have excluded files.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use arrow::array::Array;
 use arrow::datatypes::SchemaRef;
@@ -26,6 +26,7 @@ use crate::Lake;
 use crate::errors::{FILES_MAX, damaged, too_many_files};
 use crate::estimates::{self, ColumnSample};
 use crate::file_pages::FilePages;
+use crate::key_columns::{Order, SliceBounds, order_of};
 use crate::listing::{ColumnMatch, DataFile, Listing};
 use crate::slices::{ScannedFile, SlicedFile, constant_page, nulls_of_part, segment_of, slices_of};
 
@@ -43,11 +44,13 @@ const GUESSED_VALUE_BYTES: u64 = 4;
 pub(crate) struct Described {
     view: Arc<TableView>,
     pages: Arc<FilePages>,
+    /// The positions of the columns that are known to be unique and without NULLs.
+    unique: Vec<usize>,
 }
 
 impl From<Described> for ForeignView {
-    fn from(Described { view, pages }: Described) -> ForeignView {
-        ForeignView { view, pages }
+    fn from(Described { view, pages, unique }: Described) -> ForeignView {
+        ForeignView { table: pages.table.clone(), view, pages, unique }
     }
 }
 
@@ -87,7 +90,31 @@ impl Described {
         let view = TableView { next_row_id: RowId(next_row), segments: Arc::new(segments), ..TableView::default() };
         let pages =
             FilePages { lake: lake.clone(), location: location.into(), table: table.clone(), matches: matches.to_vec(), files: sliced };
-        Ok(Described { view: Arc::new(view), pages: Arc::new(pages) })
+        Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique: vec![] })
+    }
+
+    /// Returns the same files under a definition that knows that the column at a position ascends, with these bounds in each file. The first
+    /// such column is the table's clustering.
+    fn with_key(&self, column: usize, bounds: Vec<SliceBounds>, is_unique: bool) -> Result<Described, SqlError> {
+        let FilePages { lake, location, table, matches, files } = self.pages.as_ref();
+        let is_first = table.clustering.is_empty();
+        let mut table = TableDef::clone(table);
+        table.clustering.extend(is_first.then_some(table.columns[column].id));
+        table.columns[column].nullable = false;
+        let table = Arc::new(table);
+        let mut sliced = HashMap::new();
+        let mut segments = vec![];
+        for (segment, bounds) in self.view.segments.iter().zip(bounds) {
+            let SlicedFile { scanned, footer, .. } = files[&segment.id].as_ref();
+            let key_bounds = if is_first { bounds } else { scanned.key_bounds.clone() };
+            let file = SlicedFile::new(location, &table, matches, ScannedFile { key_bounds, ..scanned.clone() }, footer.clone())?;
+            segments.push(file.segment.clone());
+            sliced.insert(file.segment.id, Arc::new(file));
+        }
+        let view = TableView { segments: Arc::new(segments), ..TableView::clone(&self.view) };
+        let pages = FilePages { lake: lake.clone(), location: location.clone(), table, matches: matches.clone(), files: sliced };
+        let unique = self.unique.iter().copied().chain(is_unique.then_some(column)).collect();
+        Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique })
     }
 
     /// Returns the file with the most rows, which is the one that is sampled.
@@ -105,7 +132,10 @@ pub(crate) struct TableFiles {
     pub(crate) listing: Arc<Listing>,
     /// What paths and manifests say about the files, as a segment with a row group for each.
     outline: SegmentMeta,
-    whole: OnceLock<Described>,
+    /// All files, once their footers have been read.
+    whole: Mutex<Option<Described>>,
+    /// The positions of the columns whose order has not been examined.
+    unexamined: Mutex<Vec<usize>>,
     estimates: Mutex<Estimates>,
 }
 
@@ -142,11 +172,12 @@ impl TableFiles {
     pub(crate) fn new(lake: Arc<Lake>, location: String, table: Arc<TableDef>, listing: Arc<Listing>) -> TableFiles {
         TableFiles {
             outline: outline(&table, &listing),
+            unexamined: Mutex::new((0..table.columns.len()).collect()),
             lake,
             location,
             table,
             listing,
-            whole: OnceLock::new(),
+            whole: Mutex::default(),
             estimates: Mutex::default(),
         }
     }
@@ -159,15 +190,38 @@ impl TableFiles {
         2 * self.listing.bytes() + 2 * pages as usize * size_of::<PageMeta>()
     }
 
-    /// Describes all files, unless conditions may still spare the reading of footers.
+    /// Describes all files, unless conditions may still spare the reading of footers, and examines the columns that queries have read.
     pub(crate) async fn describe_if_due(&self) -> Result<(), SqlError> {
         let files = &self.listing.files;
         let is_small = || files.len() <= FEW_FILES && files.iter().all(|data| data.constants.is_empty());
         let are_cached = || files.iter().all(|data| self.lake.cached_footer(&self.location, &data.file).is_some());
-        if self.whole.get().is_none() && files.len() <= FILES_MAX && (self.outline.columns.is_empty() || is_small() || are_cached()) {
+        if self.described().is_none() && files.len() <= FILES_MAX && (self.outline.columns.is_empty() || is_small() || are_cached()) {
             let described = self.describe(files.iter().collect()).await?;
-            self.whole.get_or_init(|| described);
+            self.whole.lock().get_or_insert(described);
             self.estimates.lock().statistics = None;
+        }
+        self.examine_columns()
+    }
+
+    fn described(&self) -> Option<Described> {
+        self.whole.lock().clone()
+    }
+
+    /// Notes the order and the uniqueness of the columns whose pages have all arrived in memory.
+    fn examine_columns(&self) -> Result<(), SqlError> {
+        let Some(mut unexamined) = self.unexamined.try_lock() else { return Ok(()) };
+        let Some(mut whole) = self.described() else { return Ok(()) };
+        let view = whole.view.clone();
+        let segments: Vec<&SegmentMeta> = view.segments.iter().map(Arc::as_ref).collect();
+        for column in std::mem::take(&mut *unexamined) {
+            match order_of(&self.table.columns[column], &segments, self.lake.pages.cache()) {
+                Order::Unknown => unexamined.push(column),
+                Order::Ascending { bounds, is_unique } if is_unique || whole.pages.table.clustering.is_empty() => {
+                    whole = whole.with_key(column, bounds, is_unique)?;
+                    *self.whole.lock() = Some(whole.clone());
+                }
+                Order::Ascending { .. } | Order::None => {}
+            }
         }
         Ok(())
     }
@@ -176,7 +230,13 @@ impl TableFiles {
         if files.len() > FILES_MAX {
             return Err(too_many_files());
         }
-        let scanned = files.iter().map(|data| ScannedFile { file: data.file.clone(), constants: data.constants.clone(), first_row: 0 });
+        let scanned = files.iter().map(|data| ScannedFile {
+            file: data.file.clone(),
+            constants: data.constants.clone(),
+            first_row: 0,
+            key_bounds: vec![],
+            segment: None,
+        });
         let mut described =
             Described::new(&self.lake, &self.location, &self.table, &self.listing.columns, scanned.collect(), false).await?;
         let mut reads = vec![];
@@ -219,7 +279,7 @@ async fn sample_of(pages: &FilePages, file: &SlicedFile, column: &ColumnDef) -> 
 #[async_trait]
 impl ForeignRows for TableFiles {
     fn whole(&self) -> Option<ForeignView> {
-        self.whole.get().cloned().map(ForeignView::from)
+        self.described().map(ForeignView::from)
     }
 
     async fn matching(&self, schema: &SchemaRef, filters: &[Arc<dyn PhysicalExpr>]) -> Result<ForeignView, SqlError> {
@@ -235,8 +295,8 @@ impl ForeignRows for TableFiles {
         if due.is_empty() {
             return Ok(());
         }
-        let described = match self.whole.get() {
-            Some(whole) => whole.clone(),
+        let described = match self.described() {
+            Some(whole) => whole,
             None => self.describe(self.listing.files.iter().max_by_key(|data| data.file.bytes).into_iter().collect()).await?,
         };
         let Some(file) = described.largest() else { return Ok(()) };
@@ -254,9 +314,10 @@ impl ForeignRows for TableFiles {
         if let Some(statistics) = &estimates.statistics {
             return statistics.clone();
         }
-        let sampled = estimates.sampled.as_ref().or_else(|| self.whole.get()?.largest()).map(Arc::as_ref);
+        let whole = self.described();
+        let sampled = estimates.sampled.as_ref().or_else(|| whole.as_ref()?.largest()).map(Arc::as_ref);
         // The count is inexact even for a described table, which may have been undescribed when a statement began.
-        let (rows, segments) = match self.whole.get() {
+        let (rows, segments) = match &whole {
             Some(whole) => (whole.view.row_count() as usize, whole.view.segments.iter().map(Arc::as_ref).collect()),
             None => (self.guessed_rows(sampled), vec![&self.outline]),
         };

@@ -10,7 +10,7 @@ use datafusion::common::Statistics;
 use datafusion::physical_expr::PhysicalExpr;
 use quire_error::SqlError;
 use quire_scan::ColumnSource;
-use quire_types::{SegmentId, TableView};
+use quire_types::{SegmentId, TableDef, TableView};
 
 /// The files that a transaction sees of a foreign table.
 #[async_trait]
@@ -31,8 +31,12 @@ pub trait ForeignRows: Send + Sync {
 /// Files of a foreign table as segments, and the source of their pages.
 #[derive(Clone)]
 pub struct ForeignView {
+    /// The table's definition, with the clustering that the files have shown.
+    pub table: Arc<TableDef>,
     pub view: Arc<TableView>,
     pub pages: Arc<dyn ForeignPages>,
+    /// The positions of the columns that the files have shown to be unique and without NULLs.
+    pub unique: Vec<usize>,
 }
 
 /// The source of the pages of foreign files.

@@ -109,9 +109,18 @@ impl QuireTable {
 
     /// Creates a foreign table with the files that a transaction has listed.
     pub fn foreign(def: Arc<TableDef>, files: Arc<dyn ForeignRows>, source: Arc<PageColumns>) -> QuireTable {
-        let (view, foreign_pages) = files.whole().map(|whole| (whole.view, whole.pages)).unzip();
-        let table = QuireTable::new(def, view.unwrap_or_default(), Lsn::default(), OwnRows::default(), source);
-        QuireTable { files: Some(files), foreign_pages, ..table }
+        let Some(ForeignView { table, view, pages, unique }) = files.whole() else {
+            return QuireTable { files: Some(files), ..QuireTable::new(def, Arc::default(), Lsn::default(), OwnRows::default(), source) };
+        };
+        let constraints = Constraints::new_unverified(unique.into_iter().map(|column| Constraint::PrimaryKey(vec![column])).collect());
+        let table = QuireTable::new(table, view, Lsn::default(), OwnRows::default(), source);
+        QuireTable { files: Some(files), foreign_pages: Some(pages), constraints, ..table }
+    }
+
+    /// Whether a plan for another snapshot of the table serves this one too. A foreign table's keys and order depend on its files.
+    pub fn fits_plan_of(&self, other: &QuireTable) -> bool {
+        self.files.is_none()
+            || self.has_whole_view() && self.constraints == other.constraints && self.def.clustering == other.def.clustering
     }
 
     /// Whether `view` has all of the table's segments, as a cached plan needs. The scans of a foreign table may each choose their own.
@@ -140,7 +149,8 @@ impl QuireTable {
 
     /// Returns a copy of the table provider that holds no snapshot and no rows.
     pub fn without_rows(&self) -> QuireTable {
-        QuireTable::new(self.def.clone(), Arc::default(), Lsn::default(), OwnRows::default(), self.source.clone())
+        let table = QuireTable::new(self.def.clone(), Arc::default(), Lsn::default(), OwnRows::default(), self.source.clone());
+        QuireTable { constraints: self.constraints.clone(), ..table }
     }
 
     /// Returns a copy of the table with inexact statistics, so that a plan stays valid when its rows change.
@@ -240,7 +250,7 @@ impl QuireTable {
             let (view, foreign_pages) = match self.files.as_ref().filter(|_| !self.has_whole_view()) {
                 Some(files) => {
                     let known: Vec<_> = filters.iter().filter(|filter| !awaits_value(filter)).cloned().collect();
-                    let ForeignView { view, pages } = files.matching(&self.schema, &known).await.map_err(sql_error)?;
+                    let ForeignView { view, pages, .. } = files.matching(&self.schema, &known).await.map_err(sql_error)?;
                     (view, Some(pages))
                 }
                 None => (self.view.clone(), self.foreign_pages.clone()),

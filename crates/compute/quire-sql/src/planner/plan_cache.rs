@@ -228,12 +228,9 @@ impl CachedPlan {
                 read.extend(cell.new_table(*table, Purpose::Select).await?.map(|now| (*table, Arc::new(now))));
             }
         }
-        if !read.values().all(|table| table.has_whole_view()) {
-            return Ok(CacheLookup::NoValidPlan);
-        }
         let mut tables = vec![];
         let plan = with_tables(&self.plan.plan, &values, |then| {
-            let now = read.get(&then.def.id)?.clone();
+            let now = read.get(&then.def.id).filter(|now| now.fits_plan_of(then))?.clone();
             tables.push(now.clone());
             Some(now)
         })?;

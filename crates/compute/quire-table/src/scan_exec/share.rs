@@ -12,7 +12,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use futures::FutureExt;
 use quire_client::{ScanShare, StorageClient};
 use quire_kit::threads;
-use quire_scan::{KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
+use quire_scan::{ColumnSource, KeyRanges, OwnRows, Pushdown, ScanError, ScanSpec, row_id_field};
 use quire_types::{Lsn, SegmentId, Segments, TableDef, TableView};
 use serde::{Deserialize, Serialize};
 
@@ -95,8 +95,16 @@ impl ScanExec {
         let row_groups = spec.share.clone().ok_or_else(|| internal_datafusion_err!("only a share of a scan travels"))?;
         let mut deleted = spec.view.deleted.clone();
         deleted.add(&spec.own.deleted);
-        let segments = spec.view.segments.iter().map(|segment| segment.id).collect();
-        let files = self.foreign.as_ref().map(|foreign| foreign.encode_files(&row_groups.iter().map(|(segment, _)| *segment).collect()));
+        let segments: Vec<SegmentId> = spec.view.segments.iter().map(|segment| segment.id).collect();
+        // All segments together decide where the key ranges of an ordered scan begin.
+        let needed = || {
+            if spec.ordered.is_some() {
+                segments.iter().copied().collect()
+            } else {
+                row_groups.iter().map(|(segment, _)| *segment).collect()
+            }
+        };
+        let files = self.foreign.as_ref().map(|foreign| foreign.encode_files(&needed()));
         let encoded = Encoded {
             files: files.map(Bytes::from),
             rows: ScanShare { table: spec.table.clone(), lsn, segments, row_groups, deleted }.encode().into(),
@@ -157,7 +165,8 @@ impl ScanExec {
             share: None,
         };
         if encoded.is_ordered {
-            let ranges = KeyRanges::of(&spec, source.as_ref()).map_err(external)?;
+            let pages: &dyn ColumnSource = if let Some(foreign) = &foreign { foreign.pages.as_ref() } else { source.as_ref() };
+            let ranges = KeyRanges::of(&spec, pages).map_err(external)?;
             let ranges = ranges.ok_or_else(|| internal_datafusion_err!("a scan in order has no ranges of its key"))?;
             spec.ordered = Some(Arc::new(ranges.share(&row_groups)));
         }

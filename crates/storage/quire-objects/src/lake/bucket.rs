@@ -1,10 +1,11 @@
 //! A location in a bucket: its credentials, listings by a pattern, reads of one version, and errors that tell nothing secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use object_store::ObjectMeta;
+use parking_lot::Mutex;
 use quire_types::{FILE_PART_BYTES_MAX, FileError, FileInfo};
 
 use super::pattern::{Pattern, check_size};
@@ -26,6 +27,8 @@ const NO_ANSWER: &str = "no answer in ";
 const PAGE_NAMES_MIN: usize = 100;
 /// The longest piece of a store's error that is passed on. Codes and statuses are a few words.
 const QUOTED_CHARACTERS_MAX: usize = 60;
+/// The most paths that a location remembers as single files.
+const SINGLE_FILES_MAX: usize = 1024;
 
 pub(super) struct Bucket {
     /// A client for the whole bucket.
@@ -34,6 +37,8 @@ pub(super) struct Bucket {
     prefix: String,
     /// The location's URL, for messages.
     url: String,
+    /// The paths whose last listing has found a single file. A store charges ten times as much for listing a folder as for finding a file.
+    single_files: Mutex<HashSet<String>>,
 }
 
 impl Bucket {
@@ -46,15 +51,21 @@ impl Bucket {
         }
         let bucket = format!("{}://{}", place.scheme.name(), place.bucket);
         let remote = Remote::open_foreign(&bucket, &environment).map_err(|error| error.to_string())?;
-        Ok((Bucket { remote, prefix: place.prefix.clone(), url: place.url() }, place))
+        Ok((Bucket { remote, prefix: place.prefix.clone(), url: place.url(), single_files: Mutex::default() }, place))
     }
 
-    /// Lists the matches. Only the store knows whether a path without wildcards is a file or a folder, so both are asked for at once.
+    /// Lists the matches. Only the store knows whether a path without wildcards is a file or a folder, so both are asked for at once,
+    /// unless the path was a file the last time.
     pub(super) async fn list(&self, pattern: &Pattern) -> Result<Vec<FileInfo>, FileError> {
         if !pattern.may_be_file() {
             return self.list_below(pattern).await;
         }
+        let was_file = self.single_files.lock().contains(&pattern.base);
+        if was_file && let Some(file) = Box::pin(self.find(&pattern.base)).await?.filter(|file| file.bytes > 0) {
+            return Ok(vec![file]);
+        }
         let (file, below) = futures::join!(Box::pin(self.find(&pattern.base)), Box::pin(self.list_below(pattern)));
+        self.note_kind(&pattern.base, matches!(&file, Ok(Some(file)) if file.bytes > 0));
         match (file, below) {
             (Ok(Some(file)), Ok(below)) if file.bytes == 0 && !below.is_empty() => Ok(below),
             // Credentials may allow to read a file and not to list.
@@ -63,6 +74,18 @@ impl Bucket {
             (Err(FileError::Forbidden(_)), Ok(below)) if !below.is_empty() => Ok(below),
             (Ok(None), below) => below,
             (Err(error), _) => Err(error),
+        }
+    }
+
+    fn note_kind(&self, path: &str, is_file: bool) {
+        let mut files = self.single_files.lock();
+        if files.len() >= SINGLE_FILES_MAX {
+            files.clear();
+        }
+        if is_file {
+            files.insert(path.to_string());
+        } else {
+            files.remove(path);
         }
     }
 

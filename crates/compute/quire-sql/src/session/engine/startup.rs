@@ -263,7 +263,7 @@ fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     let mut rules = quire_optimizer::physical_rules(Arc::new(same_scan), Arc::new(scan_in_order));
     let place = rules.iter().position(|rule| rule.name() == "OrderedGrouping").expect("it is the first that replaces operators");
     rules.insert(place, Arc::new(DocumentParts));
-    rules.insert(1, Arc::new(quire_operators::AsOfSearches));
+    rules.insert(0, Arc::new(quire_operators::AsOfSearches));
     rules.push(Arc::new(Aggregations));
     rules.push(Arc::new(IndexOrder));
     rules.push(Arc::new(JoinKeys));
