@@ -294,7 +294,7 @@ lake: setup release #: read published tables with PyIceberg, Polars, DuckDB and 
 # The other checks write large or many files.
 lake-slice:
 	@$(TIMED) lake $(SUITE) lake.slice --places bucket \
-		--checks other_columns key_folders lying_bounds new_files replaced_files missing_files other_role copies exported_partitions
+		--checks other_columns key_folders lying_bounds new_files found_keys replaced_files missing_files other_role copies exported_partitions
 
 migrate: setup-tests release #: migrate from PostgreSQL under pgbench and kills
 	@$(SUITE) migrate

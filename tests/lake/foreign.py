@@ -7,7 +7,7 @@ from functools import partial
 import harness
 from harness import Dev, parts, require
 
-from .foreign_changes import damaged_files, missing_files, new_files, one_partition, replaced_files
+from .foreign_changes import damaged_files, found_keys, missing_files, new_files, one_partition, replaced_files
 from .foreign_exports import exported_partitions, exported_rows
 from .foreign_sessions import copies, other_database, other_role, time_zones
 from .foreign_values import all_types, key_folders, large_row_groups, lying_bounds, other_columns
@@ -16,7 +16,7 @@ from .places import Place, Places, Visit, connect, places
 Check = Callable[[Visit], None]
 CHECKS: tuple[Check, ...] = (
     *(all_types, large_row_groups, other_columns, key_folders, lying_bounds),
-    *(one_partition, new_files, replaced_files, damaged_files, missing_files),
+    *(one_partition, new_files, found_keys, replaced_files, damaged_files, missing_files),
     *(other_role, other_database, time_zones, copies),
     *(exported_rows, exported_partitions),
 )

@@ -12,6 +12,8 @@ PARTITIONS = 1000
 # A file of so many random numbers is larger than what a read of its footer brings along.
 LARGE_ROWS = 500_000
 DAMAGES = 40
+# Such a row group has three slices.
+SORTED_ROWS = 300_000
 
 
 def one_partition(visit: Visit) -> None:
@@ -62,6 +64,34 @@ def new_files(visit: Visit) -> None:
         check(f"after {isolation}", files)
     place.remove(f"arrivals/{files - 1}.parquet")
     check("after a file is removed", files - 1)
+
+
+def found_keys(visit: Visit) -> None:
+    """A node finds that a column is sorted and unique, and its plans must not outlive the files that showed it."""
+    quire, place = visit.quire, visit.place
+    for number in range(2):
+        keys = range(number * SORTED_ROWS, (number + 1) * SORTED_ROWS)
+        place.put(f"sorted/{number}.parquet", parquet({"id": keys, "pair": [key // 2 for key in keys]}))
+    quire.execute(place.definition("ids", "sorted/", "id bigint"))
+    quire.execute(place.definition("pairs", "sorted/", "pair bigint"))
+
+    def check(more_groups: int, largest: int, is_ordered: bool) -> None:
+        for table, column, size in (("ids", "id", 1), ("pairs", "pair", 2)):
+            groups = f"SELECT count(*), max(n) FROM (SELECT count(*) AS n FROM {table} GROUP BY {column}) groups"
+            # The first run brings the pages, and later ones use cached plans.
+            for _ in range(5):
+                expect_rows(quire, groups, (2 * SORTED_ROWS // size + more_groups, size + largest))
+            with quire.transaction():
+                quire.execute("SET LOCAL quire.explain_operators = on")
+                plan = str(quire.execute(f"EXPLAIN {groups}").fetchall())
+            if table == "pairs":
+                expect(f"whether {groups} reads in order", "ordered_by" in plan, is_ordered)
+
+    check(0, 0, is_ordered=True)
+    place.put("sorted/2.parquet", parquet({"id": [None, 7, 3], "pair": [None, 7, 3]}))
+    check(1, 1, is_ordered=False)
+    place.remove("sorted/2.parquet")
+    check(0, 0, is_ordered=True)
 
 
 def random_numbers(seed: int) -> bytes:

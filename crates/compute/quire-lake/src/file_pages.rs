@@ -20,10 +20,12 @@ use crate::Lake;
 use crate::errors::damaged;
 use crate::listing::ColumnMatch;
 use crate::parquet_files::ChunkRead;
-use crate::slices::{Run, ScannedFile, SlicedFile, Values};
+use crate::slices::{RUN_SLICES_MAX, Run, ScannedFile, SlicedFile, Values};
 
 /// The time that a scan expects to wait for a page: a bucket's answer, and the decoding in another process.
 const LATENCY: Duration = Duration::from_millis(50);
+/// A scan's pages are sure to stay cached if the caches are so many times as large. Decoded pages get a third of the disk.
+const CACHE_PER_KEPT_SCAN: u64 = 3;
 
 /// The decoded slices of a run, or the error that all who wait for them get.
 pub(crate) type DecodedRun = Result<Arc<[ArrayRef]>, SqlError>;
@@ -43,6 +45,8 @@ pub(crate) struct FilePages {
     pub(crate) table: Arc<TableDef>,
     pub(crate) matches: Vec<ColumnMatch>,
     pub(crate) files: HashMap<SegmentId, Arc<SlicedFile>>,
+    /// The number of slices in all files.
+    pub(crate) slices: u64,
 }
 
 fn page_id(segment: &SegmentMeta, slice: usize, column: &ColumnDef) -> PageId {
@@ -103,6 +107,15 @@ impl FilePages {
         self.lake.pages.cache()
     }
 
+    /// Returns how many slices of each of a scan's columns stay in a cache until the scan reads them. More would be decoded again.
+    fn slices_kept(&self, scan: ScanExtent) -> u64 {
+        if self.cache().can_keep(scan.bytes.saturating_mul(CACHE_PER_KEPT_SCAN)) {
+            return u64::MAX;
+        }
+        // Streams may be in two runs at once.
+        self.cache().prefetch_bytes_max() as u64 / (2 * scan.bytes / self.slices.max(1)).max(1)
+    }
+
     /// Returns a slice of a column in its packed form, with the tier that had it and the bytes that were fetched for it.
     pub(crate) async fn page(
         &self,
@@ -131,14 +144,16 @@ impl FilePages {
                 return Ok((values, Tier::Memory, 0));
             }
         };
-        let run = file.run(slice, stored);
+        let run = file.run(slice, stored, self.slices_kept(scan));
         let first = run.slices.start;
+        // Scans of other sizes have runs of other lengths.
+        let key = page_id(segment, first * RUN_SLICES_MAX + run.slices.len() - 1, column);
         let decoding = || {
             let lake = self.lake.clone();
             RunDecoding { lake, location: self.location.clone(), file: file.clone(), run, stored, position, column: column.clone(), scan }
                 .decode_and_keep()
         };
-        let flight = self.lake.runs.join(page_id(segment, first, column), decoding);
+        let flight = self.lake.runs.join(key, decoding);
         let arrays = flight.await.ok_or_else(|| SqlError::internal(format!("decoding page {id} failed")))??;
         Ok((arrays[slice - first].clone(), Tier::Remote, bytes))
     }

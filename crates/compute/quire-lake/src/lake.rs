@@ -31,7 +31,7 @@ pub struct Lake {
     pub(crate) readers: readers::Readers,
     pub(crate) footers: parquet_files::Footers,
     pub(crate) iceberg: iceberg::Caches,
-    /// The runs that are being decoded, by their first pages.
+    /// The runs that are being decoded.
     pub(crate) runs: Flights<DecodedRun>,
     /// The latest files of each table, by location, source and table id. An entry serves for as long as listings find the same files.
     tables: MemoryCache<(String, ForeignSource, TableId), TableFiles>,
@@ -41,8 +41,8 @@ impl Lake {
     pub fn new(pages: Arc<PageColumns>) -> Arc<Lake> {
         Arc::new(Lake {
             client: pages.client.clone(),
+            readers: readers::Readers::new(pages.cache().capacity_bytes()),
             pages,
-            readers: Default::default(),
             footers: Default::default(),
             iceberg: Default::default(),
             runs: Flights::default(),

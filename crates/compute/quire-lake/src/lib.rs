@@ -34,4 +34,4 @@ pub use columns::InferredColumn;
 pub use errors::FILES_MAX;
 pub use lake::Lake;
 pub use listed_tables::{ListedTables, PresumedFiles};
-pub use readers::{READ_LAKE, serve_lake_reads};
+pub use readers::{READ_LAKE, reader_process_ids, serve_lake_reads};

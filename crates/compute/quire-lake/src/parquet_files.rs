@@ -38,6 +38,8 @@ pub(crate) use footer::{FileColumn, FileFooter, FileRowGroup};
 const CACHED_BYTES_MAX: usize = 32 << 20;
 /// The largest footer, which describes about half a million column chunks.
 const FOOTER_BYTES_MAX: u64 = 64 << 20;
+/// The most that a chunk counts among the bytes that are being decoded. A larger one usually has many pages.
+const PAGE_BYTES_COUNTED_MAX: u64 = 32 << 20;
 /// The first read of a file's end takes one part in so many, within (below) a least and a greatest size. A footer rarely has more.
 const TAIL_ONE_IN: u64 = 512;
 const TAIL_BYTES_MIN: u64 = 64 << 10;
@@ -129,10 +131,11 @@ impl Lake {
 
     /// Fetches a chunk's first block, which usually is all of it, and then has a child decode the chunk.
     async fn decoded_chunk(&self, read: &ChunkRead<'_>, request: Vec<u8>) -> Result<Vec<Vec<u8>>, Failure> {
-        let chunk = &read.footer.row_groups[read.row_group].chunks[read.column].range;
+        let stored = &read.footer.row_groups[read.row_group].chunks[read.column];
+        let chunk = &stored.range;
         let first = chunk.start..chunk.end.min(chunk.start + BLOCK_BYTES_MAX);
-        // Each later block takes the place of the one before it.
-        let _admitted = self.readers.admit(first.end - first.start).await;
+        // Each later block takes the place of the one before it. But DuckDB may write a whole chunk as one page, which the child holds.
+        let _admitted = self.readers.admit(stored.uncompressed_bytes.min(PAGE_BYTES_COUNTED_MAX).max(first.end - first.start)).await;
         let block = self.fetch_range(read.location, read.file, first).await.map_err(Failure::Other)?;
         let fetch: Fetch<'_> = &|range: Range<u64>| {
             async move {

@@ -23,12 +23,18 @@ mod process;
 
 pub use child::serve_lake_reads;
 pub(crate) use messages::{JobError, MESSAGE_BYTES_MAX};
+pub use process::reader_process_ids;
 
 /// The only argument of a child process that reads for the lake. Given it, the program must call [`serve_lake_reads`].
 pub const READ_LAKE: &str = "--read-for-lake";
 
-/// The most bytes of a file that the node holds for one job. Nearly every column chunk of a million rows fits.
-pub(crate) const BLOCK_BYTES_MAX: u64 = 16 << 20;
+/// The most bytes of a file that the node holds for one job. A million numbers fit.
+pub(crate) const BLOCK_BYTES_MAX: u64 = 8 << 20;
+/// The jobs in flight may have the node's memory divided by this number, and at least (below) so many blocks.
+const MEMORY_PER_JOBS: u64 = 16;
+const BLOCKS_MIN: u64 = 3;
+/// More bytes in flight than this for each process would only wait for one.
+const BYTES_PER_PROCESS_MAX: u64 = 32 << 20;
 /// A process ends after one to two such periods without a job, which returns its memory. Starting one takes some milliseconds.
 const IDLE_PERIOD: Duration = Duration::from_secs(15);
 
@@ -59,27 +65,26 @@ pub(crate) enum Failure {
 pub(crate) struct Readers {
     /// One permit for each process that may have a job.
     turns: Semaphore,
-    /// The bytes of files that have been fetched for jobs, or are being fetched.
+    /// The bytes that jobs are fetching or decoding.
     fetched: ByteQueue,
     /// The processes without a job, each with the end of its last one. The newest is last.
     idle: Arc<Mutex<Vec<(Process, clock::Instant)>>>,
     ending_idle: Once,
 }
 
-impl Default for Readers {
-    fn default() -> Readers {
+impl Readers {
+    pub(crate) fn new(memory_bytes: u64) -> Readers {
         // With one more, the processors stay busy while a process waits for its input.
         let processes = std::thread::available_parallelism().map_or(1, usize::from) + 1;
+        let bytes = (memory_bytes / MEMORY_PER_JOBS).min(processes as u64 * BYTES_PER_PROCESS_MAX).max(BLOCKS_MIN * BLOCK_BYTES_MAX);
         Readers {
             turns: Semaphore::new(processes),
-            fetched: ByteQueue::new(u32::try_from(processes as u64 * BLOCK_BYTES_MAX).unwrap_or(u32::MAX)),
+            fetched: ByteQueue::new(u32::try_from(bytes).unwrap_or(u32::MAX)),
             idle: Arc::default(),
             ending_idle: Once::new(),
         }
     }
-}
 
-impl Readers {
     /// Runs a job with one input and one output in a child process. A crash is an error.
     pub(crate) async fn run(&self, job: Job, input: Bytes) -> Result<Bytes, String> {
         match self.run_with(job, vec![input], None).await {

@@ -189,14 +189,14 @@ impl SlicedFile {
         self.around(slice, RUN_SLICES_MAX)
     }
 
-    /// Returns the run that contains a slice of the file's column at this position.
-    pub(crate) fn run(&self, slice: usize, column: usize) -> Run {
+    /// Returns the run that contains a slice of the file's column at this position, and has at most `slices_max` slices.
+    pub(crate) fn run(&self, slice: usize, column: usize, slices_max: u64) -> Run {
         let row_group = self.row_group_of(slice);
         let group = &self.footer.row_groups[row_group];
         let all = &self.groups[row_group];
         let slice_bytes = group.chunks[column].uncompressed_bytes / all.len() as u64;
         // A power of two, so that runs of any length end where the longest ones do.
-        let length = 1 << (RUN_BYTES / slice_bytes.max(1)).clamp(1, RUN_SLICES_MAX as u64).ilog2();
+        let length = 1 << (RUN_BYTES / slice_bytes.max(1)).min(slices_max).clamp(1, RUN_SLICES_MAX as u64).ilog2();
         let slices = self.around(slice, length);
         let rows = slices.clone().map(|slice| slice_rows(group.rows, all.len(), slice - all.start)).collect();
         Run { row_group, slices, rows }

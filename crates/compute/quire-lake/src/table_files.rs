@@ -88,15 +88,21 @@ impl Described {
             }
         }
         let view = TableView { next_row_id: RowId(next_row), segments: Arc::new(segments), ..TableView::default() };
-        let pages =
-            FilePages { lake: lake.clone(), location: location.into(), table: table.clone(), matches: matches.to_vec(), files: sliced };
+        let pages = FilePages {
+            lake: lake.clone(),
+            location: location.into(),
+            table: table.clone(),
+            matches: matches.to_vec(),
+            files: sliced,
+            slices,
+        };
         Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique: vec![] })
     }
 
     /// Returns the same files under a definition that knows that the column at a position ascends, with these bounds in each file. The first
     /// such column is the table's clustering.
     fn with_key(&self, column: usize, bounds: Vec<SliceBounds>, is_unique: bool) -> Result<Described, SqlError> {
-        let FilePages { lake, location, table, matches, files } = self.pages.as_ref();
+        let FilePages { lake, location, table, matches, files, slices } = self.pages.as_ref();
         let is_first = table.clustering.is_empty();
         let mut table = TableDef::clone(table);
         table.clustering.extend(is_first.then_some(table.columns[column].id));
@@ -112,7 +118,8 @@ impl Described {
             sliced.insert(file.segment.id, Arc::new(file));
         }
         let view = TableView { segments: Arc::new(segments), ..TableView::clone(&self.view) };
-        let pages = FilePages { lake: lake.clone(), location: location.clone(), table, matches: matches.clone(), files: sliced };
+        let pages =
+            FilePages { lake: lake.clone(), location: location.clone(), table, matches: matches.clone(), files: sliced, slices: *slices };
         let unique = self.unique.iter().copied().chain(is_unique.then_some(column)).collect();
         Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique })
     }

@@ -48,7 +48,7 @@ pub use quire_copy::CopyPart;
 pub use quire_copy::READ_PARQUET;
 pub use quire_copy::read_parquet;
 pub use quire_error::Notice;
-pub use quire_lake::{READ_LAKE, serve_lake_reads};
+pub use quire_lake::{READ_LAKE, reader_process_ids, serve_lake_reads};
 pub use quire_node::cancel::CancelHandle;
 pub use quire_node::logged_text::LoggedText;
 pub use quire_node::notifications::Inbox;

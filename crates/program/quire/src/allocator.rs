@@ -131,11 +131,21 @@ fn purge_above(bound: u64) -> io::Result<Infallible> {
     }
 }
 
-/// Returns the anonymous resident memory of the process. Pages of files do not count, since the kernel reclaims them when it needs to.
+/// The memory that the readers of the lake may take between two measurements.
+const READERS_BURST_BYTES: u64 = 64 << 20;
+
+/// Returns the resident memory of the process, with that of its children that read for the lake.
 fn resident_bytes() -> io::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
+    // A child may have just ended.
+    let readers = quire_sql::reader_process_ids().into_iter().filter_map(|id| resident_bytes_of(&id.to_string()).ok());
+    Ok(resident_bytes_of("self")? + readers.reduce(u64::saturating_add).map_or(0, |bytes| bytes + READERS_BURST_BYTES))
+}
+
+/// Returns the anonymous resident memory of a process. Pages of files do not count, since the kernel reclaims them when it needs to.
+fn resident_bytes_of(process: &str) -> io::Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB")?.trim().parse::<u64>().ok());
-    kib.map(|kib| kib << 10).ok_or_else(|| io::Error::other("/proc/self/status has no RssAnon"))
+    kib.map(|kib| kib << 10).ok_or_else(|| io::Error::other(format!("/proc/{process}/status has no RssAnon")))
 }
 
 /// The size of the blocks in which memory is touched at startup. Once a block is freed, the allocator serves any request from its parts.

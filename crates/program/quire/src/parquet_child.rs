@@ -15,7 +15,7 @@ pub(crate) fn read_for_copy() -> ExitCode {
 
 pub(crate) fn read_for_lake() -> ExitCode {
     crate::life::lower_priority();
-    run_limited(quire_sql::serve_lake_reads)
+    run_limited(|| quire_sql::serve_lake_reads(|| mimalloc::collect(true)))
 }
 
 fn run_limited(read: impl FnOnce() -> Result<(), String>) -> ExitCode {

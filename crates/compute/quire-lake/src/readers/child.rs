@@ -15,12 +15,15 @@ use crate::{iceberg, parquet_files};
 
 /// The most characters of an error's text, which may quote the file.
 const REASON_CHARS_MAX: usize = 500;
+/// After a job with so much input, a process gives back the memory that it has freed, since it may then be idle for long.
+const LARGE_INPUT_BYTES: usize = 2 << 20;
 
 /// Does the jobs that arrive on the socket that is standard output. Ends the process when standard input closes, even during a job.
-pub fn serve_lake_reads() -> Result<(), String> {
+/// `release_memory` returns freed memory to the kernel.
+pub fn serve_lake_reads(release_memory: fn()) -> Result<(), String> {
     let start = || -> io::Result<()> {
         std::thread::Builder::new().name("watch the node".into()).spawn(exit_with_node)?;
-        serve(Arc::new(UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?)))
+        serve(Arc::new(UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?)), release_memory)
     };
     start().map_err(|error| error.to_string())
 }
@@ -30,7 +33,7 @@ fn exit_with_node() {
     std::process::exit(i32::from(read.is_err()));
 }
 
-fn serve(socket: Arc<UnixStream>) -> io::Result<()> {
+fn serve(socket: Arc<UnixStream>, release_memory: fn()) -> io::Result<()> {
     let pull: Pull = {
         let socket = socket.clone();
         Arc::new(move |range: Range<u64>| pull_block(&socket, range))
@@ -42,6 +45,7 @@ fn serve(socket: Arc<UnixStream>) -> io::Result<()> {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error),
         };
+        let is_large = parts.iter().map(Vec::len).sum::<usize>() >= LARGE_INPUT_BYTES;
         match answer(job, parts.into_iter().map(Bytes::from).collect(), &pull) {
             Ok(parts) => send(&*socket, Kind::Done, &parts.iter().map(Buffer::as_slice).collect::<Vec<_>>())?,
             Err(JobError::TooLarge) => send(&*socket, Kind::TooLarge, &[])?,
@@ -49,6 +53,9 @@ fn serve(socket: Arc<UnixStream>) -> io::Result<()> {
                 let reason: String = reason.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();
                 send(&*socket, Kind::Damaged, &[reason.as_bytes()])?;
             }
+        }
+        if is_large {
+            release_memory();
         }
     }
 }
@@ -83,7 +90,7 @@ mod tests {
     fn a_child_goes_on_after_a_damaged_file_and_ends_with_its_socket() {
         let (node, child) = UnixStream::pair().unwrap();
         std::thread::scope(|scope| {
-            let served = scope.spawn(move || serve(Arc::new(child)));
+            let served = scope.spawn(move || serve(Arc::new(child), || ()));
             for _ in 0..2 {
                 send(&node, Kind::Job(Job::Footer), &[&[0u8][..]]).unwrap();
                 assert_eq!(Message::receive(&node).unwrap().kind, Kind::Damaged);

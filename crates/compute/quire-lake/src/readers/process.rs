@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quire_kit::{task, threads};
 
 use super::READ_LAKE;
@@ -15,6 +16,13 @@ use super::messages::{JobError, Kind, Message, fits, send};
 
 /// The longest silence of a child that has a job. A job takes some seconds at most, but the child has a low priority.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
+
+static RUNNING: Mutex<Vec<u32>> = Mutex::new(vec![]);
+
+/// Returns the ids of the child processes that read for the lake. Their memory counts as their node's.
+pub fn reader_process_ids() -> Vec<u32> {
+    RUNNING.lock().clone()
+}
 
 /// A running child. Dropping this kills it.
 pub(super) struct Process {
@@ -36,7 +44,9 @@ impl Process {
             command.arg(READ_LAKE).env("RUST_BACKTRACE", "0");
             // Nothing is written to the child's input. The child exits when that closes, however the node has ended.
             command.stdin(Stdio::piped()).stdout(OwnedFd::from(other_end)).stderr(Stdio::null());
-            Ok(Process { child: Some(command.spawn()?), socket: Arc::new(socket) })
+            let child = command.spawn()?;
+            RUNNING.lock().push(child.id());
+            Ok(Process { child: Some(child), socket: Arc::new(socket) })
         })
         .await
     }
@@ -73,6 +83,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 impl Drop for Process {
     fn drop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
+        RUNNING.lock().retain(|id| *id != child.id());
         let warn = |error: io::Error| tracing::warn!(%error, "cannot end a process that reads files");
         // The kernel takes a while to free a large process, and this may be a serving thread.
         let ended = child.kill().and_then(|()| {
