@@ -78,6 +78,37 @@ async fn the_aggregates_for_analysts_spill() -> Result<()> {
     quire.stop().await
 }
 
+/// The few quotes are searched in memory. With all of them, both sides are sorted in files.
+#[tokio::test]
+async fn an_as_of_join_without_a_key_has_the_same_partners_in_memory_and_beyond() -> Result<()> {
+    let (mut quire, client) = start("32MiB").await?;
+    let table =
+        "CREATE TABLE quotes AS SELECT i * 7919 % 900000 * 10 AS at, i * 7919 % 900000 AS bid FROM generate_series(0::int8, 899999) i";
+    client.batch_execute(table).await?;
+    until_sealed(&client, "quotes").await?;
+    let join = |quotes: i64, comparison: &str, partner: &str| {
+        let trades = format!("(SELECT nullif(i, 7) * 5 AS at FROM generate_series(-1::int8, 2 * {quotes}) i) t");
+        let quotes = format!("(SELECT * FROM quotes WHERE bid < {quotes}) q MATCH_CONDITION (t.at {comparison} q.at)");
+        format!("SELECT count(*) - count(bid), bool_and(bid = {partner}) FROM {trades} ASOF JOIN {quotes}")
+    };
+    for quotes in [1000, 900_000] {
+        for (comparison, partner, expected) in [
+            (">=", format!("least(t.at / 10, {quotes} - 1)"), "2|t"),
+            (">", "(t.at - 1) / 10".to_string(), "3|t"),
+            ("<=", "(t.at + 9) / 10".to_string(), "3|t"),
+            ("<", "(t.at + 10) / 10".to_string(), "4|t"),
+        ] {
+            let query = join(quotes, comparison, &partner);
+            assert_eq!(lines(&client, &query).await?, [expected], "{query}");
+        }
+    }
+    let plan = lines(&client, &format!("EXPLAIN {}", join(1000, ">=", "0"))).await?.join("\n");
+    ensure!(plan.contains("AsOfSearchExec"), "{plan}");
+    client.batch_execute("SET temp_file_limit = '1MB'").await?;
+    assert_eq!(quire_tests::sqlstate(&client, &join(900_000, ">=", "0")).await?, "53400");
+    quire.stop().await
+}
+
 /// Sorts, groups and joins 100 MB of texts of `bytes` bytes each, in batches of the size that the node chooses.
 async fn sort_group_and_join(bytes: usize) -> Result<()> {
     let (mut quire, client) = start("64MiB").await?;
