@@ -1,4 +1,4 @@
-//! Finds the integer columns by which a foreign table is sorted, and those that are unique.
+//! Finds the integer columns by which a foreign table is sorted, and those that are unique or have no NULL.
 //!
 //! Files declare no keys, and few declare an order. But many are written in the order of their key, and then groups need no hash table.
 //! A column is examined once all its pages are in memory, so the result is proven and costs no read.
@@ -16,7 +16,10 @@ pub(crate) type SliceBounds = Vec<(i64, i64)>;
 pub(crate) enum Order {
     /// A page is not in memory.
     Unknown,
+    /// The column has a NULL, or is not of a type that is examined.
     None,
+    /// The column has no NULL, but does not ascend.
+    Unsorted,
     /// Each slice ascends, and no two overlap beyond their ends.
     Ascending {
         /// The bounds for each file.
@@ -33,7 +36,6 @@ fn ascent<T: ArrowNativeType + Into<i64> + Ord>(values: &[T]) -> Option<(i64, i6
 
 fn ascent_of_page(page: &ArrayRef) -> Option<(i64, i64, bool)> {
     match page.data_type() {
-        _ if page.null_count() > 0 => None,
         DataType::Int8 => ascent(page.as_primitive::<Int8Type>().values()),
         DataType::Int16 => ascent(page.as_primitive::<Int16Type>().values()),
         DataType::Int32 => ascent(page.as_primitive::<Int32Type>().values()),
@@ -59,12 +61,15 @@ pub(crate) fn order_of(column: &ColumnDef, segments: &[&SegmentMeta], cache: &Pa
 }
 
 fn order_of_pages(files: &[Vec<ArrayRef>]) -> Order {
+    if files.iter().flatten().any(|page| page.null_count() > 0) {
+        return Order::None;
+    }
     let mut bounds = vec![];
     let mut is_unique = true;
     for pages in files {
         let mut of_file = vec![];
         for page in pages {
-            let Some((first, last, is_strict)) = ascent_of_page(page) else { return Order::None };
+            let Some((first, last, is_strict)) = ascent_of_page(page) else { return Order::Unsorted };
             is_unique &= is_strict;
             of_file.push((first, last));
         }
@@ -74,7 +79,7 @@ fn order_of_pages(files: &[Vec<ArrayRef>]) -> Order {
     all.sort_unstable();
     // A column with one value in each slice, such as a partition's key, orders nothing.
     if all.iter().all(|(first, last)| first == last) || !all.is_sorted_by(|one, next| one.1 <= next.0) {
-        return Order::None;
+        return Order::Unsorted;
     }
     Order::Ascending { is_unique: is_unique && all.is_sorted_by(|one, next| one.1 < next.0), bounds }
 }
@@ -101,7 +106,7 @@ mod tests {
         assert_eq!(is_unique(&[&[Some(1), Some(1), Some(2)]]), Some(false));
         assert_eq!(is_unique(&[&[Some(1), Some(3)], &[Some(2), Some(4)]]), None);
         assert_eq!(is_unique(&[&[Some(2), Some(1)]]), None);
-        assert_eq!(is_unique(&[&[None, Some(1), Some(2)]]), None);
+        assert_eq!(order_of_pages(&[vec![Arc::new(Int64Array::from(vec![None, Some(1), Some(2)]))]]), Order::None);
         assert_eq!(is_unique(&[&[Some(1), Some(1)], &[Some(2), Some(2)]]), None);
     }
 }

@@ -3,6 +3,7 @@
 //! A table whose files are all described is planned like one of Quire's own, and its plans are cached. A table with partitions is described
 //! only for each scan, after the scan's conditions have excluded files.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -20,7 +21,10 @@ use quire_operators::errors::datafusion_error;
 use quire_scan::{NULLS_UNKNOWN, unpruned_row_groups};
 use quire_segment::{distinct_estimate, sketch, unpack};
 use quire_table::foreign::{ForeignRows, ForeignView};
-use quire_types::{ColumnDef, PageMeta, RowGroupMeta, RowId, RowIds, RowSet, ScanExtent, SegmentMeta, SqlType, TableDef, TableView};
+use quire_types::{
+    ColumnDef, ConstraintDef, ConstraintKind, PageMeta, RowGroupMeta, RowId, RowIds, RowSet, ScanExtent, SegmentMeta, SqlType, TableDef,
+    TableView,
+};
 
 use crate::Lake;
 use crate::errors::{FILES_MAX, damaged, too_many_files};
@@ -99,20 +103,16 @@ impl Described {
         Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique: vec![] })
     }
 
-    /// Returns the same files under a definition that knows that the column at a position ascends, with these bounds in each file. The first
-    /// such column is the table's clustering.
-    fn with_key(&self, column: usize, bounds: Vec<SliceBounds>, is_unique: bool) -> Result<Described, SqlError> {
-        let FilePages { lake, location, table, matches, files, slices } = self.pages.as_ref();
-        let is_first = table.clustering.is_empty();
-        let mut table = TableDef::clone(table);
-        table.clustering.extend(is_first.then_some(table.columns[column].id));
-        table.columns[column].nullable = false;
+    /// Returns the same files under a definition that knows more about them. `bounds` are those of a new clustering column in each file.
+    fn redefined(&self, table: TableDef, bounds: Option<Vec<SliceBounds>>, unique: Vec<usize>) -> Result<Described, SqlError> {
+        let FilePages { lake, location, matches, files, slices, .. } = self.pages.as_ref();
         let table = Arc::new(table);
+        let mut bounds = bounds.into_iter().flatten();
         let mut sliced = HashMap::new();
         let mut segments = vec![];
-        for (segment, bounds) in self.view.segments.iter().zip(bounds) {
+        for segment in self.view.segments.iter() {
             let SlicedFile { scanned, footer, .. } = files[&segment.id].as_ref();
-            let key_bounds = if is_first { bounds } else { scanned.key_bounds.clone() };
+            let key_bounds = bounds.next().unwrap_or_else(|| scanned.key_bounds.clone());
             let file = SlicedFile::new(location, &table, matches, ScannedFile { key_bounds, ..scanned.clone() }, footer.clone())?;
             segments.push(file.segment.clone());
             sliced.insert(file.segment.id, Arc::new(file));
@@ -120,7 +120,6 @@ impl Described {
         let view = TableView { segments: Arc::new(segments), ..TableView::clone(&self.view) };
         let pages =
             FilePages { lake: lake.clone(), location: location.clone(), table, matches: matches.clone(), files: sliced, slices: *slices };
-        let unique = self.unique.iter().copied().chain(is_unique.then_some(column)).collect();
         Ok(Described { view: Arc::new(view), pages: Arc::new(pages), unique })
     }
 
@@ -214,21 +213,37 @@ impl TableFiles {
         self.whole.lock().clone()
     }
 
-    /// Notes the order and the uniqueness of the columns whose pages have all arrived in memory.
+    /// Notes what the columns have shown whose pages have all arrived in memory. The first sorted column becomes the table's clustering.
     fn examine_columns(&self) -> Result<(), SqlError> {
         let Some(mut unexamined) = self.unexamined.try_lock() else { return Ok(()) };
-        let Some(mut whole) = self.described() else { return Ok(()) };
-        let view = whole.view.clone();
-        let segments: Vec<&SegmentMeta> = view.segments.iter().map(Arc::as_ref).collect();
-        for column in std::mem::take(&mut *unexamined) {
-            match order_of(&self.table.columns[column], &segments, self.lake.pages.cache()) {
-                Order::Unknown => unexamined.push(column),
-                Order::Ascending { bounds, is_unique } if is_unique || whole.pages.table.clustering.is_empty() => {
-                    whole = whole.with_key(column, bounds, is_unique)?;
-                    *self.whole.lock() = Some(whole.clone());
+        let Some(whole) = self.described().filter(|whole| !whole.view.segments.is_empty()) else { return Ok(()) };
+        let segments: Vec<&SegmentMeta> = whole.view.segments.iter().map(Arc::as_ref).collect();
+        let mut table = Cow::Borrowed(whole.pages.table.as_ref());
+        let mut key_bounds = None;
+        let mut unique = whole.unique.clone();
+        for position in std::mem::take(&mut *unexamined) {
+            let column = &self.table.columns[position];
+            match order_of(column, &segments, self.lake.pages.cache()) {
+                Order::Unknown => unexamined.push(position),
+                Order::None => {}
+                Order::Unsorted => table.to_mut().columns[position].nullable = false,
+                Order::Ascending { bounds, is_unique } => {
+                    let table = table.to_mut();
+                    table.columns[position].nullable = false;
+                    unique.extend(is_unique.then_some(position));
+                    if table.clustering.is_empty() {
+                        table.clustering.push(column.id);
+                        // A scan searches the sorted pages of an indexed column, and needs nothing else of the index.
+                        let index = ConstraintKind::Index { columns: vec![column.id], unique: false, form: None };
+                        table.constraints.push(ConstraintDef::new(format!("{}_order", column.name), index));
+                        key_bounds = Some(bounds);
+                    }
                 }
-                Order::Ascending { .. } | Order::None => {}
             }
+        }
+        if let Cow::Owned(table) = table {
+            let redefined = whole.redefined(table, key_bounds, unique)?;
+            *self.whole.lock() = Some(redefined);
         }
         Ok(())
     }

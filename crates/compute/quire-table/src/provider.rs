@@ -119,8 +119,7 @@ impl QuireTable {
 
     /// Whether a plan for another snapshot of the table serves this one too. A foreign table's keys and order depend on its files.
     pub fn fits_plan_of(&self, other: &QuireTable) -> bool {
-        self.files.is_none()
-            || self.has_whole_view() && self.constraints == other.constraints && self.def.clustering == other.def.clustering
+        self.files.is_none() || self.has_whole_view() && self.constraints == other.constraints && self.def == other.def
     }
 
     /// Whether `view` has all of the table's segments, as a cached plan needs. The scans of a foreign table may each choose their own.

@@ -161,7 +161,8 @@ fn a_footer_that_lies_changes_no_value() {
     file.footer.row_groups[0].chunks[0].bounds = (Some(Datum::Int(0)), Some(Datum::Int(1)));
     assert_eq!(&file.read(SqlType::Int4, &[0, 2]).unwrap()[0], &values);
     file.footer.row_groups[0].rows = 3;
-    assert_eq!(file.read(SqlType::Int4, &[0, 3]).unwrap_err(), JobError::damaged("its pages have fewer rows than its row group counts"));
+    let error = file.read(SqlType::Int4, &[0, 3]).unwrap_err();
+    assert!(matches!(&error, JobError::Damaged(reason) if reason.contains("expected 3, got 2")), "{error}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The operator's description of locations: the TOML of `--lake-file`, and the short form of `quire dev --lake`.
 //!
-//! Errors quote no value, since somebody may have put a secret where a file's name belongs.
+//! Errors quote no value, since an operator may have put a secret where a file's name belongs.
 
 use std::path::{Path, PathBuf};
 
