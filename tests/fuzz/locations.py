@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from harness import Failed
+from harness import Failed, PageServer
 
 from .grpc import Channel, proto
 from .mutation import mutated
@@ -26,8 +26,7 @@ def lake_files(quire: pathlib.Path, work: pathlib.Path, log: pathlib.Path) -> It
     ).encode()
     (work / "files").mkdir()
     (work / "token").write_text("token")
-    command = [str(quire), "pages", "--lake-file", "lake.toml", "--object-store", "none://", "--storage", f"{HOST}:1"]
-    command += ["--listen", f"{HOST}:0", "--touch-memory", "0"]
+    command = PageServer(quire, f"{HOST}:1", "none://", log, "--lake-file", "lake.toml", "--touch-memory", "0").command
 
     def start(text: bytes) -> tuple[int, bytes]:
         (work / "lake.toml").write_bytes(text)

@@ -15,6 +15,7 @@ MIB = 1 << 20
 LIMIT_MIB = 256
 # docs/reference/limits.md lets a process have so much, with the memory that it has freed.
 PEAK_MIB_MAX = LIMIT_MIB * 17 // 16 + 128
+SCAN_SECONDS_MAX = 600
 TIMES = 10
 GROUP_ROWS = 1_000_000
 ROWS = f"SELECT id, (hash(id) >> 1)::bigint AS a, (hash(id, 1) >> 1)::bigint AS b, md5(id::text) AS label FROM range({2 * GROUP_ROWS}) r (id)"
@@ -45,6 +46,8 @@ def foreign_memory(args: argparse.Namespace) -> str:
         connect(cluster.url) as quire,
     ):
         harness.create_server(quire, "folder")
+        # No cache holds a run of slices here, so each chunk is fetched for each of its eight slices.
+        quire.execute(f"SET statement_timeout = '{SCAN_SECONDS_MAX}s'")
         sampler = FamilySampler(cluster.compute.pid)
         try:
             quire.execute("CREATE FOREIGN TABLE large () SERVER folder OPTIONS (path '*.parquet')")
