@@ -43,6 +43,8 @@ pub struct Catalog {
     pub publications: OrdMap<(DatabaseId, u32), Arc<crate::PublicationDef>>,
     /// The foreign servers of all databases, by database and id.
     pub servers: OrdMap<(DatabaseId, crate::ServerId), Arc<crate::ServerDef>>,
+    /// The event triggers of all databases, by database and name.
+    pub event_triggers: OrdMap<(DatabaseId, String), Arc<crate::EventTrigger>>,
     /// COMMENT ON texts by target object. Every target exists.
     pub comments: GroupedMap<CommentTarget, Arc<str>>,
     /// Roles, memberships, owners and privileges.
@@ -408,6 +410,8 @@ pub enum CatalogChange {
     Publication(crate::PublicationChange),
     /// Creates, alters or drops a foreign server.
     Server(crate::ServerChange),
+    /// Creates, alters or drops an event trigger. Rejected unless the recorded old definition is still current.
+    EventTrigger(crate::EventTriggerChange),
 }
 
 impl Catalog {
@@ -539,6 +543,7 @@ impl Catalog {
             CatalogChange::TextObject(change) => self.change_text_object(change),
             CatalogChange::Publication(change) => self.change_publication(change),
             CatalogChange::Server(change) => self.change_server(change),
+            CatalogChange::EventTrigger(change) => self.change_event_trigger(change),
             CatalogChange::Function(change) => self.change_function(change),
             CatalogChange::Trigger(change) => self.change_trigger(change),
             CatalogChange::Extension { database, name, now: Some(extension), .. } => {
@@ -575,6 +580,7 @@ impl CatalogChange {
             | CatalogChange::TextObject(_)
             | CatalogChange::Publication(_)
             | CatalogChange::Server(_)
+            | CatalogChange::EventTrigger(_)
             | CatalogChange::Database(_) => None,
             CatalogChange::Trigger(change) => change.trigger().map(|trigger| trigger.table),
             CatalogChange::Access(change) => change.relation(),
@@ -614,6 +620,7 @@ impl CatalogChange {
             | CatalogChange::TextObject(_)
             | CatalogChange::Publication(_)
             | CatalogChange::Server(_)
+            | CatalogChange::EventTrigger(_)
             | CatalogChange::Access(_) => None,
         }
     }

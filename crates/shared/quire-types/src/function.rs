@@ -208,6 +208,8 @@ impl FunctionType {
     pub const VOID: FunctionType = FunctionType::System(2278);
     /// The pseudo-type `trigger`.
     pub const TRIGGER: FunctionType = FunctionType::System(2279);
+    /// The pseudo-type `event_trigger`.
+    pub const EVENT_TRIGGER: FunctionType = FunctionType::System(3838);
     /// The type `bpchar[]`.
     pub const BPCHAR_ARRAY: FunctionType = FunctionType::System(1014);
     /// The pseudo-type `record`.

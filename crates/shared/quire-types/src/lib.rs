@@ -73,6 +73,9 @@ pub use function::{
 
 pub mod function_properties;
 
+mod event_trigger;
+pub use event_trigger::{DdlEvent, EVENT_TRIGGERS_LEVEL, EventTrigger, EventTriggerChange};
+
 mod collation;
 pub use collation::{BuiltinLocale, COLLATION_SETTING, Collation, ICU_LOCALE_SETTING};
 

@@ -301,6 +301,7 @@ impl<M: Manifest> View<M> {
         self.catalog.access.dump().into_iter().for_each(|change| catalog(CatalogChange::Access(change)));
         let publications = self.catalog.publications.values().cloned();
         publications.for_each(|now| catalog(CatalogChange::Publication(PublicationChange { was: None, now: Some(now) })));
+        self.catalog.event_triggers.values().for_each(|trigger| catalog(trigger.creation()));
         changes.extend(self.stream.dump());
         for (&table, rows) in &self.tables {
             changes.push(Change::RowLimit { table, next: rows.next_row_id });
