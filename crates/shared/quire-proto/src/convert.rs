@@ -461,6 +461,7 @@ impl From<&t::CatalogChange> for p::CatalogChange {
             t::CatalogChange::TextObject(change) => Change::TextObject(change.into()),
             t::CatalogChange::Publication(change) => Change::Publication(change.into()),
             t::CatalogChange::Server(change) => Change::Server(change.into()),
+            t::CatalogChange::EventTrigger(change) => Change::EventTrigger(change.into()),
             t::CatalogChange::Extension { database, name, was, now } => Change::Extension(p::ExtensionChange {
                 name: name.clone(),
                 was: was.map(|extension| extension.schema.0),
@@ -515,6 +516,7 @@ impl TryFrom<p::CatalogChange> for t::CatalogChange {
             Change::TextObject(change) => t::CatalogChange::TextObject(change.try_into()?),
             Change::Publication(change) => t::CatalogChange::Publication(change.try_into()?),
             Change::Server(change) => t::CatalogChange::Server(change.try_into()?),
+            Change::EventTrigger(change) => t::CatalogChange::EventTrigger(change.try_into()?),
             Change::Extension(change) => {
                 let extension = |schema, owner: Option<u32>| t::ExtensionDef { schema: t::SchemaId(schema), owner: owner.map(t::RoleId) };
                 let was = change.was.map(|schema| extension(schema, change.was_owner));
@@ -1073,6 +1075,7 @@ impl From<p::PageRead> for t::PageRead {
 mod access;
 mod comment;
 mod database;
+mod event_trigger;
 mod foreign;
 mod function;
 mod index_form;

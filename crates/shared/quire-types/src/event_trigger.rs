@@ -71,6 +71,11 @@ impl EventTrigger {
         (self.database, self.name.clone())
     }
 
+    /// Whether `other` is this trigger at another point, with the same function and state. Its event and tags never change.
+    pub fn fires_like(&self, other: &EventTrigger) -> bool {
+        self.id == other.id && self.function == other.function && self.enabled == other.enabled
+    }
+
     /// Returns the change that creates this trigger.
     pub fn creation(&self) -> CatalogChange {
         CatalogChange::EventTrigger(EventTriggerChange { was: None, now: Some(Arc::new(self.clone())) })

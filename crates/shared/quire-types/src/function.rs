@@ -349,6 +349,18 @@ impl UserFunctions {
     }
 }
 
+impl TriggerEnabled {
+    /// Returns the letter by which the system catalogs show the state.
+    pub fn letter(self) -> &'static str {
+        match self {
+            TriggerEnabled::Origin => "O",
+            TriggerEnabled::Disabled => "D",
+            TriggerEnabled::Replica => "R",
+            TriggerEnabled::Always => "A",
+        }
+    }
+}
+
 impl FunctionChange {
     /// Returns the id of the function that is created, changed or dropped.
     pub fn id(&self) -> Option<FunctionId> {
@@ -408,6 +420,8 @@ impl Catalog {
         let broken = self.functions.0.values().find(|function| !function.types().all(is_there) || !function.calls().all(is_known));
         let broken = broken.map(|function| format!("what {} {} needs is gone", function.kind_name(), function.name));
         let trigger = || self.triggers.values().find(|trigger| !is_known(trigger.function) || !self.id_taken(trigger.table));
-        broken.or_else(|| trigger().map(|trigger| format!("what trigger {} needs is gone", trigger.name)))
+        let broken = broken.or_else(|| trigger().map(|trigger| format!("what trigger {} needs is gone", trigger.name)));
+        let on_event = || self.event_triggers_of(self.database).find(|trigger| self.functions.get(trigger.function).is_none());
+        broken.or_else(|| on_event().map(|trigger| format!("the function of event trigger \"{}\" is gone", trigger.name)))
     }
 }

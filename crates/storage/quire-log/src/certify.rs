@@ -12,6 +12,7 @@ use quire_types::{
 };
 
 use crate::State;
+use crate::event_triggers::certify_event_trigger_change;
 use crate::foreign::{certify_server_change, certify_table_server, refuse_foreign_rows};
 use crate::level::Level;
 use crate::publications::certify_publication_change;
@@ -195,6 +196,7 @@ fn redefined_database(before: &Catalog, change: &CatalogChange) -> Option<Databa
         CatalogChange::CreateTable(table) => table.schema,
         CatalogChange::CreateView { view, .. } => view.schema,
         CatalogChange::TextObject(change) => return Some(change.key()?.0),
+        CatalogChange::EventTrigger(change) => return Some(change.now.as_ref()?.database),
         CatalogChange::Type(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::Function(change) => change.now.as_ref().or(change.was.as_ref())?.schema,
         CatalogChange::MoveSequence { .. } | CatalogChange::SetComment { .. } | CatalogChange::Access(_) => return None,
@@ -414,6 +416,7 @@ fn certify_catalog_change(catalog: &Catalog, change: &CatalogChange, level: Leve
         CatalogChange::TextObject(change) => certify_text_object_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Publication(change) => certify_publication_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Server(change) => certify_server_change(catalog, change),
+        CatalogChange::EventTrigger(change) => certify_event_trigger_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Type(change) => certify_type_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Function(change) => certify_function_change(catalog, change).map(Outcome::CatalogConflict),
         CatalogChange::Trigger(TriggerChange { now: Some(trigger), .. }) if level >= Level::EIGHTH && !id_taken(&trigger.table) => {
@@ -435,6 +438,7 @@ fn certify_database_change(catalog: &Catalog, change: &DatabaseChange, level: Le
         let is_used = is_fixed
             || catalog.schemas.of(id).next().is_some()
             || catalog.publications_in(id).next().is_some()
+            || catalog.event_triggers_of(id).next().is_some()
             || catalog.servers_in(id).next().is_some();
         return is_used.then(|| format!("database \"{}\" is not empty", catalog.database_name(id)));
     };
@@ -530,6 +534,7 @@ fn certify_access_change(catalog: &Catalog, change: &AccessChange) -> Option<Str
                 || uses.defaults().next().is_some()
                 || uses.memberships().next().is_some()
                 || catalog.text_objects.values().any(|object| object.owner == was.id)
+                || catalog.event_triggers.values().any(|trigger| trigger.owner == was.id)
                 || catalog.publications.values().any(|publication| publication.owner == was.id)
                 || catalog.extensions.values().any(|extension| extension.owner == Some(was.id))
                 || catalog.tables.values().any(|table| table.row_security.names(was.id));

@@ -38,6 +38,8 @@ mod publications;
 
 mod foreign;
 
+mod event_triggers;
+
 mod stream;
 
 mod purged;

@@ -4,7 +4,7 @@
 //!
 //! - Definitions by id: `A` database, `a` schema, `b` table (followed by the triggers of a table or view), `c` view, `i` sequence, `j` a
 //!   sequence's position since its definition was written, `x` and `X` extension, `y` type, `B` function, `T` database and oid → text
-//!   object, `V` database and id → foreign server (followed by its owner, grants and comment).
+//!   object, `V` database and id → foreign server (followed by its owner, grants and comment), `E` database and oid → event trigger.
 //! - Rows: `d` table → row limit, `e` table, LSN and ordinal → segment (from level 5 on its id), `S` segment → its metadata, `f` table and
 //!   first row id → delta batch, `g` table and LSN → deleted rows, `h` table and chunk → deleted rows.
 //! - Comments: `k` relation and part, `l` schema or database (0: the first database).
@@ -399,6 +399,10 @@ fn catalog_writes(catalog: &CatalogChange, out: &mut Vec<Write>) {
             out.push(put(key(b'V', &[server.database.0.into(), server.id.0.into()]), value(written)));
         }
         CatalogChange::Server(ServerChange::Drop { database, id }) => out.push(clear(b'V', &[database.0.into(), id.0.into()])),
+        CatalogChange::EventTrigger(change) => out.extend(change.now.as_ref().or(change.was.as_ref()).map(|trigger| {
+            let key = key(b'E', &[trigger.database.0.into(), trigger.id.into()]);
+            if change.now.is_some() { put(key, value(trigger.creation())) } else { Write::Delete(Family::State, key) }
+        })),
         CatalogChange::Database(change) => out.extend(change.id().map(|id| {
             let key = key(b'A', &[id.0.into()]);
             match change.now.is_some() || Catalog::initial().databases.contains_key(&id) {
@@ -473,6 +477,7 @@ fn comment_writes(change: &CatalogChange, view: &View, out: &mut Vec<Write>) {
         | CatalogChange::TextObject(_)
         | CatalogChange::Publication(_)
         | CatalogChange::Server(_)
+        | CatalogChange::EventTrigger(_)
         | CatalogChange::Database(_)
         | CatalogChange::Function(_)
         | CatalogChange::Trigger(_)

@@ -567,6 +567,32 @@ fn publications_round_trip() {
 }
 
 #[test]
+fn event_triggers_return() {
+    use quire_types::{DdlEvent, EventTrigger, EventTriggerChange, FunctionId};
+
+    for event in DdlEvent::ALL {
+        let was = EventTrigger {
+            id: 20_000,
+            database: DatabaseId(20_001),
+            name: "audit".into(),
+            owner: RoleId(20_002),
+            event,
+            function: FunctionId(20_003),
+            tags: vec!["DROP TABLE".into()],
+            enabled: TriggerEnabled::Always,
+            comment: Some("why".into()),
+        };
+        let now = EventTrigger { tags: vec![], enabled: TriggerEnabled::Disabled, comment: None, ..was.clone() };
+        for change in [was.creation(), was.change_to(now), was.removal()] {
+            assert_eq!(CatalogChange::try_from(v1::CatalogChange::from(&change)), Ok(change));
+        }
+    }
+    assert_eq!(EventTriggerChange::try_from(v1::EventTriggerChange::default()), Err(Malformed("event_trigger")));
+    let unknown = v1::EventTriggerDef { event: 9, ..Default::default() };
+    assert_eq!(EventTrigger::try_from(unknown), Err(Malformed("event_trigger.event")));
+}
+
+#[test]
 fn servers_and_foreign_tables_return() {
     use quire_types::{ForeignColumn, ForeignSource, ForeignTable, ServerChange, ServerDef, ServerId};
 

@@ -24,18 +24,30 @@ fn events_from_wire(bits: u32) -> t::TriggerEvents {
     t::TriggerEvents { insert: fires(INSERT), update: fires(UPDATE), delete: fires(DELETE), truncate: fires(TRUNCATE) }
 }
 
+pub(super) fn enabled_to_wire(enabled: t::TriggerEnabled) -> i32 {
+    i32::from(match enabled {
+        t::TriggerEnabled::Origin => Enabled::Origin,
+        t::TriggerEnabled::Disabled => Enabled::Not,
+        t::TriggerEnabled::Replica => Enabled::Replica,
+        t::TriggerEnabled::Always => Enabled::Always,
+    })
+}
+
+pub(super) fn enabled_from_wire(enabled: i32) -> Result<t::TriggerEnabled> {
+    Ok(match Enabled::try_from(enabled).map_err(|_| Malformed("trigger.enabled"))? {
+        Enabled::Origin => t::TriggerEnabled::Origin,
+        Enabled::Not => t::TriggerEnabled::Disabled,
+        Enabled::Replica => t::TriggerEnabled::Replica,
+        Enabled::Always => t::TriggerEnabled::Always,
+    })
+}
+
 impl From<&t::TriggerDef> for p::TriggerDef {
     fn from(trigger: &t::TriggerDef) -> Self {
         let timing = match trigger.timing {
             t::TriggerTiming::Before => Timing::Before,
             t::TriggerTiming::After => Timing::After,
             t::TriggerTiming::InsteadOf => Timing::InsteadOf,
-        };
-        let enabled = match trigger.enabled {
-            t::TriggerEnabled::Origin => Enabled::Origin,
-            t::TriggerEnabled::Disabled => Enabled::Not,
-            t::TriggerEnabled::Replica => Enabled::Replica,
-            t::TriggerEnabled::Always => Enabled::Always,
         };
         let constraint = |(deferrable, from): (t::Deferrable, Option<t::TableId>)| Constraint {
             deferrable: deferrable_to_wire(deferrable),
@@ -55,7 +67,7 @@ impl From<&t::TriggerDef> for p::TriggerDef {
             old_table: trigger.old_table.clone(),
             new_table: trigger.new_table.clone(),
             constraint: trigger.constraint.map(constraint),
-            enabled: enabled.into(),
+            enabled: enabled_to_wire(trigger.enabled),
         }
     }
 }
@@ -69,12 +81,7 @@ impl TryFrom<p::TriggerDef> for t::TriggerDef {
             Timing::After => t::TriggerTiming::After,
             Timing::InsteadOf => t::TriggerTiming::InsteadOf,
         };
-        let enabled = match Enabled::try_from(trigger.enabled).map_err(|_| Malformed("trigger.enabled"))? {
-            Enabled::Origin => t::TriggerEnabled::Origin,
-            Enabled::Not => t::TriggerEnabled::Disabled,
-            Enabled::Replica => t::TriggerEnabled::Replica,
-            Enabled::Always => t::TriggerEnabled::Always,
-        };
+        let enabled = enabled_from_wire(trigger.enabled)?;
         let constraint = |constraint: Constraint| {
             let from = (constraint.from != 0).then_some(t::TableId(constraint.from));
             Ok((deferrable_from_wire(constraint.deferrable)?, from))

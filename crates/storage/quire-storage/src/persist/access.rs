@@ -48,6 +48,7 @@ out.extend(general.map(|(of, now)| write(&AccessChange::Defaults { of: *of, was:
         | CatalogChange::Extension { .. } | CatalogChange::TextObject(_)
         | CatalogChange::Publication(_)
         | CatalogChange::Server(_)
+        | CatalogChange::EventTrigger(_)
         | CatalogChange::Database(_)
         | CatalogChange::Type(_)
         | CatalogChange::Function(_)

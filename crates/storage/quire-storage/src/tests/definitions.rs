@@ -159,6 +159,36 @@ fn what_is_written_of_servers_and_foreign_tables_is_what_is_read_again() {
 }
 
 #[test]
+fn what_is_written_of_event_triggers_is_what_is_read_again() {
+    use quire_types::{DdlEvent, EventTrigger, FunctionBody, FunctionChange, FunctionDef, FunctionId, FunctionType, TriggerEnabled};
+
+    let body = FunctionBody::Text("BEGIN END".into());
+    let function = Arc::new(FunctionDef::new(FunctionId(20_500), SchemaId(2200), "note", FunctionType::EVENT_TRIGGER, body));
+    let audit = EventTrigger {
+        id: 20_501,
+        database: FIRST_DATABASE.0,
+        name: "audit".into(),
+        owner: FIRST_ROLE.0,
+        event: DdlEvent::SqlDrop,
+        function: function.id,
+        tags: vec!["DROP TABLE".into()],
+        enabled: TriggerEnabled::Always,
+        comment: Some("why".into()),
+    };
+    let renamed = EventTrigger { name: "watch".into(), ..audit.clone() };
+    let commits = [
+        vec![CatalogChange::Function(FunctionChange { was: None, now: Some(function.clone()) }), audit.creation()],
+        vec![audit.change_to(renamed.clone())],
+        // A rewind drops a trigger and creates it again under the same id.
+        vec![renamed.removal(), audit.creation()],
+        vec![audit.removal(), CatalogChange::Function(FunctionChange { was: Some(function), now: None })],
+    ];
+    let catalogs = each_is_read_again(commits);
+    let triggers: Vec<Vec<_>> = catalogs.iter().map(|catalog| catalog.event_triggers_of(FIRST_DATABASE.0).collect()).collect();
+    assert_eq!(triggers, [vec![&audit], vec![&renamed], vec![&audit], vec![]]);
+}
+
+#[test]
 fn what_is_written_of_schemas_under_other_names_is_what_is_read_again() {
     let schema = |id, name: &str| SchemaDef { id, name: name.into(), database: FIRST_DATABASE.0 };
     let renamed = |id, from: &str, to: &str| CatalogChange::RenameSchema { schema: schema(id, to), from: from.into() };
