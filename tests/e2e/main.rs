@@ -33,6 +33,7 @@ mod described;
 mod distributed;
 mod earlier_copies;
 mod ended_spills;
+mod event_trigger_copies;
 mod explain;
 mod extension_owners;
 mod failover;

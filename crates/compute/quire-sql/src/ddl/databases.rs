@@ -357,5 +357,6 @@ fn drop_all_changes(catalog: &Catalog) -> Vec<CatalogChange> {
     let servers =
         catalog.own_servers().map(|server| CatalogChange::Server(ServerChange::Drop { database: server.database, id: server.id }));
     let relations = published.chain(views).chain(tables).chain(sequences).chain(servers);
-    relations.chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
+    let event_triggers = catalog.event_triggers_of(catalog.database).map(|trigger| trigger.removal());
+    relations.chain(event_triggers).chain(functions).chain(types).chain(of_text).chain(extensions).chain(schemas).collect()
 }

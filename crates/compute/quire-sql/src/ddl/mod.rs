@@ -7,6 +7,7 @@ pub(crate) mod comment;
 mod database_users;
 pub(crate) mod databases;
 pub(crate) mod dropping;
+mod event_triggers;
 pub(crate) mod extensions;
 mod foreign;
 pub(crate) mod functions;

@@ -10,6 +10,7 @@ use crate::ddl::branching::undrop::undrop_table;
 use crate::ddl::comment::comment_on;
 use crate::ddl::databases::{alter_database, create_database, drop_database};
 use crate::ddl::dropping::absent_objects::drop_absent;
+use crate::ddl::event_triggers::change_event_trigger;
 use crate::ddl::extensions::change_extension;
 use crate::ddl::foreign::statements::change_foreign;
 use crate::ddl::functions::change_routine;
@@ -57,6 +58,7 @@ pub(crate) async fn run_pg(cx: &mut WriteContext, statement: &PgStatement, trans
     }
     match statement {
         PgStatement::Trigger(trigger) => change_trigger(cx, trigger, transaction),
+        PgStatement::EventTrigger(statement) => change_event_trigger(cx, statement, transaction),
         PgStatement::Routine(routine) => Box::pin(change_routine(cx, routine, transaction)).await,
         PgStatement::Comment { on, text } => comment_on(cx, on, text.as_deref(), transaction),
         PgStatement::Copy(copy) if copy.is_from => Box::pin(copy_from(cx, copy, transaction)).await,

@@ -22,7 +22,6 @@ const fn kind(words: &'static [&'static str], name: &'static str, catalog: Optio
 const KINDS: &[Kind] = &[
     kind(&["ACCESS", "METHOD"], "access method", Some(("pg_am", "amname"))),
     kind(&["CONVERSION"], "conversion", Some(("pg_conversion", "conname"))),
-    kind(&["EVENT", "TRIGGER"], "event trigger", None),
     kind(&["FOREIGN", "DATA", "WRAPPER"], "foreign-data wrapper", None),
     kind(&["LANGUAGE"], "language", Some(("pg_language", "lanname"))),
     kind(&["OPERATOR", "CLASS"], "operator class", Some(("pg_opclass", "opcname"))),

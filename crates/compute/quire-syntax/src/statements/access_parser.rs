@@ -481,12 +481,8 @@ impl TokenReader<'_> {
 
     /// Parses ALTER … OWNER TO. Returns `None` for other kinds of objects, and for an ALTER TABLE with further actions.
     fn owner(&mut self) -> Result<Option<AccessStatement>, SqlError> {
-        const OTHERS: [(&[&str], &str); 4] = [
-            (&["LARGE", "OBJECT"], "large object"),
-            (&["SUBSCRIPTION"], "subscription"),
-            (&["OPERATOR"], "operator"),
-            (&["EVENT", "TRIGGER"], "event trigger"),
-        ];
+        const OTHERS: [(&[&str], &str); 3] =
+            [(&["LARGE", "OBJECT"], "large object"), (&["SUBSCRIPTION"], "subscription"), (&["OPERATOR"], "operator")];
         let kind = match () {
             () if self.word("TABLE") => OwnedObjectKind::Table,
             () if self.words(&["FOREIGN", "TABLE"]) => OwnedObjectKind::ForeignTable,

@@ -5,6 +5,7 @@ pub mod access;
 pub(crate) mod access_parser;
 pub mod alter_table;
 pub mod copy;
+pub mod event_triggers;
 pub mod exclusions;
 pub mod extensions;
 pub mod foreign;
@@ -35,6 +36,7 @@ use crate::statements::absent_objects::DropAbsent;
 use crate::statements::access::{AccessStatement, RoleSetting};
 use crate::statements::alter_table::ExtendedAlterTable;
 use crate::statements::copy::CopyStatement;
+use crate::statements::event_triggers::EventTriggerStatement;
 use crate::statements::exclusions::CreateTableWithExclusions;
 use crate::statements::extensions::ExtensionStatement;
 use crate::statements::foreign::ForeignStatement;
@@ -75,6 +77,7 @@ pub enum PgStatement {
     /// A statement about functions, procedures or aggregates.
     Routine(RoutineStatement),
     Trigger(TriggerStatement),
+    EventTrigger(Box<EventTriggerStatement>),
     /// COMMENT ON an object. Without a text, the comment is removed.
     Comment {
         on: CommentObject,
@@ -363,6 +366,9 @@ pub enum TwoPhase {
 pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<Option<PgStatement>, SqlError> {
     if let Some(routine) = routine_parser::parse(tokens)? {
         return Ok(Some(PgStatement::Routine(routine)));
+    }
+    if let Some(statement) = event_triggers::parse(tokens)? {
+        return Ok(Some(PgStatement::EventTrigger(Box::new(statement))));
     }
     if let Some(trigger) = triggers::parse(tokens)? {
         return Ok(Some(PgStatement::Trigger(trigger)));
@@ -772,11 +778,10 @@ fn commented(reader: &mut TokenReader<'_>) -> Result<CommentObject, SqlError> {
 }
 
 /// The first keywords of the object kinds that PostgreSQL's COMMENT ON accepts and Quire's does not.
-const UNSUPPORTED_COMMENT_KINDS: [&str; 16] = [
+const UNSUPPORTED_COMMENT_KINDS: [&str; 15] = [
     "ACCESS",
     "CAST",
     "CONVERSION",
-    "EVENT",
     "FOREIGN",
     "LANGUAGE",
     "LARGE",

@@ -19,6 +19,7 @@ use crate::ddl::dropping::drop_foreign::{drop_foreign_tables, drop_servers};
 use crate::ddl::dropping::drop_tables::drop_tables;
 use crate::ddl::dropping::drops::{drop_schemas, drop_views};
 use crate::ddl::dropping::object_dependents::drop_users_of_rows;
+use crate::ddl::event_triggers;
 use crate::ddl::extensions::{self, drop_extension};
 use crate::ddl::functions::drop_functions;
 use crate::ddl::materialized_views::drop_materialized_views;
@@ -166,6 +167,7 @@ pub(super) fn reassign_owned(
             transaction.change("REASSIGN OWNED", catalog.extension_change(name, Some(ExtensionDef { owner: Some(to), ..was })))?;
         }
         text_objects::reassign(from, to, transaction)?;
+        event_triggers::pass_on("REASSIGN OWNED", from, Some(to), transaction)?;
         publications::dependents::pass_on("REASSIGN OWNED", from, Some(to), transaction)?;
     }
     Ok(())
@@ -195,6 +197,7 @@ pub(super) async fn drop_owned(
                 "cannot drop objects owned by role quire because they are required by the database system",
             ));
         }
+        event_triggers::pass_on("DROP OWNED", role, None, transaction)?;
         publications::dependents::pass_on("DROP OWNED", role, None, transaction)?;
         drop_relations_of(cx, role, cascade, transaction).await?;
         revoke_all_of_role(role, transaction)?;

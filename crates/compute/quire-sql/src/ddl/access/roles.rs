@@ -408,6 +408,8 @@ fn dependents(catalog: &Catalog, role: RoleId) -> Vec<String> {
     let owned = owned.chain(text_objects.map(|object| format!("owner of {} {}", object.kind().name(), object.name)));
     let publications = catalog.publications.values().filter(|publication| publication.owner == role);
     let owned = owned.chain(publications.map(|publication| format!("owner of publication {}", publication.name)));
+    let event_triggers = catalog.event_triggers.values().filter(|trigger| trigger.owner == role);
+    let owned = owned.chain(event_triggers.map(|trigger| format!("owner of event trigger {}", trigger.name)));
     let extensions = catalog.extensions.iter().filter(|(_, extension)| extension.owner == Some(role));
     let owned = owned.chain(extensions.map(|((_, name), _)| format!("owner of extension {name}")));
     owned.chain(granted).chain(defaults).chain(policies).collect()

@@ -11,14 +11,15 @@ use quire_client::View;
 use quire_error::sqlstate;
 use quire_settings::as_of;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, ExtensionDef, FIRST_ROLE,
-    Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity, SchemaDef, SchemaId,
-    SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
+    AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, EventTrigger, ExtensionDef,
+    FIRST_ROLE, FunctionId, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity,
+    SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::ddl::branching::cloned_rows::{check_partition_key, clone_rows};
+use crate::ddl::branching::event_triggers;
 use crate::ddl::branching::renumbering::Renumbering;
 use crate::ddl::branching::unattended::{disarm_table, disarm_views, disarmed_function, is_orphan, stop_refreshes};
 use crate::ddl::databases::PUBLIC_COMMENT;
@@ -90,8 +91,10 @@ pub(super) async fn earlier_source(
     let mut catalog = then.catalog.of_database(id);
     let servers = catalog.own_servers().map(|server| server.rights_target());
     let objects: Vec<_> = servers.chain(catalog.objects()).chain([RightsTarget::Database(id)]).collect();
+    event_triggers::check_kept(role, id, &then.catalog, &now.catalog, &now.catalog)?;
     check_earlier_copy(cx, &objects, &catalog, now).await?;
     apply_current_privileges(cx, &mut catalog, &then.catalog, &now.catalog);
+    event_triggers::follow_owners(cx, &mut catalog, &then.catalog, &now.catalog);
     check_copied_policies(cx, role, &catalog)?;
     Ok(then.with_catalog(Arc::new(catalog)))
 }
@@ -174,6 +177,9 @@ pub(crate) async fn branch(
             copy.owner = FIRST_ROLE.0;
         }
         changes.push(publications::dependents::change(None, Some(copy)));
+    }
+    for old in objects.event_triggers_of(objects.database) {
+        changes.push(EventTrigger { database, function: FunctionId(ids.get(old.function.0)), ..old.clone() }.creation());
     }
     changes.extend(ids.rights(&objects));
     // A rewound database still has its own grants.

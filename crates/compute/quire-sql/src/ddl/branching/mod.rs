@@ -3,6 +3,7 @@
 pub(super) mod branches;
 pub(super) mod cloned_rows;
 pub(super) mod clones;
+mod event_triggers;
 pub(super) mod renumbering;
 pub(super) mod rewind;
 mod rewound_sequences;

@@ -18,6 +18,7 @@ use crate::SqlError;
 use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::record_access_change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
+use crate::ddl::branching::event_triggers;
 use crate::ddl::branching::rewound_sequences::advance_sequences;
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;
@@ -53,6 +54,7 @@ pub(crate) async fn rewind_database(
     if !owns(role, RightsTarget::Database(earlier.id), &then.catalog, &now.catalog) {
         return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, format!("must be owner of database {name}")));
     }
+    event_triggers::check_kept(role, earlier.id, &now.catalog, &then.catalog, &now.catalog)?;
     let mut source = earlier_source(cx, earlier.id, role, &then, &now).await?;
     let database = match present {
         Some(database) => {

@@ -14,7 +14,7 @@ use quire_types::{Catalog, CommentTarget, DEFAULT_SCHEMA, RightsTarget, TypeKind
 use crate::SqlError;
 use crate::pg_catalog::functions::udf;
 use crate::pg_catalog::functions::udf::{argument, text_of, wrong_argument};
-use crate::pg_catalog::objects::{extensions, foreign, publications, text_objects};
+use crate::pg_catalog::objects::{event_triggers, extensions, foreign, publications, text_objects};
 use crate::pg_catalog::row_cache::RelationRef;
 use crate::pg_catalog::rows::{Row, count, oid, text};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -87,7 +87,11 @@ fn placed(catalog: &Catalog) -> impl Iterator<Item = (CommentAddress, &str)> {
     let of_publications = catalog
         .publications_in(catalog.database)
         .filter_map(|publication| Some(((publications::PG_PUBLICATION, publication.oid.into(), 0), publication.comment.as_deref()?)));
-    catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text))).chain(of_text).chain(of_publications)
+    let of_event_triggers = catalog
+        .event_triggers_of(catalog.database)
+        .filter_map(|trigger| Some(((event_triggers::PG_EVENT_TRIGGER, trigger.id.into(), 0), trigger.comment.as_deref()?)));
+    let of_others = catalog.comments.iter().filter_map(move |(target, text)| Some((place(catalog, target)?, &**text)));
+    of_others.chain(of_text).chain(of_publications).chain(of_event_triggers)
 }
 
 /// Returns the comments on some objects and on their parts, such as columns and indexes.

@@ -20,6 +20,7 @@ use crate::names::user_calls;
 use crate::names::user_types::row_relation;
 use crate::pg_catalog::definitions;
 use crate::pg_catalog::objects::constraints::{attribute_number, referenced_index};
+use crate::pg_catalog::objects::event_triggers::PG_EVENT_TRIGGER;
 use crate::pg_catalog::objects::extensions;
 use crate::pg_catalog::objects::foreign::{self, SERVERS, WRAPPER_OID, WRAPPERS};
 use crate::pg_catalog::objects::text_objects;
@@ -204,6 +205,9 @@ pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             rows.extend(named_in(sql, catalog).into_iter().filter(|named| *named != thing).map(|named| row(thing, named, "n")));
             rows.extend(reads.iter().map(|read| row(thing, (CLASSES, read.id.0.into(), 0), "n")));
         }
+    }
+    for trigger in catalog.event_triggers_of(catalog.database) {
+        rows.push(row((PG_EVENT_TRIGGER, trigger.id.into(), 0), (FUNCTIONS, trigger.function.0.into(), 0), "n"));
     }
     // Dumps leave out what an extension brings.
     let extension = |name: &str| (EXTENSIONS, EXTENSIONS_BUILT_IN.iter().position(|known| known.name == name).map_or(0, extension_oid), 0);

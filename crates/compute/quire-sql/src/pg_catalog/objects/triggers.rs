@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_binder::Type;
 use quire_binder::stored::Site;
 use quire_error::quoted;
-use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerEnabled, TriggerTiming};
+use quire_types::{Catalog, ColumnId, Deferrable, TriggerDef, TriggerTiming};
 
 use crate::lower::shown_expressions;
 use crate::names::function_calls::{placed, shown_name};
@@ -36,12 +36,6 @@ fn column_number(catalog: &Catalog, trigger: &TriggerDef, id: ColumnId) -> Optio
 /// Returns the rows of `pg_trigger`.
 pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
     let row = |trigger: &Arc<TriggerDef>| {
-        let enabled = match trigger.enabled {
-            TriggerEnabled::Origin => "O",
-            TriggerEnabled::Disabled => "D",
-            TriggerEnabled::Replica => "R",
-            TriggerEnabled::Always => "A",
-        };
         let deferrable = trigger.constraint.map_or(Deferrable::Not, |(deferrable, _)| deferrable);
         let from = trigger.constraint.and_then(|(_, from)| from).map_or(0, |from| from.0);
         let columns = trigger.columns.iter().filter_map(|id| column_number(catalog, trigger, *id)).map(|number| number as i16);
@@ -52,7 +46,7 @@ pub(crate) fn rows(catalog: &Catalog) -> Vec<Row> {
             ("tgname", text(&trigger.name)),
             ("tgfoid", oid(trigger.function.0)),
             ("tgtype", int(bits(trigger))),
-            ("tgenabled", text(enabled)),
+            ("tgenabled", text(trigger.enabled.letter())),
             ("tgisinternal", truth(false)),
             ("tgconstrrelid", oid(from)),
             ("tgconstrindid", oid(0)),
