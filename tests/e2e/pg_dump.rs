@@ -103,6 +103,20 @@ async fn a_dump_restores_whole() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_dump_has_event_triggers_and_the_domains_of_the_information_schema() -> Result<()> {
+    let database = "
+        CREATE TABLE t (name information_schema.sql_identifier, is_set information_schema.yes_or_no);
+        INSERT INTO t VALUES ('a', 'YES');
+        CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RETURN; END';
+        CREATE EVENT TRIGGER all_ends ON ddl_command_end EXECUTE FUNCTION note();
+        CREATE EVENT TRIGGER drops ON sql_drop WHEN TAG IN ('drop table', 'DROP VIEW') EXECUTE FUNCTION note();
+        ALTER EVENT TRIGGER drops ENABLE REPLICA;
+        COMMENT ON EVENT TRIGGER drops IS 'what goes'";
+    let look = "\\dy+\nSELECT *, pg_typeof(name), pg_typeof(is_set) FROM t;";
+    check(database, look).await
+}
+
+#[tokio::test]
 async fn a_dump_names_things_as_they_are_called_now() -> Result<()> {
     let database = "
         CREATE TABLE t (a int, b int);

@@ -65,6 +65,10 @@ pub use extension::{ExtensionDef, PG_CRON};
 
 mod user_type;
 pub use user_type::{AttributeDef, DomainDef, RangeDef, TypeChange, TypeDef, TypeKind, UserTypes, domain_named, row_types_named_in};
+
+mod system_domains;
+pub use system_domains::{INFORMATION_SCHEMA, is_system_domain, system_domains};
+
 mod function;
 pub use function::{
     AggregateDef, ArgumentDef, ArgumentMode, FunctionBody, FunctionChange, FunctionDef, FunctionKind, FunctionType, FunctionVolatility,

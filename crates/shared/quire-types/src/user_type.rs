@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::range::{MULTIRANGE, RANGE};
 use crate::sql_type::{COMPOSITE, ENUM};
+use crate::system_domains::{INFORMATION_SCHEMA, is_system_domain, system_domains};
 use crate::{Catalog, Element, GroupedMap, RangeOver, SchemaId, SqlType, TableDef, TableId, TypeId};
 
 /// The definition of a user-defined type.
@@ -178,13 +179,22 @@ impl TypeDef {
 }
 
 impl UserTypes {
-    /// The type with this id.
+    /// Returns the domains of `information_schema`, followed by the user-defined types.
+    pub fn with_system_domains(&self) -> impl Iterator<Item = &Arc<TypeDef>> {
+        let system: &[Arc<TypeDef>] = system_domains();
+        system.iter().chain(self.0.values())
+    }
+
+    /// The user-defined type or the domain of `information_schema` with this id.
     pub fn get(&self, id: TypeId) -> Option<&Arc<TypeDef>> {
-        self.0.get(&id)
+        if is_system_domain(id.0) { system_domains().iter().find(|ty| ty.id == id) } else { self.0.get(&id) }
     }
 
     /// The type with this name in this schema.
     pub fn named(&self, schema: SchemaId, name: &str) -> Option<&Arc<TypeDef>> {
+        if schema == INFORMATION_SCHEMA.0 {
+            return system_domains().iter().find(|ty| ty.name == name);
+        }
         self.0.values_of(schema).find(|ty| ty.name == name)
     }
 

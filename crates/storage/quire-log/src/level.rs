@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use quire_types::{
     AccessChange, AttributeDef, BuiltinLocale, CatalogChange, Collation, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind,
-    DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry, MAINTAINER, RangeOver,
-    Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeKind, ViewOptions, WriteHints,
+    DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, FunctionType, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry,
+    MAINTAINER, RangeOver, Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeId,
+    TypeKind, ViewOptions, WriteHints, is_system_domain,
 };
 
 /// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
@@ -54,7 +55,7 @@ impl Level {
     /// Feature level 11: the log refuses the commits of an expelled compute node, and those that a client was told are not committed.
     /// Adds the type `bpchar`, owners of extensions, privileges on built-in functions, and the settings that a materialized view keeps. A
     /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
-    /// Adds foreign servers and foreign tables.
+    /// Adds foreign servers, foreign tables, event triggers, and definitions that use a domain of `information_schema`.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -106,7 +107,8 @@ impl Level {
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
-            _ if has_bpchar(change) => Level::ELEVENTH,
+            _ if has_bpchar(change) || has_system_domain(change) => Level::ELEVENTH,
+            CatalogChange::EventTrigger(_) => Level::ELEVENTH,
             CatalogChange::Access(
                 AccessChange::Owner { of: RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..), .. }
                 | AccessChange::Grants { on: RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..), .. },
@@ -254,6 +256,23 @@ fn has_collation(change: &CatalogChange) -> bool {
         }
         CatalogChange::Type(change) => change.now.iter().filter_map(|ty| ty.domain()).any(|domain| domain.collation.is_some()),
         CatalogChange::Database(change) => change.now.iter().any(|database| database.collation().is_some()),
+        _ => false,
+    }
+}
+
+/// Whether a changed definition has a domain of `information_schema`, which replicas of earlier versions would take for a dropped type.
+fn has_system_domain(change: &CatalogChange) -> bool {
+    let is_system = |domain: Option<TypeId>| domain.is_some_and(|id| is_system_domain(id.0));
+    match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.columns.iter().any(|column| is_system(column.domain))
+        }
+        CatalogChange::Function(change) => change.now.iter().any(|function| function.types().map(FunctionType::of_user).any(is_system)),
+        CatalogChange::Type(change) => change.now.iter().any(|ty| match &ty.kind {
+            TypeKind::Domain(domain) => is_system(domain.over),
+            TypeKind::Range(range) => is_system(range.domain),
+            _ => ty.attributes().iter().any(|attribute| is_system(attribute.domain)),
+        }),
         _ => false,
     }
 }

@@ -14,6 +14,7 @@ use quire_types::{
 use crate::{Level, State};
 
 mod checked_at;
+mod event_triggers;
 mod foreign;
 mod regions;
 mod shares;

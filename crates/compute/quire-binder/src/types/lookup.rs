@@ -3,13 +3,13 @@
 use std::sync::LazyLock;
 
 use quire_error::sqlstate;
-use quire_types::{Catalog, RoleId, SchemaId, SqlType, TypeId, domain_named};
+use quire_types::{Catalog, INFORMATION_SCHEMA, RoleId, SchemaId, SqlType, TypeId, domain_named};
 use sqlparser::ast::{ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo, TypeModifier};
 
 use super::IntervalField;
 use crate::builtins::type_named;
 use crate::calls::QualifiedName;
-use crate::names::{schemas, usable_path};
+use crate::names::{schema_named, searched, usable_path};
 use crate::{Binder, Dependency, Result, SqlError, Type};
 
 /// A parsed type name with its modifiers, in which SQL's keywords are replaced by the name in `pg_type`.
@@ -152,7 +152,8 @@ impl Type {
             let rows = || table().or_else(|| catalog.view_by_name(schema, name).map(|view| view.id)).map(TypeId::of_rows);
             catalog.types.named(schema, name).map(|def| def.id).or_else(rows).map(|id| Type::new(id.0))
         };
-        schemas(catalog, path, schema).into_iter().find_map(|schema| {
+        let schema_id = |name: &str| if name == INFORMATION_SCHEMA.1 { Some(INFORMATION_SCHEMA.0) } else { schema_named(catalog, name) };
+        searched(path, schema).filter_map(schema_id).find_map(|schema| {
             let of_extension = builtin.filter(|_| extension.and_then(|name| catalog.extension(name)) == Some(schema));
             of_extension.or_else(|| of_user(schema, name)).or_else(|| of_user(schema, name.strip_prefix('_')?)?.array(catalog))
         })

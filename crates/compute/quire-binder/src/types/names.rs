@@ -1,7 +1,7 @@
 //! Formats the names of types.
 
 use quire_error::quoted;
-use quire_types::{Catalog, SchemaId, TypeId};
+use quire_types::{Catalog, INFORMATION_SCHEMA, SchemaId, TypeId};
 
 use crate::builtins::type_info;
 use crate::{Binder, Type};
@@ -60,8 +60,9 @@ impl Type {
         }
         let Some((schema, name)) = self.schema_and_name(catalog) else { return self.builtin_name(is_exact) };
         let is_hidden = path.is_some_and(|path| Type::find(catalog, path, None, name) != Some(self));
-        match catalog.schemas.get(&schema).filter(|_| is_hidden) {
-            Some(schema) => format!("{}.{}", quoted(&schema.name), quoted(name)),
+        let of_system = (schema == INFORMATION_SCHEMA.0).then_some(INFORMATION_SCHEMA.1);
+        match catalog.schemas.get(&schema).map(|schema| schema.name.as_str()).or(of_system).filter(|_| is_hidden) {
+            Some(schema) => format!("{}.{}", quoted(schema), quoted(name)),
             None => quoted(name),
         }
     }

@@ -88,7 +88,7 @@ pub(crate) const OWNER: u32 = quire_types::FIRST_ROLE.0.0;
 
 pub(crate) const PG_CATALOG: SchemaId = SchemaId(11);
 
-pub(crate) const INFORMATION_SCHEMA: SchemaId = SchemaId(13_960);
+pub(crate) const INFORMATION_SCHEMA: SchemaId = quire_types::INFORMATION_SCHEMA.0;
 /// The system schemas that every database has. `pg_toast` is always empty.
 pub(crate) const SYSTEM_SCHEMAS: [(SchemaId, &str); 3] =
     [(SchemaId(99), "pg_toast"), (PG_CATALOG, "pg_catalog"), (INFORMATION_SCHEMA, "information_schema")];

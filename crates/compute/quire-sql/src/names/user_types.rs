@@ -44,10 +44,7 @@ pub(crate) fn missing_type(name: &ObjectName) -> SqlError {
 /// Replaces the ids of user-defined types and functions in a text with their names.
 pub(crate) fn named(catalog: &Catalog, path: &[String], text: String) -> String {
     let text = function_calls::named(catalog, path, text);
-    let text = match catalog.types.0.is_empty() {
-        true => text,
-        false => catalog.types.named_in(&text, |ty| shown(catalog, path, ty)).unwrap_or(text),
-    };
+    let text = catalog.types.named_in(&text, |ty| shown(catalog, path, ty)).unwrap_or(text);
     row_types_named_in(&text, |id| catalog.attributes(id).map(|_| Type::new(id.0).visible_name(catalog, path))).unwrap_or(text)
 }
 

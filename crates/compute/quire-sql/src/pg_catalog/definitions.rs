@@ -59,7 +59,10 @@ pub(super) fn view_columns(seen: &VisibleCatalog<'_>, view: &ViewDef) -> Vec<Col
             .values()
             .any(|ty| ty.domain().is_some_and(|domain| domain.ty == column.ty || Some(domain.ty) == column.ty.element()))
     };
-    let query = columns.iter().any(may_say_more).then(|| view_query(seen.cell, view)).flatten();
+    // The domains of `information_schema` are over common types, so only a view that meets a domain is bound for their sake.
+    let mut tables = view.reads.iter().filter_map(|read| seen.catalog.tables.get(&read.id));
+    let meets_domain = view.sql.contains("domain:") || tables.any(|table| table.columns.iter().any(|column| column.domain.is_some()));
+    let query = (meets_domain || columns.iter().any(may_say_more)).then(|| view_query(seen.cell, view)).flatten();
     for (column, bound) in columns.iter_mut().zip(query.iter().flat_map(|query| &query.columns)) {
         if bound.ty.sql_type(seen.catalog) == Some(column.ty) {
             let domain = std::iter::once(bound.ty).chain(bound.ty.element(seen.catalog)).find(|ty| ty.is_domain(seen.catalog));

@@ -118,5 +118,6 @@ pub(crate) fn namespace_by_oid(catalog: &Catalog, oid: i64) -> Option<String> {
 }
 
 pub(crate) fn schema_name(catalog: &Catalog, id: SchemaId) -> String {
-    catalog.schemas.get(&id).map(|s| s.name.clone()).unwrap_or_default()
+    let of_system = || SYSTEM_SCHEMAS.iter().find(|(known, _)| *known == id).map(|(_, name)| *name);
+    catalog.schemas.get(&id).map(|schema| schema.name.as_str()).or_else(of_system).unwrap_or_default().to_string()
 }

@@ -27,7 +27,7 @@ fn trips() -> TableDef {
 }
 
 /// Commits each change by itself, and compares the outcomes: `ok`, or the reason of a conflict or refusal.
-fn check_changes(state: &mut State, steps: Vec<(CatalogChange, &str)>) {
+pub(super) fn check_changes(state: &mut State, steps: Vec<(CatalogChange, &str)>) {
     for (txn, (change, expected)) in (100..).zip(steps) {
         let outcome = match state.apply(commit(txn, state.view.lsn.0, vec![change], vec![])).outcome {
             Outcome::Committed(_) => "ok".to_string(),

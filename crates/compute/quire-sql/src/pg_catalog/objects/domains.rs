@@ -15,7 +15,7 @@ use crate::postgres::builtin_types;
 use crate::postgres::oids::{domain_check_oid, schema_name};
 
 fn all(catalog: &Catalog) -> impl Iterator<Item = (&Arc<TypeDef>, &DomainDef)> {
-    catalog.types.0.values().filter_map(|ty| Some((ty, ty.domain()?)))
+    catalog.types.with_system_domains().filter_map(|ty| Some((ty, ty.domain()?)))
 }
 
 fn category(ty: SqlType) -> &'static str {

@@ -23,7 +23,7 @@ use crate::transaction::scope::ScopeCell;
 /// Returns the `pg_type` rows of user-defined and extension types, and of their array types.
 pub(crate) fn rows(seen: &VisibleCatalog<'_>) -> Vec<Row> {
     let catalog = seen.catalog;
-    let of_users = seen.listed.types.0.values().flat_map(|ty| [row(seen, ty), array_row(catalog, ty)]);
+    let of_users = seen.listed.types.with_system_domains().flat_map(|ty| [row(seen, ty), array_row(catalog, ty)]);
     of_users.chain(extension_types::all(catalog).flat_map(|(ty, schema)| of_extension(seen, ty, schema))).collect()
 }
 
