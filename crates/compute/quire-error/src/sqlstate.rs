@@ -126,6 +126,7 @@ pub const INVALID_CURSOR_NAME: &str = "34000";
 // Class 39: external routine invocation exception.
 pub const EXTERNAL_ROUTINE_INVOCATION_EXCEPTION: &str = "39000";
 pub const TRIGGER_PROTOCOL_VIOLATED: &str = "39P01";
+pub const EVENT_TRIGGER_PROTOCOL_VIOLATED: &str = "39P03";
 
 // Class 3B: savepoint exception.
 pub const INVALID_SAVEPOINT_SPECIFICATION: &str = "3B001";

@@ -32,4 +32,4 @@ mod host;
 pub use host::{Column, Columns, Direction, Host, Mention, Notice, Outcome, Part, RowSource, Severity, SyncEvaluation};
 
 mod run;
-pub use run::{Call, ReturnValue, TriggerCall, run};
+pub use run::{Call, EventCall, ReturnValue, TriggerCall, run};

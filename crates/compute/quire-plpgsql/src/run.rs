@@ -32,6 +32,17 @@ pub struct Call<'a> {
     pub arguments: Vec<Value>,
     /// The trigger data, if the function is called as a trigger.
     pub trigger: Option<&'a TriggerCall<'a>>,
+    /// The event, if the function is called as an event trigger.
+    pub event: Option<EventCall<'a>>,
+}
+
+/// The data that an event trigger function receives.
+#[derive(Clone, Copy, Debug)]
+pub struct EventCall<'a> {
+    /// TG_EVENT: the name of the event, such as `ddl_command_start`.
+    pub event: &'a str,
+    /// TG_TAG: the command tag of the statement.
+    pub tag: &'a str,
 }
 
 /// The data that a trigger function receives: NEW, OLD and the TG_ variables.
@@ -146,12 +157,17 @@ impl<'f> Frame<'f, '_> {
         if let Some(trigger) = call.trigger {
             self.set_trigger_variables(trigger);
         }
+        if let Some(event) = call.event {
+            for (what, id) in &function.special {
+                self.values[id.0] = Value::text(if *what == TriggerVariable::Tag { event.tag } else { event.event });
+            }
+        }
         Ok(())
     }
 
     fn leave(&mut self, flow: &Flow) -> Result<ReturnValue, Error> {
         if *flow != Flow::Return {
-            let what = if matches!(self.function.kind, Kind::Trigger | Kind::EventTrigger) { "trigger procedure" } else { "function" };
+            let what = if self.function.kind == Kind::Trigger { "trigger procedure" } else { "function" };
             let error =
                 Error::new(sqlstate::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, format!("control reached end of {what} without RETURN"));
             return Err(self.located(error, None, Some("")));
@@ -170,7 +186,8 @@ impl<'f> Frame<'f, '_> {
                 TriggerVariable::Name => Value::text(trigger.name),
                 TriggerVariable::When => Value::text(trigger.when),
                 TriggerVariable::Level => Value::text(trigger.level),
-                TriggerVariable::Operation | TriggerVariable::Event | TriggerVariable::Tag => Value::text(trigger.operation),
+                TriggerVariable::Operation => Value::text(trigger.operation),
+                TriggerVariable::Event | TriggerVariable::Tag => Value::null(SqlType::Text),
                 TriggerVariable::RelationId => Value::int8(trigger.relation),
                 TriggerVariable::RelationName | TriggerVariable::TableName => Value::text(trigger.table),
                 TriggerVariable::SchemaName => Value::text(trigger.schema),

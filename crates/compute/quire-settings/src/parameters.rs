@@ -40,6 +40,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     ),
     p("enable_indexscan", "on", Kind::Bool, "Whether searches use vector indexes; off makes them exact. Other indexes are always used."),
     p("escape_string_warning", "on", Kind::Bool, "Has no effect."),
+    for_superusers("event_triggers", "on", Kind::Bool, "Whether event triggers fire; off is the way out of a trigger that fails."),
     p(
         "extra_float_digits",
         "1",

@@ -47,6 +47,11 @@ impl SourceText {
 pub struct WeakSourceText(Weak<ReservedText>);
 
 impl WeakSourceText {
+    /// Returns the text, if it is still in use.
+    pub fn upgrade(&self) -> Option<SourceText> {
+        self.0.upgrade().map(SourceText)
+    }
+
     /// Whether this reference points to the same allocation as `text`. Equal contents are not enough.
     pub fn is(&self, text: &SourceText) -> bool {
         std::ptr::eq(self.0.as_ptr(), Arc::as_ptr(&text.0))

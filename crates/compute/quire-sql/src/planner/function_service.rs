@@ -14,6 +14,7 @@ use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream};
 use futures::future::{BoxFuture, Either, select};
 use futures::{StreamExt, stream};
 use quire_error::Notice;
+use quire_events::Event;
 use quire_operators::errors::datafusion_error;
 use quire_optimizer::contains_expression;
 use quire_settings::definer::Acting;
@@ -45,6 +46,12 @@ pub(crate) struct FiredTrigger {
     pub(crate) new: Option<RecordBatch>,
     /// Selects the rows that the trigger fires for. `None` selects all rows.
     pub(crate) wanted: Option<BooleanArray>,
+}
+
+/// A pending call of an event trigger's function.
+pub(crate) struct FiredEvent {
+    pub(crate) function: Arc<FunctionDef>,
+    pub(crate) event: Arc<Event>,
 }
 
 /// The result of a row trigger: a mask of the rows to keep, and their values after the trigger.
@@ -87,6 +94,14 @@ pub(crate) trait RunFunctions: Send + Sync {
         acting: Option<Acting>,
         transaction: Transaction,
     ) -> BoxFuture<'_, Result<(TriggerResult, Transaction), SqlError>>;
+
+    /// Runs an event trigger's function. Returns the transaction with the function's changes.
+    fn run_event_trigger(
+        &mut self,
+        fired: FiredEvent,
+        acting: Option<Acting>,
+        transaction: Transaction,
+    ) -> BoxFuture<'_, Result<Transaction, SqlError>>;
 
     /// Checks the body of a new function in a procedural language by parsing it.
     fn check_function(&mut self, function: &FunctionDef, scope: Scope) -> Result<(), SqlError>;
@@ -237,6 +252,16 @@ impl StatementContext {
         let (given, own) = ran?;
         *transaction = own;
         Ok(given)
+    }
+
+    /// Runs the function of an event trigger in a transaction.
+    pub(crate) async fn call_event_trigger(&mut self, fired: FiredEvent, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let mut callee = self.callee()?;
+        let acting = *self.cell.acting.lock();
+        let ran = callee.run_event_trigger(fired, acting, transaction.lend()).await;
+        self.end_call(callee);
+        *transaction = ran?;
+        Ok(())
     }
 
     /// Checks the body of a function in a procedural language, for CREATE FUNCTION.

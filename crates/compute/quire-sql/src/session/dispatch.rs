@@ -20,6 +20,7 @@ use crate::base::builtin::PG_CRON;
 use crate::ddl::access::policies::{alter_policy, changes_policies, create_policy, drop_policy};
 use crate::ddl::dropping::drops::drop_objects;
 use crate::ddl::dropping::object_dependents::check_temporary_functions_unused;
+use crate::ddl::fired_events::{end_ddl, has_event_triggers, start_ddl};
 use crate::ddl::indexes::index_statements::create_index;
 use crate::ddl::locks::lock_table::lock_tables;
 use crate::ddl::locks::lock_waits::lock_for_definition;
@@ -233,6 +234,11 @@ impl Session {
 
     async fn run_utility_job(&mut self, job: Job<'_>, transaction: &mut Transaction) -> Result<Response, SqlError> {
         self.statement.cell.permits.replace(&Arc::default());
+        let mut started = None;
+        if has_event_triggers(transaction.catalog()) {
+            started = Box::pin(start_ddl(&mut self.statement, &job.statement.parsed.command, transaction)).await?;
+            self.apply_settings();
+        }
         let parameters = Arc::new(job.statement.parameters.with_values(job.values, transaction.catalog())?);
         let outer = std::mem::replace(&mut self.statement.parameters, parameters);
         let catalog = transaction.catalog().clone();
@@ -243,6 +249,11 @@ impl Session {
         self.statement.parameters = outer;
         if response.is_ok() && !Arc::ptr_eq(&catalog, transaction.catalog()) {
             check_temporary_functions_unused(transaction.catalog())?;
+        }
+        if let Some(started) = started
+            && response.is_ok()
+        {
+            Box::pin(end_ddl(&mut self.statement, started, transaction)).await?;
         }
         response
     }

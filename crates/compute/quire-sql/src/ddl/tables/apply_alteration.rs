@@ -5,6 +5,7 @@ use quire_lake::options::tables::{check_definition, follow_columns};
 use quire_types::{CatalogChange, ColumnId, ConstraintKind};
 
 use crate::SqlError;
+use crate::ddl::fired_events::announce_rewrite;
 use crate::ddl::indexes::index_forms::check_indexes;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::altered_rows::{check_existing_rows, is_enforced, rewrite_rows};
@@ -59,6 +60,10 @@ pub(crate) async fn finish_alteration(
     check_computable(cx, &def, &old.columns)?;
     for (index, _) in def.constraints.iter().zip(&origins).filter(|(_, origin)| origin.is_none()) {
         evaluate_constants(cx, &def, &index.kind, transaction)?;
+    }
+    if rewrite && !def.is_partitioned() && !def.is_foreign() {
+        let converted: Vec<(ColumnId, bool)> = conversions.iter().map(|(id, using)| (*id, using.is_some())).collect();
+        Box::pin(announce_rewrite(cx, &old, &def, &converted, transaction)).await?;
     }
     for sequence in sequences {
         transaction.change("ALTER TABLE", CatalogChange::CreateSequence(sequence))?;

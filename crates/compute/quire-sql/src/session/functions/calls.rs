@@ -26,7 +26,7 @@ use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
 use crate::names::user_function::{FunctionCall, ReadOnlyRunner};
 use crate::planner::engine::Engine;
-use crate::planner::function_service::{FiredTrigger, NestedSessions, RunFunctions, TriggerResult};
+use crate::planner::function_service::{FiredEvent, FiredTrigger, NestedSessions, RunFunctions, TriggerResult};
 use crate::planner::parameters::Parameters;
 use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
@@ -348,6 +348,25 @@ impl RunFunctions for Session {
             };
             self.resume(&fired.function, before);
             self.leave_call(was_within, ran)
+        }
+        .boxed()
+    }
+
+    fn run_event_trigger(
+        &mut self,
+        fired: FiredEvent,
+        acting: Option<Acting>,
+        transaction: Transaction,
+    ) -> BoxFuture<'_, Result<Transaction, SqlError>> {
+        async move {
+            let was_within = self.enter_call(acting, transaction, false);
+            let (before, set) = self.enter_function_context(&fired.function);
+            let ran = match set {
+                Ok(()) => self.run_fired_event(&fired).await,
+                Err(error) => Err(error),
+            };
+            self.resume(&fired.function, before);
+            self.leave_call(was_within, ran).map(|((), transaction)| transaction)
         }
         .boxed()
     }

@@ -42,16 +42,20 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
     let kind = match function.kind {
         FunctionKind::Procedure => Kind::Procedure,
         _ if function.returns == FunctionType::TRIGGER => Kind::Trigger,
+        _ if function.returns == FunctionType::EVENT_TRIGGER => Kind::EventTrigger,
         _ if function.returns_set => Kind::SetOf,
         _ => Kind::Function,
     };
+    if kind == Kind::EventTrigger && !function.arguments.is_empty() {
+        return Err(SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, "event trigger functions cannot have declared arguments"));
+    }
     // `function` may have the types of a call in the places of polymorphic ones.
     let declared = catalog.functions.get(function.id).filter(|_| !checks).map_or(function, AsRef::as_ref);
     let signature = Signature {
         name: signature(&catalog, &path, declared),
         is_polymorphic: is_polymorphic(declared.returns),
         arguments: function.arguments.iter().map(argument).collect::<Result<_, SqlError>>()?,
-        returns: ty(function.returns)?,
+        returns: ty(if kind == Kind::EventTrigger { FunctionType::VOID } else { function.returns })?,
         kind,
     };
     as_one_text(|| quire_plpgsql::parse(body, &signature, &SessionParseContext { statement, checks, collation })).map_err(outer)
@@ -66,10 +70,13 @@ impl Session {
         arguments: &[RowValue],
         gives: &FieldRef,
     ) -> Result<RowValue, SqlError> {
+        if function.returns == FunctionType::EVENT_TRIGGER {
+            return Err(only_as_trigger());
+        }
         let read = self.read_function(function, None)?;
         let arguments =
             arguments.iter().zip(function.given()).map(|(value, declared)| Value::of(value_type(declared.ty), value.clone())).collect();
-        let returned = self.call_plpgsql(&read, Call { arguments, trigger: None }).await?;
+        let returned = self.call_plpgsql(&read, Call { arguments, ..Call::default() }).await?;
         self.returned_value(returned, function, gives)
     }
 
@@ -83,11 +90,13 @@ impl Session {
                 rows.into_iter().map(|row| host.result(row, &form)).collect::<Result<_, _>>().map(RowValue::list)
             }
             (ReturnValue::Rows(_), _) => Err(SqlError::internal("a set is a list")),
-            (ReturnValue::Row(_), _) => {
-                Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "trigger functions can only be called as triggers"))
-            }
+            (ReturnValue::Row(_), _) => Err(only_as_trigger()),
         }
     }
+}
+
+fn only_as_trigger() -> SqlError {
+    SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "trigger functions can only be called as triggers")
 }
 
 /// The form in which the caller of a PL/pgSQL function expects one result value.

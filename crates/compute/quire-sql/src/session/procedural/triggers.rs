@@ -5,14 +5,14 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::sqlstate;
-use quire_plpgsql::{Call, Datum, Function, ReturnValue, Row, RowType, TriggerCall, Value};
+use quire_plpgsql::{Call, Datum, EventCall, Function, ReturnValue, Row, RowType, TriggerCall, Value};
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{SqlType, TableDef, TriggerTiming, TypeId};
 use quire_values::TimeContext;
 
 use crate::SqlError;
 use crate::base::row_value::RowValue;
-use crate::planner::function_service::{FiredTrigger, TriggerResult};
+use crate::planner::function_service::{FiredEvent, FiredTrigger, TriggerResult};
 use crate::session::connection::Session;
 use crate::session::procedural::host::SessionHost;
 use crate::transaction::row_events::Operation;
@@ -27,7 +27,7 @@ impl Session {
         let ty = self.row_type(TypeId::of_rows(fired.table.id)).ok_or_else(|| SqlError::internal("a table's rows have no type"))?;
         let mut call = trigger_call(fired, &function, ty)?;
         let Some(batch) = fired.new.as_ref().or(fired.old.as_ref()) else {
-            return self.call_plpgsql(&function, Call { arguments: vec![], trigger: Some(&call) }).await.map(|_| None);
+            return self.call_plpgsql(&function, Call { trigger: Some(&call), ..Call::default() }).await.map(|_| None);
         };
         let comes_before = fired.trigger.timing != TriggerTiming::After;
         let (mut stays, mut changed) = (vec![true; batch.num_rows()], vec![]);
@@ -39,7 +39,7 @@ impl Session {
                 continue;
             }
             [call.old, call.new] = [&fired.old, &fired.new].map(|rows| Some(row_value(rows.as_ref()?, row, &fired.table, &call.rows)));
-            let returned = self.call_plpgsql(&function, Call { arguments: vec![], trigger: Some(&call) }).await?;
+            let returned = self.call_plpgsql(&function, Call { trigger: Some(&call), ..Call::default() }).await?;
             let ReturnValue::Row(Some(Value { datum: Datum::Row(returned), .. })) = returned else {
                 *stays = false;
                 continue;
@@ -50,6 +50,13 @@ impl Session {
             }
         }
         comes_before.then(|| Ok((BooleanArray::from(stays), with_changes(batch, &changed, &fired.table)?))).transpose()
+    }
+
+    /// Runs an event trigger's function.
+    pub(crate) async fn run_fired_event(&mut self, fired: &FiredEvent) -> Result<(), SqlError> {
+        let function = self.read_function(&fired.function, None)?;
+        let event = EventCall { event: fired.event.kind.name(), tag: &fired.event.tag };
+        self.call_plpgsql(&function, Call { event: Some(event), ..Call::default() }).await.map(|_| ())
     }
 
     /// Casts a row that a trigger has returned to the table's column types.
