@@ -39,8 +39,9 @@ struct Checker<'a> {
     catalog: &'a Catalog,
     /// The newest catalog, if the transaction's snapshot may be older. Privileges must also hold in the newest catalog.
     latest: Option<&'a Catalog>,
-    /// Whether `catalog` is from an earlier point in history. The session may then use only the objects that `latest` still has.
-    is_earlier: bool,
+    /// The catalog of the earlier point that the session reads, without the transaction's own changes. Of its objects, the session may use
+    /// only those that `latest` still has.
+    earlier: Option<&'a Catalog>,
 }
 
 /// The privileges that a statement needs and that the session's role has been verified to hold.
@@ -62,9 +63,13 @@ pub(crate) struct Authorization {
     checked: Arc<CheckedPrivileges>,
 }
 
-fn checker<'a>(cell: &ScopeCell, role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Result<Checker<'a>, SqlError> {
-    let is_earlier = cell.restricted_point()?.is_some();
-    Ok(Checker { role, catalog, latest, is_earlier })
+fn checker<'a>(role: RoleId, catalog: &'a Catalog, latest: Option<&'a Catalog>) -> Checker<'a> {
+    Checker { role, catalog, latest, earlier: None }
+}
+
+/// Returns the committed catalog of the earlier point that the session reads, unless the session's role is a superuser.
+fn earlier_catalog(cell: &ScopeCell) -> Result<Option<Arc<Catalog>>, SqlError> {
+    Ok(cell.restricted_point()?.map(|_| cell.with(|scope| scope.view.catalog.clone())))
 }
 
 /// Fails with 42501 if the session reads an earlier point in history and a row-security policy of the statement has a subquery or calls a
@@ -170,8 +175,9 @@ impl StatementContext {
             });
         }
         let latest = self.cell.newest_catalog();
-        let checker = checker(&self.cell, role, catalog, latest.as_deref())?;
-        let (ConfirmedPrivileges { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && !checker.is_earlier);
+        let earlier = earlier_catalog(&self.cell)?;
+        let checker = Checker { earlier: earlier.as_deref(), ..checker(role, catalog, latest.as_deref()) };
+        let (ConfirmedPrivileges { mut needs, checked }, everything) = (check(&checker)?, checker.is_superuser() && earlier.is_none());
         needs.retain(|need| !(need.any_of & TO_CHANGE).is_empty());
         Ok(Authorization { role, needs, checked: Arc::new(CheckedPrivileges { everything, ..checked }) })
     }
@@ -185,7 +191,7 @@ impl StatementContext {
     pub(crate) fn allows(&self, privileges: &[Privilege]) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            checker(&self.cell, role, &self.cell.catalog(), None)?.check_all(privileges)?;
+            checker(role, &self.cell.catalog(), None).check_all(privileges)?;
         }
         Ok(())
     }
@@ -194,7 +200,7 @@ impl StatementContext {
     pub(crate) fn allows_bound(&self, findings: &Findings) -> Result<(), SqlError> {
         let role = self.cell.identity()?.current;
         if role != FIRST_ROLE.0 {
-            checker(&self.cell, role, &self.cell.catalog(), None)?.check_findings(findings)?;
+            checker(role, &self.cell.catalog(), None).check_findings(findings)?;
         }
         Ok(())
     }
@@ -209,7 +215,7 @@ impl StatementContext {
         let (mut needs, latest) = (vec![], self.cell.newest_catalog());
         if role != FIRST_ROLE.0 {
             let need = RequiredPrivilege { role, on: RightsTarget::Relation(relation), any_of: Rights::UPDATE };
-            checker(&self.cell, role, transaction.catalog(), latest.as_deref())?.check_right(need, &Columns::Any, &mut needs)?;
+            checker(role, transaction.catalog(), latest.as_deref()).check_right(need, &Columns::Any, &mut needs)?;
         }
         // The log knows no temporary relation.
         let is_stored = transaction.catalog().schema_of(relation) != Some(TEMP_SCHEMA);
@@ -222,7 +228,7 @@ impl StatementContext {
         let role = self.cell.identity()?.current;
         let mut found = ConfirmedPrivileges::default();
         if role != FIRST_ROLE.0 {
-            found = checker(&self.cell, role, transaction.catalog(), None)?.check_all(&[privilege])?;
+            found = checker(role, transaction.catalog(), None).check_all(&[privilege])?;
         }
         self.cell.permits.add(&found.checked);
         transaction.set_role_and_needs(role, found.needs);
@@ -232,12 +238,14 @@ impl StatementContext {
     /// Fails with 42501 if a function from an earlier point in history has since been dropped or redefined, unless the session's role is a
     /// superuser.
     pub(crate) fn check_still_defined(&self, function: &FunctionDef) -> Result<(), SqlError> {
-        if self.cell.restricted_point()?.is_none() {
+        let Some(then) = earlier_catalog(&self.cell)? else { return Ok(()) };
+        if then.functions.get(function.id) != self.cell.catalog().functions.get(function.id) {
+            // The transaction has defined the function itself.
             return Ok(());
         }
         // The transaction took a snapshot of the present together with the earlier point.
         let now = self.engine.client.known_view().unwrap_or_default();
-        earlier_rights::check_function(function, &self.cell.catalog(), &now.catalog)
+        earlier_rights::check_function(function, &then, &now.catalog)
     }
 }
 
@@ -306,8 +314,10 @@ impl Checker<'_> {
             if is_direct && !self.allows(&usage) {
                 return Err(denied(self.catalog.denial(&usage)));
             }
-            if let Some(now) = self.latest.filter(|_| self.is_earlier) {
-                earlier_rights::check_relation(id, listed.map_or(&[], Vec::as_slice), self.catalog, now)?;
+            if let (Some(then), Some(now)) = (self.earlier, self.latest)
+                && then.has_target(whole.on)
+            {
+                earlier_rights::check_relation(id, listed.map_or(&[], Vec::as_slice), then, now)?;
             }
             self.check_right(whole, columns, &mut found.needs)?;
             if !(any_of & (Rights::INSERT | Rights::UPDATE | Rights::DELETE)).is_empty()

@@ -8,6 +8,7 @@ use quire_error::sqlstate;
 use quire_functions::functions::SessionStyle;
 use quire_kit::clock;
 use quire_node::open_sessions::State;
+use quire_passes::ChosenPartitions;
 use quire_settings::keepalive::Keepalive;
 use quire_settings::parameter::{Parameter, TEXT_SEARCH_CONFIG};
 use quire_settings::parameters::{self, parameter};
@@ -71,6 +72,7 @@ impl Session {
         let mut state = state.write();
         state.config_mut().set_extension(Arc::new(now.planning.pushdown));
         state.config_mut().set_extension(now.temp_file_limit.clone());
+        state.config_mut().set_extension(Arc::new(ChosenPartitions(now.planning.target_partitions.is_some())));
         let options = state.config_mut().options_mut();
         options.execution.time_zone = Some(now.planning.time_zone.to_string());
         options.extensions.insert(SessionStyle(now.planning.style));
@@ -153,6 +155,9 @@ impl Session {
         {
             return Ok(Response::Complete("SET".into()));
         }
+        if let Set::SetTransaction { snapshot: Some(name), .. } = set {
+            Box::pin(self.import_snapshot(&name.clone().into_string().unwrap_or_default())).await?;
+        }
         let roles = self.check_set(set).await?;
         let response = self.set(set.clone())?;
         roles.iter().for_each(|roles| self.statement.cell.bind_roles(&roles.access));
@@ -189,9 +194,6 @@ impl Session {
                     )
                 })
             }
-            Set::SetTransaction { snapshot: Some(name), .. } => {
-                self.check_import(&name.clone().into_string().unwrap_or_default()).await.map(|()| None)
-            }
             _ => Ok(None),
         }
     }
@@ -214,7 +216,8 @@ impl Session {
             }
             Set::SetNames { charset_name, .. } => self.assign("client_encoding", Some(&charset_name.value), false)?,
             Set::SetNamesDefault {} => self.assign("client_encoding", None, false)?,
-            Set::SetTransaction { snapshot: Some(name), .. } => self.import_snapshot(&name.into_string().unwrap_or_default())?,
+            // `run_set` has imported the snapshot.
+            Set::SetTransaction { snapshot: Some(_), .. } => {}
             Set::SetTransaction { modes, session, snapshot: None } => {
                 if session {
                     for mode in &modes {

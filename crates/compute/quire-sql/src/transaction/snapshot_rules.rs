@@ -1,6 +1,8 @@
 //! Rules for a transaction's snapshot: reading a past point, and encountering rows that are newer than the snapshot.
 
-use quire_client::PastPoint;
+use std::sync::Arc;
+
+use quire_client::{PastPoint, View};
 use quire_scan::OWN_SEGMENT_ROWS;
 use quire_types::Isolation;
 
@@ -28,11 +30,19 @@ impl Transaction {
     /// Makes the transaction read at an earlier point, read-only and with one snapshot. With `None` it reads the present.
     pub(crate) fn read_as_of(&mut self, point: Option<PastPoint>) {
         self.as_of = point;
+        self.reads_history = point.is_some();
         if point.is_some() {
             self.read_only = true;
             if self.isolation == Isolation::ReadCommitted {
                 self.isolation = Isolation::RepeatableRead;
             }
         }
+    }
+
+    /// Makes another transaction's snapshot this one's. That counts as its first query, so no statement restarts on a newer view.
+    pub(crate) fn import(&mut self, view: Arc<View>) -> Result<(), SqlError> {
+        self.as_of = Some(PastPoint::Lsn(view.lsn));
+        self.queried = true;
+        self.refresh(view)
     }
 }

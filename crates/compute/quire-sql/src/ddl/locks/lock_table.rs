@@ -21,7 +21,7 @@ use crate::transaction::state::Transaction;
 /// Runs LOCK TABLE: locks the named relations in order, with their descendants and the relations that views read.
 pub(crate) async fn lock_tables(cx: &mut StatementContext, lock: &Lock, transaction: &mut Transaction) -> Result<Response, SqlError> {
     let mode = mode_of(lock.lock_mode.as_ref());
-    if !mode.is_weak() && transaction.as_of.is_some() {
+    if !mode.is_weak() && transaction.reads_history {
         transaction.check_writable("LOCK TABLE")?;
     }
     if !mode.is_weak() && transaction.view().standby_at.is_some() {

@@ -73,7 +73,7 @@ impl StatementContext {
         if shares_unstable_part(local, false) {
             return because("it reads a subquery twice whose result depends on the order of rows");
         }
-        if !self.settings.lock().get("quire.as_of")?.is_empty() {
+        if self.cell.point().is_some() {
             return because("it reads an earlier point");
         }
         let team = self.engine.tasks.team();

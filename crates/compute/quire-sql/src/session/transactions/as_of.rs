@@ -1,8 +1,10 @@
-//! Transactions that read the database at an earlier point: `quire.as_of`.
+//! Transactions that read the database at an earlier point: `quire.as_of` and SET TRANSACTION SNAPSHOT.
 //!
 //! Rows and definitions are those of that point, but privileges and policies are the current ones, so a role cannot regain a revoked
-//! privilege by reading the past. Such a transaction writes nothing, so its reads are never certified. See
-//! [`earlier_rights`](crate::transaction::access::earlier_rights) for which roles may read which points.
+//! privilege by reading the past. See [`earlier_rights`](crate::transaction::access::earlier_rights) for which roles may read which points.
+//!
+//! A transaction that reads history takes no locks and writes nothing. One that imports another's snapshot locks, writes and is certified
+//! like any transaction that began at that LSN. Its writes thus rest on no older state than the exporter's could.
 //!
 //! A transaction that exports its snapshot holds a shared lock on the LSN at the storage leader. By that lock any compute node can tell an
 //! exported snapshot from an invented name.
@@ -61,15 +63,33 @@ impl Session {
         }
     }
 
-    /// Runs SET TRANSACTION SNAPSHOT: the block reads at the point that `pg_export_snapshot` has named.
-    pub(crate) fn import_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
+    /// Runs SET TRANSACTION SNAPSHOT. Fails with 22023 unless an open transaction has exported the snapshot, or the session may read any
+    /// earlier point. A snapshot that stems from history can only be read, except by a superuser.
+    pub(crate) async fn import_snapshot(&mut self, name: &str) -> Result<(), SqlError> {
+        self.check_import()?;
+        let lsn = imported(name)?;
+        let roles = self.current_roles().await?;
+        let role = self.statement.cell.session_role(&roles.access)?;
+        if roles.access.is_superuser(role) {
+            return self.adopt_snapshot(lsn).await;
+        }
+        let locks = self.statement.engine.client.listed_locks(false).await.map_err(client_error)?;
+        let is_held = |lock: AdvisoryLock| locks.iter().any(|listed| listed.advisory() == Some(lock));
+        let may_write = is_held(snapshot_lock(lsn));
+        if may_write || is_held(history_lock(lsn)) {
+            *self.statement.cell.imported.lock() = Some(PastPoint::Lsn(lsn));
+        } else if !reads_history(&roles.access, role) {
+            return Err(invalid_snapshot(name).with_detail("No open transaction has exported this snapshot."));
+        }
+        if may_write { self.adopt_snapshot(lsn).await } else { self.assign(AS_OF, Some(&setting(lsn)), true) }
+    }
+
+    fn check_import(&self) -> Result<(), SqlError> {
         match &self.block {
             Block::Open(transaction) if transaction.queried => {
                 Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, "SET TRANSACTION SNAPSHOT must be called before any query"))
             }
-            Block::Open(transaction) if transaction.isolation != Isolation::ReadCommitted => {
-                self.assign(AS_OF, Some(&setting(imported(name)?)), true)
-            }
+            Block::Open(transaction) if transaction.isolation != Isolation::ReadCommitted => Ok(()),
             _ => Err(SqlError::new(
                 sqlstate::FEATURE_NOT_SUPPORTED,
                 "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ",
@@ -77,40 +97,33 @@ impl Session {
         }
     }
 
-    /// Checks SET TRANSACTION SNAPSHOT. Fails with 22023 unless an open transaction has exported the snapshot, or the session may read any
-    /// earlier point.
-    pub(crate) async fn check_import(&self, name: &str) -> Result<(), SqlError> {
-        let may_import = matches!(&self.block, Block::Open(block) if !block.queried && block.isolation != Isolation::ReadCommitted);
-        if !may_import {
-            // `import_snapshot` reports the error.
-            return Ok(());
+    /// Gives the open transaction block, which has run no query, the snapshot at `lsn`. Under `quire.as_of` the block stays read-only.
+    pub(crate) async fn adopt_snapshot(&mut self, lsn: Lsn) -> Result<(), SqlError> {
+        if self.statement.in_force().as_of.is_some() {
+            return self.assign(AS_OF, Some(&setting(lsn)), true);
         }
-        let (lsn, roles) = (imported(name)?, self.current_roles().await?);
-        let role = self.statement.cell.session_role(&roles.access)?;
-        if roles.access.is_superuser(role) {
-            return Ok(());
-        }
-        let locks = self.statement.engine.client.listed_locks(false).await.map_err(client_error)?;
-        if locks.iter().any(|listed| listed.advisory() == Some(snapshot_lock(lsn))) {
-            *self.statement.cell.imported.lock() = Some(PastPoint::Lsn(lsn));
-        } else if !reads_history(&roles.access, role) {
-            return Err(invalid_snapshot(name).with_detail("No open transaction has exported this snapshot."));
-        }
-        Ok(())
+        let view = self.snapshot_at(Some(PastPoint::Lsn(lsn))).await?;
+        let Block::Open(transaction) = &mut self.block else { return Err(SqlError::aborted_block()) };
+        transaction.import(view)
     }
 
     /// Lets other sessions import the statement's snapshot until the transaction ends.
     pub(crate) async fn export_snapshot(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let locks = self.lock_snapshot(transaction.view().lsn).await?;
+        let lsn = transaction.view().lsn;
+        let locks = self.hold_export_lock(if transaction.reads_history { history_lock(lsn) } else { snapshot_lock(lsn) }).await?;
         transaction.exported.push(Arc::new(Mutex::new(locks)));
         Ok(())
     }
 
     /// Lets other sessions import the snapshot at `lsn` until the returned lock is dropped.
     pub(crate) async fn lock_snapshot(&self, lsn: Lsn) -> Result<SessionLocks, SqlError> {
+        self.hold_export_lock(snapshot_lock(lsn)).await
+    }
+
+    async fn hold_export_lock(&self, lock: AdvisoryLock) -> Result<SessionLocks, SqlError> {
         let mut locks = self.statement.engine.client.session_locks(self.locker.session).await.map_err(client_error)?;
         // The lock is only ever requested in shared mode, so it is granted at once.
-        let taken = locks.take(snapshot_lock(lsn), self.statement.in_force().deadlock_timeout).await;
+        let taken = locks.take(lock, self.statement.in_force().deadlock_timeout).await;
         taken.map_err(|lost| client_error(ClientError::Unavailable { reason: lost.to_string() }))?;
         Ok(locks)
     }
@@ -126,4 +139,9 @@ impl Session {
 
 fn snapshot_lock(lsn: Lsn) -> AdvisoryLock {
     AdvisoryLock { key: lsn.0 as i64, is_pair: false, is_shared: true, database: SNAPSHOT_LOCKS }
+}
+
+/// Returns the lock for a snapshot whose exporter reads history. Its key is negative, so it equals no [`snapshot_lock`].
+fn history_lock(lsn: Lsn) -> AdvisoryLock {
+    AdvisoryLock { key: !(lsn.0 as i64), ..snapshot_lock(lsn) }
 }

@@ -23,7 +23,7 @@ impl Scope {
     /// Whether a relation is visible to other transactions: it is neither temporary nor created by this transaction.
     pub(crate) fn is_shared(&self, relation: TableId) -> bool {
         let Catalog { tables, views, sequences, .. } = self.view.catalog.as_ref();
-        self.as_of.is_none() && (tables.contains_key(&relation) || views.contains_key(&relation) || sequences.contains_key(&relation))
+        !self.reads_history && (tables.contains_key(&relation) || views.contains_key(&relation) || sequences.contains_key(&relation))
     }
 
     /// Locks tables and views in the given order. Fails with 55P03 if a lock is unavailable, 40P01 on deadlock, or the error that restarts
@@ -72,7 +72,7 @@ impl Scope {
     /// Returns the statement's read view, with these tables updated to the newest rows that came with the transaction's lock grants. Keys
     /// are checked on such a view at every isolation level.
     pub(crate) fn newest_view(&self, tables: impl IntoIterator<Item = TableId>) -> Result<Arc<View>, SqlError> {
-        let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| self.as_of.is_none()) else { return Ok(self.view.clone()) };
+        let Some(newest) = self.locks.newest(self.view.lsn).filter(|_| !self.reads_history) else { return Ok(self.view.clone()) };
         let mut view = View { lsn: newest.lsn, ..View::clone(&self.view) };
         for id in tables.into_iter().filter(|id| self.view.catalog.tables.contains_key(id)) {
             let rows = newest.tables.get(&id).filter(|_| self.is_current(id, false, &newest)).ok_or_else(|| self.altered(id))?;
