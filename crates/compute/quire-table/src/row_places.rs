@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Int64Array};
-use arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
+use arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
+use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
 };
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, lit};
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::sql_error;
@@ -18,7 +20,7 @@ use quire_types::{SqlType, TID_BYTES};
 use quire_values::{tid_of_place, tid_place};
 
 /// The name of the function that computes `ctid` from a row id.
-const FUNCTION: &str = "quire_row_place";
+pub const ROW_PLACE: &str = "quire_row_place";
 /// The name of the function that computes the system column `xmin` from a row's `ctid`.
 pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
 pub(crate) const DELETED_BY: &str = "quire_row_xmax";
@@ -60,10 +62,40 @@ fn first_from(kept: &[u8]) -> (i64, bool) {
 }
 
 /// Rewrites a condition on `ctid` to one on row ids. Other conditions are returned unchanged.
-pub(crate) fn by_ids(condition: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
-    Ok(rewritten(condition).unwrap_or_else(|| condition.clone()))
+pub(crate) fn by_ids(condition: &Arc<dyn PhysicalExpr>) -> Arc<dyn PhysicalExpr> {
+    rewritten(condition).unwrap_or_else(|| condition.clone())
 }
 
+/// Which rows a condition on `ctid` lets a scan skip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PlaceCondition {
+    /// All but the listed rows.
+    Listed,
+    /// Those outside some ranges.
+    Range,
+}
+
+impl PlaceCondition {
+    /// Classifies a scan's filter. Returns `None` unless it only compares `ctid` with values that are known when the scan begins.
+    #[recursive::recursive]
+    pub fn of(condition: &Arc<dyn PhysicalExpr>) -> Option<PlaceCondition> {
+        if let Some(list) = condition.downcast_ref::<InListExpr>() {
+            let is_listed = !list.negated() && ids_of(list.expr()).is_some() && list.list().iter().all(is_known);
+            return is_listed.then_some(PlaceCondition::Listed);
+        }
+        let binary = condition.downcast_ref::<BinaryExpr>()?;
+        let [left, right] = [binary.left(), binary.right()];
+        let compares = ids_of(left).is_some() && is_known(right) || ids_of(right).is_some() && is_known(left);
+        match binary.op() {
+            Operator::And | Operator::Or => Some(PlaceCondition::of(left)?.max(PlaceCondition::of(right)?)),
+            Operator::Eq if compares => Some(PlaceCondition::Listed),
+            Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq if compares => Some(PlaceCondition::Range),
+            _ => None,
+        }
+    }
+}
+
+#[recursive::recursive]
 fn rewritten(condition: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
     if let Some(list) = condition.downcast_ref::<InListExpr>().filter(|list| !list.negated()) {
         let ids = ids_of(list.expr())?;
@@ -74,9 +106,14 @@ fn rewritten(condition: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>>
         return Some(and(within, condition.clone()));
     }
     let binary = condition.downcast_ref::<BinaryExpr>()?;
-    let (ids, place, op) = match (ids_of(binary.left()), constant(binary.right())) {
-        (Some(ids), Some(place)) => (ids, place, *binary.op()),
-        _ => (ids_of(binary.right())?, constant(binary.left())?, binary.op().swap()?),
+    if matches!(binary.op(), Operator::And | Operator::Or) {
+        let [left, right] = [binary.left(), binary.right()].map(by_ids);
+        let is_same = Arc::ptr_eq(&left, binary.left()) && Arc::ptr_eq(&right, binary.right());
+        return if is_same { None } else { Some(Arc::new(BinaryExpr::new(left, *binary.op(), right))) };
+    }
+    let (ids, place, op) = match ids_of(binary.left()) {
+        Some(ids) => (ids, constant(binary.right())?, *binary.op()),
+        None => (ids_of(binary.right())?, constant(binary.left())?, binary.op().swap()?),
     };
     let (id, is_there) = first_from(&place);
     Some(match op {
@@ -95,13 +132,22 @@ fn rewritten(condition: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>>
 
 /// Returns the row id column from which an expression computes `ctid`, if it does.
 fn ids_of(expr: &Arc<dyn PhysicalExpr>) -> Option<Arc<dyn PhysicalExpr>> {
-    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == FUNCTION)?;
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == ROW_PLACE)?;
     call.args().first().filter(|ids| ids.is::<Column>()).cloned()
 }
 
+/// Whether an expression has its value before the scan reads a row.
+fn is_known(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    expr.is::<Literal>() || expr.is::<ScalarSubqueryExpr>()
+}
+
+/// Returns the `ctid` that a literal or a subquery has as its value. Evaluating a subquery fails only until it has run.
 fn constant(expr: &Arc<dyn PhysicalExpr>) -> Option<Vec<u8>> {
-    match expr.downcast_ref::<Literal>()?.value() {
-        ScalarValue::FixedSizeBinary(TID_BYTES, Some(kept)) => Some(kept.clone()),
+    if !is_known(expr) {
+        return None;
+    }
+    match expr.evaluate(&RecordBatch::new_empty(Arc::new(Schema::empty()))) {
+        Ok(ColumnarValue::Scalar(ScalarValue::FixedSizeBinary(TID_BYTES, kept))) => kept,
         _ => None,
     }
 }
@@ -141,7 +187,7 @@ struct RowPlace(Signature);
 
 impl ScalarUDFImpl for RowPlace {
     fn name(&self) -> &str {
-        FUNCTION
+        ROW_PLACE
     }
 
     fn signature(&self) -> &Signature {
@@ -154,7 +200,7 @@ impl ScalarUDFImpl for RowPlace {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
         let is_nullable = args.arg_fields.iter().any(|field: &FieldRef| field.is_nullable());
-        Ok(Arc::new(Field::new(FUNCTION, SqlType::Tid.arrow(), is_nullable)))
+        Ok(Arc::new(Field::new(ROW_PLACE, SqlType::Tid.arrow(), is_nullable)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -311,7 +311,8 @@ impl ScanExec {
             return found.min(rows);
         }
         // An error in a filter is for the scan to report.
-        let share = if rows > ROW_GROUP_ROWS && !self.awaits_value() { unpruned_share(&self.spec, &self.filters).ok() } else { None };
+        let unpruned = || unpruned_share(&self.spec, &Vec::from_iter(self.filters.iter().map(by_ids))).ok();
+        let share = if rows > ROW_GROUP_ROWS && !self.awaits_value() { unpruned() } else { None };
         ((rows as f64 * share.unwrap_or(1.0)) as usize).max(self.rows_expected())
     }
 
@@ -393,7 +394,7 @@ impl ScanExec {
         if spec.pushdown == Pushdown::Auto && spec.top.is_none() && self.expected.selectivity > PUSHED_SELECTIVITY_MAX {
             spec.pushdown = Pushdown::Off;
         }
-        let filters = self.filters.iter().map(by_ids).collect::<Result<Vec<_>>>()?;
+        let filters: Vec<_> = self.filters.iter().map(by_ids).collect();
         spec.predicates = self.predicates(&filters)?;
         let finders = self.finders(&filters);
         let scan = Scan::new(spec, filters, finders, self.pages(), self.counters.clone()).map_err(external)?;

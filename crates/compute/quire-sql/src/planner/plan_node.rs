@@ -61,13 +61,15 @@ impl PlanNode {
 
     /// Creates the EXPLAIN node of a scan: `Seq Scan on t` or `Index Scan using i on t`.
     pub(crate) fn scan(table: &str, index: Option<&str>) -> PlanNode {
-        let node = match index {
-            Some(index) => {
-                let title = format!("Index Scan using {} on {}", quoted(index), quoted(table));
-                PlanNode { title, ..PlanNode::new("Index Scan", vec![]) }.known_by("Index Name", index)
-            }
-            None => PlanNode { title: format!("Seq Scan on {}", quoted(table)), ..PlanNode::new("Seq Scan", vec![]) },
-        };
+        let Some(index) = index else { return PlanNode::scan_of_kind("Seq Scan", table) };
+        let title = format!("Index Scan using {} on {}", quoted(index), quoted(table));
+        let node = PlanNode { title, ..PlanNode::new("Index Scan", vec![]) }.known_by("Index Name", index);
+        node.known_by("Relation Name", table).known_by("Alias", table)
+    }
+
+    /// Creates the EXPLAIN node of a scan without an index, such as `Tid Range Scan on t`.
+    pub(crate) fn scan_of_kind(kind: &str, table: &str) -> PlanNode {
+        let node = PlanNode { title: format!("{kind} on {}", quoted(table)), ..PlanNode::new(kind, vec![]) };
         node.known_by("Relation Name", table).known_by("Alias", table)
     }
 

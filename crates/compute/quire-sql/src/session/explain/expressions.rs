@@ -14,6 +14,7 @@ use quire_functions::functions::{
     ARRAY, ASSIGN, CANONICAL, CAST, CEILING_BOUND, ELEMENT_KEYS, EXACT_BOUND, FLOOR_BOUND, KEY, REPRESENT, TypedCall, WITH_SCALE,
 };
 use quire_optimizer::enclosed_operands;
+use quire_table::row_places::ROW_PLACE;
 use quire_types::SqlType;
 use quire_values::TimeContext;
 use regex::{Captures, Regex};
@@ -121,6 +122,7 @@ fn called(name: &str, arguments: &[Arc<dyn PhysicalExpr>]) -> String {
     let operator = OPERATORS.iter().find(|(function, _)| *function == name);
     match (name, arguments, operator) {
         (_, [left, right], Some((_, operator))) => format!("({} {operator} {})", written(left), written(right)),
+        (ROW_PLACE, ..) => "ctid".into(),
         (ARRAY, ..) => format!("ARRAY[{}]", listed(arguments)),
         (CAST | ASSIGN, [value, ty, ..], _) => format!("({})::{}", written(value), text(ty).unwrap_or_default()),
         ("quire_any" | "quire_all", [operator, value, array], _) => {

@@ -18,6 +18,7 @@ use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
 use quire_distributed::{StageExec, shown_executor};
 use quire_operators::aggregate_of;
 use quire_scan::ScanCounters;
+use quire_table::row_places::PlaceCondition;
 use quire_table::scan_exec::ScanExec;
 
 use crate::planner::plan_node::{PlanNode, VARYING_BYTES};
@@ -132,10 +133,15 @@ fn own_node(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
 
 fn scan_node(scan: &ScanExec, metrics: &MetricsSet) -> PlanNode {
     let (table, index) = (scan.table_name(), scan.indexes().into_iter().next());
-    let node = PlanNode { rows_passed: if index.is_some() { 0 } else { scan.rows_left_out() }, ..PlanNode::scan(table, index.as_deref()) };
     // Dynamic filters, which joins and sorts push down at run time, are not part of the query.
     let filters = scan.filters().0.iter().filter(|filter| !DynamicFilterTracking::classify(filter).contains_dynamic_filter());
-    let node = node.with("Filter", all_of(filters.map(written)));
+    let (places, filters): (Vec<_>, Vec<_>) = filters.partition(|filter| index.is_none() && PlaceCondition::of(filter).is_some());
+    let node = match places.iter().copied().filter_map(PlaceCondition::of).min() {
+        Some(PlaceCondition::Listed) => PlanNode::scan_of_kind("Tid Scan", table),
+        Some(PlaceCondition::Range) => PlanNode::scan_of_kind("Tid Range Scan", table),
+        None => PlanNode { rows_passed: if index.is_some() { 0 } else { scan.rows_left_out() }, ..PlanNode::scan(table, index.as_deref()) },
+    };
+    let node = node.with("TID Cond", all_of(places.into_iter().map(written))).with("Filter", all_of(filters.into_iter().map(written)));
     let counted =
         ScanCounters::default().all().map(|(name, _)| (name, metrics.sum_by_name(name).map_or(0, |sum| sum.as_usize() as u64))).to_vec();
     let count = |name: &str| counted.iter().find(|(counter, _)| *counter == name).map_or(0, |(_, count)| *count as usize);
