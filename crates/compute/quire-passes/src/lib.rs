@@ -21,6 +21,9 @@ pub use plan_nodes::{LOCK_ROWS, table_of};
 mod aggregates_in_order;
 pub use aggregates_in_order::IN_ORDER;
 
+mod small_groupings;
+pub use small_groupings::{ChosenPartitions, groups_in_one_partition};
+
 mod long_literals;
 mod node_expressions;
 mod repeated_keys;

@@ -6,6 +6,7 @@ mod extensions;
 mod files;
 mod from;
 mod functions;
+mod group_order;
 mod grouping;
 mod joins;
 mod locks;
@@ -108,6 +109,9 @@ impl Binder<'_> {
             }
         })?;
         if self.options.expands {
+            if let Statement::Query(query) = &mut bound {
+                self.order_groups(query);
+            }
             self.apply_collations_to(&mut bound)?;
         } else if self.has_collations() {
             self.apply_collations_to(&mut bound.clone())?;

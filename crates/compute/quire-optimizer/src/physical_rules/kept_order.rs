@@ -14,6 +14,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
@@ -21,7 +22,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
 use quire_walk::Walk;
 
 use super::known_order::is_less_known;
@@ -63,12 +64,14 @@ impl PhysicalOptimizerRule for KeptSorts {
 pub(super) struct KeptOrder;
 
 impl PhysicalOptimizerRule for KeptOrder {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
         let within = |node: Plan| {
             if node.is::<GlobalLimitExec>() || node.is::<CoalescePartitionsExec>() && node.fetch().is_some() {
                 undivided(node)
             } else if is_window(&node) && node.children()[0].is::<CoalescePartitionsExec>() {
                 node.map_children(undivided)
+            } else if config.execution.target_partitions == 1 && is_join(&node) {
+                node.map_children(|input| Ok(gathered(input)))
             } else {
                 Ok(Transformed::no(node))
             }
@@ -82,6 +85,15 @@ impl PhysicalOptimizerRule for KeptOrder {
 
     fn schema_check(&self) -> bool {
         true
+    }
+}
+
+/// Gathers the queries of a union in their order, for a join in a plan of one partition. Above the join, they would arrive in any order.
+fn gathered(input: Plan) -> Transformed<Plan> {
+    if input.output_partitioning().partition_count() > 1 && input.output_ordering().is_none() {
+        Transformed::yes(Arc::new(CoalescePartitionsExec::new(input)) as Plan)
+    } else {
+        Transformed::no(input)
     }
 }
 
@@ -125,6 +137,10 @@ fn has_order(plan: &Plan) -> bool {
 
 fn is_sort(node: &Plan) -> bool {
     node.is::<SortExec>() || node.is::<SortPreservingMergeExec>()
+}
+
+fn is_join(node: &Plan) -> bool {
+    node.is::<HashJoinExec>() || node.is::<NestedLoopJoinExec>() || node.is::<CrossJoinExec>()
 }
 
 fn is_window(node: &Plan) -> bool {

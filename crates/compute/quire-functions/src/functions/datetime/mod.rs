@@ -16,7 +16,7 @@ pub(crate) mod zoned_times;
 
 pub use clock::register_time_functions;
 pub use extract::{FIELD_UNIFORM_SCALE, FINITE_PART};
-pub use series::series_table;
+pub use series::{SERIES_ARRAY, series_rows, series_table};
 pub use timestamps::{OVERLAPS, period_edges};
 
 /// Returns the scalar functions of dates, times and intervals.

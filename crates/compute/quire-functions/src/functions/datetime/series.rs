@@ -58,6 +58,9 @@ struct Digits {
     later: usize,
 }
 
+/// The name of the function that returns the values of a series as an array.
+pub const SERIES_ARRAY: &str = "quire_rows_of_generate_series";
+
 /// The state of a running `generate_series`. Its values are integers, unscaled numerics or microseconds.
 #[derive(Clone, Debug)]
 struct Series {
@@ -148,7 +151,7 @@ pub(crate) fn udf() -> ScalarUDF {
     // The first overload is chosen for quoted bounds.
     forms.push(listing(&[Timestamptz, Timestamptz, Interval]));
     forms.push(listing(&[Timestamp, Timestamp, Interval]));
-    Function::of("quire_rows_of_generate_series", Volatility::Stable, forms)
+    Function::of(SERIES_ARRAY, Volatility::Stable, forms)
 }
 
 fn listing(takes: &'static [Kind]) -> Form {
@@ -253,6 +256,13 @@ pub fn series_table(arguments: &[ScalarValue], zone: &str) -> Result<Arc<dyn Tab
     let item = if arguments[0].data_type().is_decimal() { DataType::LargeBinary } else { arguments[0].data_type() };
     let series = series_of(arguments, &item, zone)?;
     Ok(Arc::new(SeriesTable { series, schema: Arc::new(Schema::new(vec![Field::new("generate_series", item, true)])) }))
+}
+
+/// Counts the rows of a table that [`series_table`] has made, up to `most`. Returns `None` for another table, and for a series that fails,
+/// whose error is the query's to report.
+pub fn series_rows(table: &dyn TableProvider, most: usize) -> Option<usize> {
+    let mut series = table.downcast_ref::<SeriesTable>()?.series.clone();
+    series.take(most).ok().map(|values| values.len())
 }
 
 /// The table provider for `generate_series` in FROM, which generates its rows batch by batch.
