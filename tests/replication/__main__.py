@@ -4,6 +4,7 @@ import harness
 from harness import parts
 
 from .debezium import debezium
+from .first_copy import first_copy
 from .limits import large, lost
 from .moves import migrate, way_back
 from .shuffled import shuffled
@@ -23,5 +24,6 @@ if __name__ == "__main__":
     harness.option(parser, "batch", 50_000, type=int, help="rows of each bulk load, and of each large update beside it")
     harness.option(parser, "stops", 5, type=int, help="of Debezium, each inside a transaction")
     harness.option(parser, "rows", 10_000_000, type=int, help="of the UPDATE of the part `large`")
+    harness.option(parser, "copied", 1_000_000, type=int, help="accounts of the part `first_copy`, in steps of 100,000")
     harness.option(parser, "timeout", 300.0, type=float, help="seconds after which a wait has failed")
-    parts.run(parser, subscribers, version_18, vectors, shuffled, debezium, migrate, way_back, large, lost)
+    parts.run(parser, subscribers, version_18, vectors, shuffled, debezium, migrate, way_back, first_copy, large, lost)
