@@ -56,7 +56,11 @@ async fn sessions_of_one_node_see_the_catalogs_of_their_own_versions() -> Result
         assert_eq!(sqlstate(&old, "SELECT conenforced FROM pg_constraint").await?, "42703");
         assert_eq!(lines(&new, "SELECT conenforced, conperiod FROM pg_constraint WHERE conname = 't_pkey'").await?, ["t|f"]);
         assert_eq!(sqlstate(&old, "SELECT * FROM pg_stat_io").await?, "42P01");
-        assert_eq!(lines(&new, "SELECT count(*), 'pg_stat_io'::regclass FROM pg_stat_io").await?, ["0|pg_stat_io"]);
+        assert_eq!(lines(&new, "SELECT count(*), 'pg_stat_io'::regclass FROM pg_stat_io").await?, ["79|pg_stat_io"]);
+        let monitored = "SELECT num_timed, pg_walfile_name('1/2000000') FROM pg_stat_checkpointer";
+        assert_eq!(lines(&new, monitored).await?, ["0|000000010000000100000002"]);
+        let statements = "SELECT bool_and(shared_blk_read_time = 0 AND stats_since IS NOT NULL) FROM pg_stat_statements";
+        assert_eq!(lines(&new, statements).await?, ["t"]);
     }
     assert_eq!(lines(&new, "SELECT count(*) FROM pg_constraint WHERE conrelid = 't'::regclass").await?, ["3"]);
     assert_eq!(lines(&new, "SELECT count(datlocale), count(daticulocale) FROM pg_database").await?, ["0|0"]);

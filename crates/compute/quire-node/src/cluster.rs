@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use quire_client::Peer;
 use quire_settings::options::Encryption;
+use quire_types::counters::Subject;
 use quire_types::{Access, DatabaseId, RoleId, TxnId};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +45,8 @@ pub enum ClusterRequest {
     HasTransaction(TxnId),
     /// Lists the queries for which the node has lately cached plans.
     PlannedQueries,
+    /// Drops what the node has counted for these subjects and not yet sent to the leader, before they are reset there.
+    ForgetCounts(Vec<Subject>),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -155,6 +158,7 @@ impl OpenSessions {
             }
             ClusterRequest::HasTransaction(id) => answer.has_transaction = self.shown_transactions.lock().contains(id),
             ClusterRequest::PlannedQueries => answer.planned_queries = self.planned_queries.all(),
+            ClusterRequest::ForgetCounts(subjects) => self.forget_counts(subjects),
         }
         answer
     }

@@ -21,6 +21,7 @@ use quire_settings::options::{Encryption, SessionOptions};
 use quire_settings::replication::asks_for_replication;
 use quire_settings::settings::SharedSettings;
 use quire_syntax::source_text::SourceText;
+use quire_types::counters::Sum;
 use quire_types::{DatabaseId, Lsn, RoleId};
 use tokio::sync::Notify;
 
@@ -31,6 +32,8 @@ use crate::profiles::Profiles;
 use crate::progress::Progress;
 use crate::statement_events::Reporter;
 use crate::statement_totals::StatementTotals;
+use crate::statistics::Statistics;
+use crate::statistics::session_counts::{DatabaseCounter, SessionCounts};
 
 /// The most bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, less the terminating zero.
 const SHOWN_BYTES_MAX: usize = 1023;
@@ -50,6 +53,7 @@ pub struct OpenSessions {
     pub relayed: Mutex<BTreeMap<i32, (String, Shutdown)>>,
     /// The statistics of the statements of all sessions, including those that have ended.
     pub statements: StatementTotals,
+    pub statistics: Statistics,
     pub profiles: Profiles,
     pub planned_queries: PlannedQueries,
     /// The materialized views that this node keeps fresh, by their oids.
@@ -111,6 +115,7 @@ impl OpenSessions {
             by_pid,
             relayed,
             statements,
+            statistics: Statistics::default(),
             profiles,
             planned_queries: PlannedQueries::default(),
             freshness,
@@ -124,6 +129,7 @@ impl OpenSessions {
 
     /// Registers a session, until the returned guard is dropped.
     pub fn enter(self: &Arc<Self>, session: OpenSession) -> SessionRegistration {
+        session.counts.database.count(Sum::Sessions, u64::from(session.is_new_client));
         let session = Arc::new(session);
         self.by_pid.lock().insert(session.pid, session.clone());
         SessionRegistration { all: self.clone(), session }
@@ -163,7 +169,10 @@ pub struct OpenSession {
     pub is_background: bool,
     /// Whether the session is that of a replication connection.
     pub is_replication: bool,
+    /// Whether a client has just connected. A session that has moved here was counted on its first node.
+    is_new_client: bool,
     pub costs: Mutex<Costs>,
+    pub counts: SessionCounts,
     /// The roles that the session's committed temporary objects name as owners, in grants or in policies. DROP ROLE refuses them.
     pub temporary_roles: Mutex<Vec<RoleId>>,
     /// Signals each cancel of the session, also while no statement runs.
@@ -351,7 +360,9 @@ impl OpenSession {
             is_monitor: options.is_monitor,
             is_background: options.is_background,
             is_replication: asks_for_replication(&options.parameters),
+            is_new_client: !options.is_background && options.began.is_none(),
             costs: Mutex::default(),
+            counts: SessionCounts::default(),
             temporary_roles: Mutex::default(),
             cancels: Notify::new(),
             secret: options.cancel_secret.clone(),
@@ -368,6 +379,35 @@ impl OpenSession {
         }
     }
 
+    /// Makes the session count for a database in the node's statistics, unless it only reads them for the console or the scheduler.
+    pub fn counted_in(mut self, node: &OpenSessions, database: DatabaseId) -> OpenSession {
+        if !self.is_monitor {
+            self.counts.database = DatabaseCounter::new(&node.statistics, database);
+        }
+        self
+    }
+
+    /// Counts the time that the session has spent in the state that ends now. Only sessions with a client have times.
+    fn end_state(&self, doing: &SessionActivity, now: i64) {
+        let kind = match doing.state {
+            State::Idle => None,
+            State::Active => Some(Sum::ActiveUs),
+            State::IdleInTransaction | State::IdleInFailedTransaction => Some(Sum::IdleInTransactionUs),
+        };
+        let microseconds = if self.is_background { 0 } else { u64::try_from(now.saturating_sub(doing.since)).unwrap_or(0) };
+        self.counts.end_period(microseconds, kind);
+    }
+
+    /// Counts the session's last state and the transaction that it leaves open, and hands its counts to the node.
+    fn count_end(&self) {
+        let doing = self.doing();
+        self.end_state(&doing, now());
+        if matches!(doing.state, State::IdleInTransaction | State::IdleInFailedTransaction) {
+            self.counts.count_transaction(false);
+        }
+        self.counts.hand_in();
+    }
+
     /// Records that the session starts a statement. A transaction begins with it, unless the session is in a block.
     pub fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
         // A statement that was cancelled may not have noticed yet, on its thread.
@@ -375,6 +415,7 @@ impl OpenSession {
         let is_text_cut = text.len() > KEPT_BYTES_MAX;
         let text = if is_text_cut { SourceText::from(Arc::<str>::from(beginning(text))) } else { text.clone() };
         let mut doing = self.doing.lock();
+        self.end_state(&doing, now);
         let transaction_began = doing.transaction_began.filter(|_| is_in_block).or(Some(now));
         let (cursors_since, as_of) = (doing.cursors_since, doing.as_of);
         *doing = SessionActivity {
@@ -400,6 +441,7 @@ impl OpenSession {
         self.cancel.note_answered();
         let now = now();
         let mut doing = self.doing.lock();
+        self.end_state(&doing, now);
         doing.cursors_since = cursors_since;
         (doing.state, doing.since) = (state, now);
         if state == State::Idle {
@@ -579,6 +621,8 @@ impl SessionRegistration {
         let mut by_pid = self.all.by_pid.lock();
         if by_pid.get(&self.session.pid).is_some_and(|listed| Arc::ptr_eq(listed, &self.session)) {
             by_pid.remove(&self.session.pid);
+            drop(by_pid);
+            self.session.count_end();
         }
     }
 }

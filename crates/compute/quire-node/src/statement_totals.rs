@@ -2,6 +2,7 @@
 //! totals to another.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -31,6 +32,8 @@ pub struct StatementTotals {
     recent_statements: SharedDurations,
     /// The durations of the commits since the node's last load report.
     recent_commits: SharedDurations,
+    /// How often the rarest entries were evicted since the cluster's statistics last took this count.
+    evictions: AtomicU64,
 }
 
 /// The statistics of all statements with one normalized text that ran in one database as one role.
@@ -60,6 +63,8 @@ pub struct Total {
     times: Durations,
     pub pages_memory: u64,
     pub pages_read: u64,
+    /// When the entry was made, in microseconds since 1970. A node of an earlier version sends none.
+    pub since: Option<i64>,
 }
 
 impl Total {
@@ -87,6 +92,7 @@ impl Total {
             self.mean += difference * others / (own + others);
         }
         self.max = self.max.max(other.max);
+        self.since = self.since.into_iter().chain(other.since).min();
         self.calls += other.calls;
         self.errors += other.errors;
         self.serialization_failures += other.serialization_failures;
@@ -140,6 +146,7 @@ impl StatementTotals {
             return add(total);
         }
         if totals.len() >= TOTALS_MAX {
+            self.evictions.fetch_add(1, Ordering::Relaxed);
             let mut calls: Vec<u64> = totals.values().map(|total| total.calls).collect();
             let (_, limit, _) = calls.select_nth_unstable(TOTALS_DROPPED);
             let limit = *limit;
@@ -151,7 +158,8 @@ impl StatementTotals {
             });
         }
         let (database, role) = who;
-        let mut total = Total { database, role, shape_id: shape.id, text: shape.text.to_string(), ..Total::default() };
+        let since = i64::try_from(quire_kit::clock::wall().as_micros()).ok();
+        let mut total = Total { database, role, shape_id: shape.id, text: shape.text.to_string(), since, ..Total::default() };
         add(&mut total);
         totals.insert((who, shape.id), total);
     }
@@ -169,6 +177,11 @@ impl StatementTotals {
     /// Counts the statements and the commits since the last call by their rounded durations in microseconds.
     pub fn take_recent_times(&self) -> [BTreeMap<u64, u64>; 2] {
         [self.recent_statements.take(), self.recent_commits.take()]
+    }
+
+    /// Returns how often entries were evicted since the last call.
+    pub(crate) fn take_evictions(&self) -> u64 {
+        self.evictions.swap(0, Ordering::Relaxed)
     }
 
     /// Returns a copy of all statement statistics entries.
@@ -206,6 +219,7 @@ mod tests {
         let all = totals.all();
         assert_eq!(all.len(), TOTALS_MAX - TOTALS_DROPPED + 1);
         assert!((0..10).all(|number| all.iter().any(|total| total.shape_id == shape(number).id && total.calls == 2)));
+        assert_eq!([totals.take_evictions(), totals.take_evictions()], [1, 0]);
         totals.reset(None, Some(RoleId(11)), None);
         assert_eq!(totals.all().len(), all.len());
         totals.reset(None, None, None);

@@ -16,7 +16,8 @@ use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_sql::statement_events::StatementEvents;
 use quire_sql::{
-    ImplicitTransaction, Inbox, LoggedText, ParsedStatement, Phase, Request, Response, Session, SqlError, TransactionStatus, command_word,
+    DatabaseCounter, ImplicitTransaction, Inbox, LoggedText, ParsedStatement, Phase, Request, Response, Session, SqlError,
+    TransactionStatus, command_word,
 };
 use quire_types::Notification;
 
@@ -38,6 +39,8 @@ pub(crate) struct Connection {
     pub(crate) shared: Arc<ServerState>,
     pub(crate) wire: Wire,
     pub(crate) session: SessionSlot,
+    /// Counts how the connection ends, when a running statement may have taken the session.
+    counter: DatabaseCounter,
     pub(crate) extended: ExtendedQueryState,
     /// The session state that this connection has reported to the proxy, if a proxy relays the session.
     pub(crate) relayed: Option<RelayedState>,
@@ -105,12 +108,14 @@ impl Connection {
         wire.encoding = session.client_encoding();
         let (inbox, is_replication) = (session.inbox(), session.is_replication());
         let events = session.statement_events();
+        let counter = session.database_counter();
         let (session, extended) = (SessionSlot::new(session), ExtendedQueryState::default());
         Connection {
             events,
             shared,
             wire,
             session,
+            counter,
             extended,
             relayed: None,
             is_at_rest: false,
@@ -153,7 +158,10 @@ impl Connection {
                 }
                 None => match self.listen().await? {
                     Some(incoming) => incoming,
-                    None => return Ok(()),
+                    None => {
+                        self.counter.count_abandoned();
+                        return Ok(());
+                    }
                 },
             };
             if incoming.control == Some(HAND_OVER) && self.is_at_rest {
@@ -260,6 +268,11 @@ impl Connection {
 
     /// Closes the session and the connection, after sending the fatal error in `result` if there is one.
     pub(crate) async fn end(mut self, result: Result<(), WireError>) {
+        match &result {
+            Ok(()) => {}
+            Err(WireError::Io(_)) => self.counter.count_abandoned(),
+            Err(WireError::Protocol(error)) => self.counter.count_ended_by(error),
+        }
         self.session.close();
         match result {
             Ok(()) => self.wire.close().await,

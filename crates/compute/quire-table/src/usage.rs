@@ -1,13 +1,13 @@
-//! How tables and their indexes were used on this node since it started: what `pg_stat_user_tables` and its kind show.
+//! How tables and their indexes were used on this node since the counts were last collected for the cluster's statistics.
 
 use std::sync::atomic::Ordering;
 
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use quire_scan::ScanCounters;
-use quire_types::TableId;
+use quire_types::{DatabaseId, TableId};
 
-/// The most tables whose usage is counted, at about 200 bytes each. Dropped tables stay until this limit, at which all counts are reset.
+/// The most tables whose usage waits to be collected, at about 200 bytes each. Collections pause while the node cannot reach the leader.
 const TABLES_MAX: usize = 100_000;
 
 /// The counts of a cursor's seeks, rows, and pages and bytes read.
@@ -44,6 +44,8 @@ pub struct Scans {
 
 #[derive(Clone, Default)]
 pub struct TableUsage {
+    /// The table's database, if the table was written. The committed catalog lacks temporary and new tables.
+    pub database: Option<DatabaseId>,
     /// The scans that used no index.
     pub sequential: Scans,
     /// The scans that used an index, by the index's name.
@@ -58,15 +60,6 @@ pub struct TableUsage {
 }
 
 impl TableUsage {
-    pub fn of_index(&self, index: &str) -> Scans {
-        self.by_index.iter().find(|(name, _)| name == index).map(|(_, scans)| *scans).unwrap_or_default()
-    }
-
-    /// Returns only the counts of written rows, with the counts of reads set to zero.
-    pub fn without_reads(self) -> TableUsage {
-        TableUsage { inserted: self.inserted, updated: self.updated, deleted: self.deleted, ..TableUsage::default() }
-    }
-
     fn add_scans(&mut self, index: Option<&str>, count: u64, rows: u64) {
         let scans = match index {
             None => &mut self.sequential,
@@ -88,8 +81,10 @@ impl TableUsage {
 pub struct Usage(Mutex<HashMap<TableId, TableUsage>>);
 
 impl Usage {
-    pub fn of(&self, table: TableId) -> TableUsage {
-        self.0.lock().get(&table).cloned().unwrap_or_default()
+    /// Takes the counts since the last call.
+    pub fn take(&self) -> Vec<(TableId, TableUsage)> {
+        let tables = std::mem::take(&mut *self.0.lock());
+        tables.into_iter().collect()
     }
 
     /// Adds the counters of a finished scan to a table's usage statistics.
@@ -113,25 +108,20 @@ impl Usage {
     }
 
     /// Records that a statement has written `new` rows and removed `removed` rows. An updated row is among both.
-    pub fn written(&self, table: TableId, new: u64, removed: u64) {
+    pub fn written(&self, database: DatabaseId, table: TableId, new: u64, removed: u64) {
         let updated = new.min(removed);
         self.change(table, |usage| {
+            usage.database = Some(database);
             usage.updated += updated;
             usage.inserted += new - updated;
             usage.deleted += removed - updated;
         });
     }
 
-    /// Resets the usage statistics of the tables that `is_meant` selects, for `pg_stat_reset`.
-    pub fn forget(&self, is_meant: impl Fn(TableId) -> bool) {
-        self.0.lock().retain(|table, _| !is_meant(*table));
-    }
-
     fn change(&self, table: TableId, change: impl FnOnce(&mut TableUsage)) {
         let mut tables = self.0.lock();
-        if tables.len() >= TABLES_MAX {
-            tables.clear();
+        if tables.len() < TABLES_MAX || tables.contains_key(&table) {
+            change(tables.entry(table).or_default());
         }
-        change(tables.entry(table).or_default());
     }
 }

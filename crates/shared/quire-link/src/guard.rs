@@ -72,6 +72,7 @@ const CALLERS: &[(&str, &[Kind])] = &[
     ("Directory/Report", COMPUTE),
     ("Directory/History", COMPUTE),
     ("Directory/Expel", COMPUTE),
+    ("Directory/Count", COMPUTE),
     ("Peers/Ask", COMPUTE),
     ("/worker.WorkerService/CoordinatorChannel", COMPUTE),
     ("/worker.WorkerService/ExecuteTask", COMPUTE),

@@ -11,6 +11,8 @@ pub mod v1 {
 mod brief_changes;
 pub use brief_changes::{decode_brief, encode_brief};
 
+mod counters;
+
 mod files;
 
 mod convert;

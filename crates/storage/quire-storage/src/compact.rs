@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, task};
 use quire_objects::{ObjectError, Objects};
+use quire_types::counters::{Latest, Sum};
 use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentId, SegmentMeta, TableDef, TableId, TableView};
 use tokio::sync::{RwLock, Semaphore};
 
@@ -354,6 +355,7 @@ impl Compactor {
         );
         match outcome {
             Outcome::Committed(_) => {
+                self.replica.count_upkeep(table, Sum::Compactions, Latest::Compaction);
                 metrics::counter!("quire_storage_compactions_total", "kind" => kind).increment(1);
                 metrics::counter!("quire_storage_compacted_segments_total").increment(inputs.len() as u64);
                 metrics::counter!("quire_storage_purged_rows_total").increment(left_out);

@@ -59,6 +59,8 @@ mod locks;
 
 mod recent_notifications;
 
+mod counters;
+
 mod archive;
 pub use archive::heartbeats::Heartbeat;
 pub use archive::replay::RestoreTarget;

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ServerState};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use quire_kit::clock;
 use quire_log::Level;
 use quire_proto::encode_entry;
+use quire_types::counters::{Latest, Sum};
 use quire_types::{Change, DeltaMeta, Incarnation, LogEntry, LogTime, Lsn, NodeId, Outcome, RowId, TableId, TableRead, Term, TxnId, View};
 
+use crate::counters::Counters;
 use crate::leader_lease::LeaderLease;
 use crate::persist::delta_key;
 use crate::raft::agreed::SharedLogStatus;
@@ -311,6 +313,7 @@ pub(crate) struct Replica {
     /// The lease on the log, if the log is in a bucket.
     pub(crate) log_lease: Option<Arc<Lease>>,
     pub(crate) store_clock: StoreClock,
+    counters: Mutex<Counters>,
 }
 
 impl Replica {
@@ -331,6 +334,7 @@ impl Replica {
             leader_lease: Arc::default(),
             log_lease,
             store_clock: StoreClock::default(),
+            counters: Mutex::default(),
         }
     }
 
@@ -345,6 +349,19 @@ impl Replica {
     /// Returns the read view of the database as of the last log entry that this node has applied.
     pub(crate) fn view(&self) -> Arc<View> {
         self.published.view()
+    }
+
+    /// Locks the cluster's cumulative statistics of the current term. Only the leader has any.
+    pub(crate) fn counters(&self) -> MutexGuard<'_, Counters> {
+        let mut counters = self.counters.lock();
+        counters.enter_term(self.term(), clock::wall());
+        counters
+    }
+
+    /// Counts a seal or a compaction of a table in the cumulative statistics.
+    pub(crate) fn count_upkeep(&self, table: TableId, sum: Sum, latest: Latest) {
+        let view = self.view();
+        self.counters().count_upkeep(&view.catalog, table, sum, latest, clock::wall());
     }
 
     /// Reads a delta batch's encoded rows; `None` if this node does not have the batch.

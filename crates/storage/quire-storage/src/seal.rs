@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, random, task};
+use quire_types::counters::{Latest, Sum};
 use quire_types::{DeltaMeta, LogEntry, Outcome, ROW_GROUP_ROWS, RowId, RowSet, SEGMENT_ROWS, Seal, TableDef, TableId, TableView, Term};
 
 use crate::pages::{PageStore, StoreError};
@@ -262,6 +263,7 @@ impl Sealer {
         );
         match outcome {
             Outcome::Committed(_) => {
+                self.replica.count_upkeep(table, Sum::Seals, Latest::Seal);
                 metrics::counter!("quire_storage_sealed_rows_total").increment(sealed.rows);
                 metrics::counter!("quire_storage_sealed_segments_total").increment(sealed.segments);
                 metrics::histogram!("quire_storage_seal_seconds").record(clock::since(start).as_secs_f64());

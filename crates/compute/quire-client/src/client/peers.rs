@@ -13,6 +13,7 @@ use quire_link::{Duplex, Trust};
 use quire_proto::v1;
 use quire_proto::v1::peers_client::PeersClient;
 use quire_types::Incarnation;
+use quire_types::counters::Mark;
 use tokio::sync::{Notify, watch};
 use tonic::transport::{Channel, Endpoint};
 
@@ -22,6 +23,7 @@ use crate::error::{ClientError, reason};
 use crate::group::leader::FailedKind;
 use crate::group::node::{MESSAGE_BYTES_MAX, Node};
 
+mod counters;
 mod history;
 mod hot_pages;
 
@@ -194,6 +196,8 @@ pub struct Peers {
     /// rows would delay a cancel.
     channels: Mutex<HashMap<(u64, bool), Channel>>,
     history: Mutex<HistoryCopy>,
+    /// The state of the leader's cumulative statistics in its answer to the last report.
+    counters: Mutex<Option<Mark>>,
 }
 
 impl Peers {
@@ -214,6 +218,7 @@ impl Peers {
             has_reported,
             channels: Mutex::default(),
             history: Mutex::default(),
+            counters: Mutex::default(),
         }
     }
 
@@ -286,6 +291,7 @@ impl Peers {
                         *self.secret.lock() = Bytes::copy_from_slice(&reply.secret);
                     }
                     reply.totals.iter().for_each(|totals| inherit(totals));
+                    *self.counters.lock() = Some(reply.counters.unwrap_or_default().into());
                     let nodes = self.merged(reply);
                     self.channels.lock().retain(|(id, _), _| nodes.iter().any(|node| node.id == *id));
                     self.known.send_replace(nodes);

@@ -1,4 +1,5 @@
-//! VACUUM, ANALYZE and REINDEX. They have no work to do in Quire: they check names and privileges, and wait for locks as in PostgreSQL.
+//! VACUUM, ANALYZE and REINDEX. They have no work to do in Quire: they check names and privileges, wait for locks as in PostgreSQL, and
+//! are counted.
 
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use quire_client::IfLocked;
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, missing_relation, split};
 use quire_syntax::statements::maintenance::{Reindex, ReindexKind, Vacuum};
+use quire_types::counters::{Latest, Sum};
 use quire_types::{Catalog, LockMode, MAINTAINER, Rights, RightsTarget, TableDef, TableId};
 
 use crate::SqlError;
@@ -66,8 +68,8 @@ fn reindexed(cx: &StatementContext, reindex: &Reindex, transaction: &Transaction
     }
 }
 
-/// Runs VACUUM or ANALYZE, which only check names and privileges and take the locks. Storage compacts by itself, and statistics are
-/// collected when segments are written.
+/// Runs VACUUM or ANALYZE, which only check names and privileges, take the locks and are counted. Storage compacts by itself, and
+/// statistics are collected when segments are written.
 pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, transaction: &Transaction) -> Result<Response, SqlError> {
     let (path, scope, what) = (cx.search_path(), transaction.scope(), vacuum.tag.to_lowercase());
     let resolver = cx.resolver(transaction, &path);
@@ -94,12 +96,37 @@ pub(crate) async fn run_vacuum(cx: &mut StatementContext, vacuum: &Vacuum, trans
             } else if table.is_foreign() {
                 let which = if what == "vacuum" { "non-tables or special system tables" } else { "this foreign table" };
                 cx.notice("WARNING", sqlstate::WARNING, format!("skipping \"{}\" --- cannot {what} {which}", table.name));
-            } else if let Some((code, why)) = lock_for_vacuum(cx, vacuum, &scope, &table).await?.filter(|_| table.id == whole.id) {
-                cx.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
+            } else {
+                match lock_for_vacuum(cx, vacuum, &scope, &table).await? {
+                    None => count_maintenance(cx, vacuum, &table),
+                    Some((code, why)) if table.id == whole.id => {
+                        cx.notice("WARNING", code, format!("skipping {what} of \"{}\" --- {why}", table.name));
+                    }
+                    Some(_) => {}
+                }
             }
         }
     }
+    if vacuum.tables.is_empty() {
+        let tables = scope.catalog.tables.values().filter(|table| !table.is_foreign() && (owns_database || maintains(cx, table.id)));
+        tables.for_each(|table| count_maintenance(cx, vacuum, table));
+    }
+    // A script may check on another node next. If this fails, the counts go with the node's next report.
+    if let Err(error) = Box::pin(cx.engine.open_sessions.share_statistics()).await {
+        tracing::debug!(%error, "the leader has not taken the counts of a statement");
+    }
     Ok(Response::Complete(vacuum.tag.into()))
+}
+
+/// Counts VACUUM or ANALYZE in a table's statistics. As in PostgreSQL, VACUUM FULL is no vacuum, and a partitioned table is only analyzed.
+fn count_maintenance(cx: &StatementContext, vacuum: &Vacuum, table: &TableDef) {
+    let statistics = &cx.engine.open_sessions.statistics;
+    if vacuum.tag == "VACUUM" && !vacuum.is_full && !table.is_partitioned() {
+        statistics.count_maintenance(cx.cell.database(), table.id, Sum::Vacuums, Latest::Vacuum);
+    }
+    if vacuum.analyzes {
+        statistics.count_maintenance(cx.cell.database(), table.id, Sum::Analyses, Latest::Analysis);
+    }
 }
 
 /// Takes a table's lock for VACUUM or ANALYZE. Returns the SQLSTATE and the reason if the table is skipped.

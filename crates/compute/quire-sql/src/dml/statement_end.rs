@@ -144,7 +144,7 @@ pub(crate) async fn finish_write(
     }
     let removed = writer.removed();
     let FinishedWrite { write, rows, effects, waiting } = writer.finish().await?;
-    cx.engine.source.usage.written(table.id, rows, removed);
+    cx.engine.source.usage.written(cx.cell.database(), table.id, rows, removed);
     *transaction.write(what, table.id, table.version)? = write;
     for (key, keys) in waiting {
         transaction.deferred.added(table.id, &key, keys);

@@ -71,7 +71,7 @@ static RELATIONS: LazyLock<Vec<Relation>> = LazyLock::new(|| {
 
 static RELATIONS_18: LazyLock<Vec<Relation>> = LazyLock::new(|| {
     let mut relations = RELATIONS.clone();
-    for mut changed in parse(include_str!("relations_18.txt")) {
+    for mut changed in parse(include_str!("relations_18.txt")).into_iter().chain(parse(include_str!("extension_relations_18.txt"))) {
         let Some(place) = relations.iter().position(|old| (old.schema, old.name) == (changed.schema, changed.name)) else {
             relations.push(changed);
             continue;
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn every_relation_is_read() {
-        assert_eq!(all(PostgresVersion::V15).iter().filter(|r| r.schema == "pg_catalog").count(), 153);
+        assert_eq!(all(PostgresVersion::V15).iter().filter(|r| r.schema == "pg_catalog").count(), 154);
         let class = find("pg_catalog", "pg_class").expect("it is there");
         assert_eq!((class.oid, class.kind, class.columns.len()), (1259, "r", 33));
         assert_eq!(class.columns[1].name, "relname");

@@ -5,13 +5,21 @@ use std::sync::atomic::Ordering;
 use quire_node::open_sessions;
 use quire_node::profiles::{Profile, SLOW_MILLISECONDS};
 use quire_node::statement_totals::Total;
+use quire_node::statistics::session_counts::DatabaseCounter;
+use quire_node::statistics::spills::count_spills;
 use quire_node::work::Work;
 
 use crate::SqlError;
 use crate::session::connection::Session;
 use crate::session::explain::profile::explained;
+use crate::session::transactions::transaction_block::Block;
 
 impl Session {
+    /// Returns the counter of the session's database, with which a connection counts how it ends.
+    pub fn database_counter(&self) -> DatabaseCounter {
+        self.listed.counts.database.clone()
+    }
+
     /// Returns the cost of the last statement, and adds that cost to the node's statistics. `outcome` is the statement's row count or
     /// error. Call this after the rows have been sent, because a plan counts while it runs.
     pub fn take_work(&mut self, seconds: f64, outcome: Result<u64, &SqlError>) -> Work {
@@ -21,6 +29,10 @@ impl Session {
         if self.listed.is_monitor {
             return work;
         }
+        if matches!(self.block, Block::None) {
+            self.listed.counts.count_lone_statement(outcome.is_ok());
+        }
+        running.plan.iter().for_each(|plan| count_spills(plan, seconds, &self.listed.counts.database));
         node.counters.statements.fetch_add(1, Ordering::Relaxed);
         node.counters.microseconds.fetch_add((seconds * 1e6) as u64, Ordering::Relaxed);
         node.statements.note_statement((seconds * 1e6) as u64);

@@ -12,6 +12,7 @@ use quire_kit::clock::{self, Instant};
 use quire_link::Caller;
 use quire_proto::v1;
 use quire_types::Incarnation;
+use quire_types::counters::CountReport;
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
@@ -19,6 +20,7 @@ use self::history::{DurationCounts, HISTORY, History, oldest_us};
 use self::hot_pages::HotPageLists;
 use self::incarnations::Liveness;
 use super::propose_status;
+use crate::counters::RESETS_MAX;
 use crate::replica::Replica;
 
 mod history;
@@ -147,6 +149,7 @@ impl v1::directory_server::Directory for DirectoryService {
             let _unchanged = clock::timeout(WAIT, changed).await;
         }
         let hot_pages = self.hot_pages.lock().of_group(&wants_hot_pages_of);
+        let counters = Some(v1::CountersMark::from(self.replica.counters().mark()));
         let mut directory = self.directory.lock();
         Ok(Response::new(v1::ReportReply {
             nodes: directory.nodes.values().map(|(node, _)| node.clone()).collect(),
@@ -157,7 +160,19 @@ impl v1::directory_server::Directory for DirectoryService {
             incarnation,
             expelled: if directory.is_complete() { vec![] } else { directory.expelled.iter().copied().collect() },
             hot_pages,
+            counters,
         }))
+    }
+
+    async fn count(&self, request: Request<v1::CountRequest>) -> Result<Response<v1::CountReply>, Status> {
+        self.replica.check_leads().map_err(propose_status)?;
+        let report = CountReport::try_from(request.into_inner()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if report.resets.len() > RESETS_MAX {
+            return Err(Status::invalid_argument(format!("a report resets at most {RESETS_MAX} sets of counters")));
+        }
+        let view = self.replica.view();
+        let answer = self.replica.counters().answer(report, &view.catalog, clock::now(), clock::wall());
+        Ok(Response::new(answer.into()))
     }
 
     async fn expel(&self, request: Request<v1::ExpelRequest>) -> Result<Response<v1::ExpelReply>, Status> {

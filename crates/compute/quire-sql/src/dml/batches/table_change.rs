@@ -176,7 +176,7 @@ impl TableChange {
             writer.push_as(if old.is_some() { Actions::UPDATE } else { Actions::INSERT }, new.clone()).await?;
         }
         let finished = writer.finish().await?;
-        target.source.usage.written(table.id, finished.rows, u64::from(old.is_some()));
+        target.source.usage.written(target.scope.catalog.database, table.id, finished.rows, u64::from(old.is_some()));
         *transaction.write(self.what, table.id, table.version)? = finished.write;
         self.writer.effects = finished.effects;
         for (name, batches) in finished.waiting {

@@ -294,7 +294,8 @@ impl<'a> RowWriter<'a> {
             self.note_batch(cx, transaction, operation, new.as_ref())?;
         }
         let (BufferedRows { ids, regions, .. }, is_temporary) = (std::mem::take(&mut self.waiting), table.def.schema == TEMP_SCHEMA);
-        cx.engine.source.usage.written(table.def.id, new.as_ref().map_or(0, RecordBatch::num_rows) as u64, ids.len() as u64);
+        let written = new.as_ref().map_or(0, RecordBatch::num_rows) as u64;
+        cx.engine.source.usage.written(cx.cell.database(), table.def.id, written, ids.len() as u64);
         let write = transaction.write(self.what, table.def.id, table.def.version)?;
         if self.needs_footprint {
             write.footprint.add(regions)

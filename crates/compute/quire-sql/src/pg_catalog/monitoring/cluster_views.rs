@@ -15,13 +15,14 @@ use crate::base::errors::client_error;
 use crate::pg_catalog::access;
 use crate::pg_catalog::functions::connection;
 use crate::pg_catalog::monitoring::hidden_rows::databases_with_hidden_rows;
-use crate::pg_catalog::monitoring::{fresh_views, statements};
+use crate::pg_catalog::monitoring::{fresh_views, statements, usage};
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::{self, may_read_all_stats, may_watch, moment, role, sees_statements_of};
 use crate::postgres::oids::schema_name;
 use crate::transaction::scope::ScopeCell;
 
-/// Returns the rows of the cluster-wide view `name`, or `None` if there is no such view.
+/// Returns the rows of the cluster-wide view `name`, or `None` if there is no such view. The statistics of tables and indexes
+/// are only fetched here: their rows are built with those of the definitions.
 pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -> Option<Result<Vec<Row>, SqlError>> {
     let catalog = cell.catalog();
     let hiding = || databases_with_hidden_rows(cell, &client.known_view().map_or_else(|| catalog.clone(), |view| view.catalog.clone()));
@@ -54,7 +55,12 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
         "quire_storage_nodes" => return Some(storage_nodes(client, may_read_all_stats(cell, &catalog)).await),
         "quire_materialized_views" => fresh_views::rows(cell).await,
         "quire_tables" => tables(cell, &catalog),
-        _ => return None,
+        "pg_stat_database" => Box::pin(usage::databases(cell, hiding())).await,
+        _ if name.starts_with("pg_stat") && (name.ends_with("_tables") || name.ends_with("_indexes")) => {
+            usage::refresh(cell).await;
+            return None;
+        }
+        _ => Box::pin(usage::nearly_zeros(name, cell)).await?,
     }))
 }
 

@@ -24,6 +24,7 @@ use crate::base::errors::client_error;
 use crate::pg_catalog::rows::{Row, int, oid, text, truth};
 use crate::pg_catalog::server::moment;
 use crate::postgres::oids::database_oid;
+use crate::postgres::relations;
 use crate::transaction::scope::ScopeCell;
 use crate::transaction::slots::SLOT_LOCKS;
 
@@ -51,6 +52,17 @@ pub(crate) async fn rows(client: &StorageClient, cell: &ScopeCell) -> Result<Vec
         row.insert("transactionid", int(transaction));
         rows.push(row);
     }
+    // Every transaction holds its virtual id, and this one the view that it reads, although neither lock is ever taken.
+    let reader = cell.backend_pid();
+    for pid in shown.transactions.keys().copied().filter(|pid| *pid != reader).chain([reader]) {
+        let mut row = shown.row("virtualxid", pid, LockMode::Exclusive, None);
+        row.extend(Row::from([("virtualxid", text(shown.virtual_id(pid))), ("fastpath", truth(true))]));
+        rows.push(row);
+    }
+    let mut row = shown.row("relation", reader, LockMode::AccessShare, None);
+    let view = ScalarValue::Int64(relations::find("pg_catalog", "pg_locks").map(|view| view.oid));
+    row.extend(Row::from([("database", oid(database_oid(cell.database()))), ("relation", view), ("fastpath", truth(true))]));
+    rows.push(row);
     Ok(rows)
 }
 
@@ -97,12 +109,15 @@ impl LockRowBuilder<'_> {
         row
     }
 
+    fn virtual_id(&self, pid: i32) -> String {
+        format!("{pid}/{}", self.transactions.get(&pid).copied().unwrap_or_default())
+    }
+
     /// Builds a row of `pg_locks` with the columns that all kinds of locks have. `wait` is `None` for a lock that is granted.
     fn row(&self, kind: &str, pid: i32, mode: LockMode, wait: Option<&ListedLock>) -> Row {
-        let transaction = self.transactions.get(&pid).copied().unwrap_or_default();
         Row::from([
             ("locktype", text(kind)),
-            ("virtualtransaction", text(format!("{pid}/{transaction}"))),
+            ("virtualtransaction", text(self.virtual_id(pid))),
             ("pid", int(pid)),
             ("mode", text(mode.name())),
             ("granted", truth(wait.is_none())),

@@ -9,6 +9,7 @@ use quire_types::{Slot, StreamPosition};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
+use crate::pg_catalog::monitoring::usage::zeros;
 use crate::pg_catalog::rows::{Row, figure, int, oid, text, truth};
 use crate::pg_catalog::server::{activity, may_read_all_stats, moment};
 use crate::postgres::oids::database_oid;
@@ -25,7 +26,11 @@ pub(crate) async fn rows(name: &str, client: &StorageClient, cell: &ScopeCell) -
         return Ok(if active.is_empty() { vec![] } else { senders(cell, &slots).await });
     }
     let shows_detail = may_read_all_stats(cell, &cell.catalog());
-    Ok(slots.iter().map(|(slot, pid)| slot_row(&view, slot, *pid, shows_detail)).collect())
+    let mut rows: Vec<Row> = slots.iter().map(|(slot, pid)| slot_row(&view, slot, *pid, shows_detail)).collect();
+    if name == "pg_stat_replication_slots" {
+        rows.iter_mut().for_each(|row| row.extend(zeros(name)));
+    }
+    Ok(rows)
 }
 
 /// Builds a slot's row, with the columns of all views that list slots. The detail of a loss may name a table of another database.
@@ -40,7 +45,7 @@ fn slot_row(view: &View, slot: &Slot, pid: Option<i32>, shows_detail: bool) -> R
     let lag = view.stream.position.0.saturating_sub(slot.confirmed.0);
     Row::from([
         ("slot_name", text(&slot.name)),
-        ("plugin", text("pgoutput")),
+        ("plugin", text(slot.plugin.name())),
         ("slot_type", text("logical")),
         ("datoid", oid(database_oid(slot.database))),
         ("database", ScalarValue::Utf8(view.catalog.databases.get(&slot.database).map(|database| database.name.clone()))),

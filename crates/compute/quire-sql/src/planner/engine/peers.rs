@@ -65,7 +65,8 @@ impl Engine {
             Err(error) => tracing::warn!(%error, "the totals of a node that has stopped cannot be read"),
         };
         let reporting = self.peers.keep_reporting(|| self.load(), || self.open_sessions.statements.take_recent_times(), inherit).boxed();
-        futures::future::join(reporting, self.peers.keep_history().boxed()).map(|_| ()).boxed()
+        let sharing = self.open_sessions.keep_sharing_statistics().boxed();
+        futures::future::join3(reporting, self.peers.keep_history().boxed(), sharing).map(|_| ()).boxed()
     }
 
     /// Returns whether storage gives a snapshot within `deadline`, and the status of each storage node that answers by then.
@@ -73,12 +74,13 @@ impl Engine {
         self.client.probe(deadline).boxed()
     }
 
-    /// Removes this compute node from the storage leader's list of nodes, and hands its statement statistics to another node.
+    /// Removes this compute node from the storage leader's list of nodes, and hands its statistics on.
     pub fn leave(&self) -> BoxFuture<'_, ()> {
         async move {
             let totals = Some(self.open_sessions.statements.all()).filter(|totals| !totals.is_empty());
             let totals = totals.map(|totals| serde_json::to_vec(&totals).expect("totals are plain data")).unwrap_or_default();
-            if let Err(error) = self.peers.leave(self.load(), totals.into()).await {
+            let leaving = self.peers.leave(self.load(), totals.into()).boxed();
+            if let (Err(error), ()) = futures::future::join(leaving, self.open_sessions.leave_statistics().boxed()).await {
                 tracing::info!(%error, "storage was not told that this node stops");
             }
         }

@@ -98,6 +98,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
         let tasks = Node::new(TaskHost::new(source.clone(), lake.clone(), &template), peers.clone(), runtime.clone(), &functions);
         let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
+        open_sessions.statistics.include_tables(source.clone(), client.clone());
         task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
         let holders = Arc::downgrade(&open_sessions);
         client.on_lost_locks(move |lost| {

@@ -207,6 +207,7 @@ impl Session {
             Block::Open(_) | Block::Failed => Ok(false),
         };
         self.listed.limit_transaction(None);
+        self.listed.counts.count_transaction(matches!(committed, Ok(true)));
         self.end_cursors(matches!(committed, Ok(true)));
         // The reply is awaited only after the statement: a cancel while waiting here would wrongly report that nothing was committed.
         self.advisory_locks.roll_back(0);

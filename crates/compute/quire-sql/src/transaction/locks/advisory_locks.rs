@@ -406,7 +406,7 @@ impl AdvisoryLocks {
                 Ok(Grant::New)
             }
             LockOutcome::Busy => Ok(Grant::Busy),
-            LockOutcome::Deadlock => Err(deadlock(&[])),
+            LockOutcome::Deadlock => Err(deadlock(locker, &[])),
             LockOutcome::Full => {
                 Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "out of shared memory")
                     .with_hint("A session has at most 10,000 advisory locks."))

@@ -20,6 +20,7 @@ use quire_kit::clock::{self, Instant};
 use quire_node::open_sessions::{OpenSession, Wait, WaitGuard};
 use quire_node::outcomes::OpenTransaction;
 use quire_settings::settings::SharedSettings;
+use quire_types::counters::Sum;
 use quire_types::{Incarnation, LockMode, LockName, Lsn, RowSet, TableId};
 
 use crate::SqlError;
@@ -228,7 +229,7 @@ impl LockSet {
                 SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, format!("could not obtain lock on {row}relation \"{}\"", self.relation(name)))
             }
             LockError::Busy(_) => SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"),
-            LockError::Deadlock(cycle) => deadlock(&cycle),
+            LockError::Deadlock(cycle) => deadlock(&self.locker, &cycle),
             LockError::Full => SqlError::new(sqlstate::OUT_OF_MEMORY, "out of shared memory")
                 .with_hint("A transaction locks at most 524,288 rows with SKIP LOCKED."),
             LockError::Client(error) => client_error(error),
@@ -237,7 +238,8 @@ impl LockSet {
 }
 
 /// Returns the deadlock error 40P01, with the waits of the cycle listed as in PostgreSQL.
-pub(crate) fn deadlock(cycle: &[ListedLock]) -> SqlError {
+pub(crate) fn deadlock(locker: &Locker, cycle: &[ListedLock]) -> SqlError {
+    locker.listed.counts.database.count(Sum::Deadlocks, 1);
     metrics::counter!("quire_sql_deadlocks_total").increment(1);
     let line = |wait: &ListedLock| {
         let on = match wait.name {
