@@ -11,10 +11,24 @@ from clients.regress.session import Session
 from psycopg import pq
 
 EXPLAIN = re.compile(r"explain\b", re.IGNORECASE)
+# The server's own notices in the files whose notices are compared.
+SERVER_NOTICE = re.compile(r"^drop cascades to|, skipping$|has no indexes")
 
 
 class TaggedSession(Session):
     """Its answers have the command tag after the rows. A plan is a matter of each server, so EXPLAIN answers only with its tag."""
+
+    def collect_raised(self) -> list[str]:
+        """Gives a list that grows by the text of each notice that a function raises from now on."""
+        raised: list[str] = []
+
+        def collect(notice: pq.PGresult) -> None:
+            text = (notice.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or b"").decode()
+            if not SERVER_NOTICE.search(text):
+                raised.append(text)
+
+        self.connection.notice_handler = collect
+        return raised
 
     def shown(self, result: pq.PGresult, query: str) -> str:
         tag = (result.command_status or b"").decode()
@@ -48,10 +62,17 @@ class Answers:
 class Pair:
     def __init__(self, postgres_url: str, quire_url: str) -> None:
         self.sessions = TaggedSession(postgres_url), TaggedSession(quire_url)
+        # Whether the notices that functions raise count, in any order.
+        self.compares_notices = False
 
     def run(self, statement: Statement) -> Answers:
-        postgres, quire = (Answer(*session.run(statement)[:2]) for session in self.sessions)
+        postgres, quire = (self.answer(session, statement) for session in self.sessions)
         return Answers(statement, postgres, quire)
+
+    def answer(self, session: TaggedSession, statement: Statement) -> Answer:
+        raised = session.collect_raised() if self.compares_notices else []
+        compared, error, _ = session.run(statement)
+        return Answer("\n".join([*sorted(raised), compared]), error)
 
 
 @contextlib.contextmanager

@@ -15,8 +15,14 @@ from migrate.stage import Database
 from .answers import EXPLAIN, Answers, connected
 from .servers import postgres_server, quire_database, quire_server, require_version, with_settings
 
-FILES = ["sqljson", "sqljson_queryfuncs", "sqljson_jsontable", "merge", "returning", "generated_virtual"]
+FILES = ["sqljson", "sqljson_queryfuncs", "sqljson_jsontable", "merge", "returning", "generated_virtual", "event_trigger"]
+# This file shows its results in notices.
+EVENT_TRIGGER = "event_trigger"
+# That file also needs this statement of create_am.sql, which only PostgreSQL has.
+SECOND_HEAP = b"CREATE ACCESS METHOD heap2 TYPE TABLE HANDLER heap_tableam_handler"
 SHARE_MIN = 0.95
+# The file event_trigger counts by itself. It also uses wrappers, typed tables, operator classes and access methods, which Quire lacks.
+EVENT_TRIGGER_SHARE_MIN = 0.85
 SOURCE_PACKAGE, DEBIAN_RELEASE = "postgresql-18", "forky"
 # These are the settings of pg_regress, and a limit for a statement that hangs.
 SETTINGS: dict[str, object] = {
@@ -47,6 +53,9 @@ def run_file(folder: pathlib.Path, name: str, postgres: Postgres, quire: Dev, st
             if SETUP.match(statement.text):
                 answers = pair.run(statement)
                 require(answers.match and not answers.postgres.error, f"the setup has failed:\n{answers}")
+        if name == EVENT_TRIGGER:
+            pair.compares_notices = True
+            pair.sessions[0].connection.exec_(SECOND_HEAP)
         found = [pair.run(statement) for statement in Script(script(folder, name), {})]
     # Without this check, a missing table or a badly split statement could fail on both servers and count as a match.
     expected = (folder / "expected" / f"{name}.out").read_text(encoding="utf-8")
@@ -75,7 +84,7 @@ def regress(args: argparse.Namespace) -> str:
     described = sum(len(DESCRIBE.findall(script(folder, name))) for name in found)
     scope = (
         f"Compared, with quire.strict_sql = {args.strict_sql}: the names of columns, rows (their order only with ORDER BY), command tags"
-        " and SQLSTATEs.\nNot compared: the types of columns, the texts of errors, notices, and the plans of"
+        " and SQLSTATEs.\nNot compared: the types of columns, the texts of errors, notices outside event_trigger, and the plans of"
         f" {plans} EXPLAIN statements, which count by their tag or SQLSTATE.\n"
         f"Neither run nor counted: {described} commands of psql (\\d, \\sf, \\sv)."
     )
@@ -87,5 +96,7 @@ def regress(args: argparse.Namespace) -> str:
     report.write_text("\n\n".join(["\n".join(lines), scope, *differences]) + "\n", encoding="utf-8")
     print(f"    {lines[-1]}", flush=True)
     said = f"{report} has the {len(differences)} statements that differ.\n{scope}"
-    require(share(everything) >= SHARE_MIN, f"fewer than {100 * SHARE_MIN:.0f} % match; {said}")
+    others = [answers for name, file in found.items() if name != EVENT_TRIGGER for answers in file]
+    for counted, least in [(others, SHARE_MIN), (found.get(EVENT_TRIGGER, []), EVENT_TRIGGER_SHARE_MIN)]:
+        require(not counted or share(counted) >= least, f"fewer than {100 * least:.0f} % match; {said}")
     return said

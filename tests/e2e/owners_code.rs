@@ -171,6 +171,69 @@ async fn no_statement_runs_code_as_a_role_that_has_not_asked_for_it() -> Result<
     Ok(())
 }
 
+/// Only a superuser creates event triggers. These record the role that they run as, one of them as SECURITY DEFINER.
+const EVENT_TRIGGERS: &str = "
+    CREATE TABLE lib.events (n serial, line text);
+    GRANT ALL ON lib.events, lib.events_n_seq TO PUBLIC;
+    CREATE FUNCTION lib.as_issuer() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+        INSERT INTO lib.events (line) VALUES (tg_tag || ' by ' || current_user);
+    END $$;
+    CREATE FUNCTION lib.as_definer() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = lib, pg_temp AS $$ BEGIN
+        PERFORM probe('event trigger', 1);
+        INSERT INTO events (line) VALUES (tg_event || ' as ' || current_user);
+    END $$;
+    ALTER FUNCTION lib.as_definer() OWNER TO keeper;
+    REVOKE ALL ON FUNCTION lib.as_issuer(), lib.as_definer() FROM PUBLIC;
+    CREATE FUNCTION lib.comments() RETURNS int LANGUAGE plpgsql AS $$ BEGIN COMMENT ON TABLE app.part IS 'seen'; RETURN 1; END $$;
+    CREATE MATERIALIZED VIEW app.commenting AS SELECT lib.comments();
+    ALTER MATERIALIZED VIEW app.commenting OWNER TO keeper;
+    GRANT MAINTAIN ON app.commenting TO intruder;
+    CREATE EVENT TRIGGER as_issuer ON ddl_command_end EXECUTE FUNCTION lib.as_issuer();
+    CREATE EVENT TRIGGER before_table ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION lib.as_definer();
+    CREATE EVENT TRIGGER before_rewrite ON table_rewrite EXECUTE FUNCTION lib.as_definer()";
+
+#[tokio::test]
+async fn an_event_trigger_runs_as_the_role_of_the_statement_or_as_its_definer() -> Result<()> {
+    let quire = Quire::builder().start().await?;
+    let [admin, _, intruder] = shop(&quire).await?;
+    admin.batch_execute(EVENT_TRIGGERS).await?;
+    let statements = [
+        "CREATE TABLE trap.made (a int)",
+        "ALTER TABLE trap.made ADD id serial",
+        "SELECT lib.run('COMMENT ON TABLE app.item IS NULL')",
+        "REFRESH MATERIALIZED VIEW app.commenting",
+    ];
+    each(&intruder, &statements).await?;
+    let expected = [
+        "ddl_command_start as keeper",
+        "CREATE TABLE by intruder",
+        "table_rewrite as keeper",
+        "ALTER TABLE by intruder",
+        "COMMENT by keeper",
+        "COMMENT by keeper",
+        "REFRESH MATERIALIZED VIEW by intruder",
+    ];
+    assert_eq!(lines(&admin, "SELECT line FROM lib.events ORDER BY n").await?, expected);
+    // The statement goes on as its own role after a definer's trigger.
+    let owners = "SELECT relowner::regrole::text FROM pg_class WHERE relname IN ('made', 'made_id_seq')";
+    assert_eq!(lines(&admin, owners).await?, ["intruder", "intruder"]);
+
+    // The database's owner can neither plant a trigger nor get round one.
+    intruder.batch_execute("CREATE FUNCTION trap.lurks() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'").await?;
+    for sql in [
+        "CREATE EVENT TRIGGER lurks ON ddl_command_start EXECUTE FUNCTION trap.lurks()",
+        "ALTER EVENT TRIGGER as_issuer DISABLE",
+        "SET event_triggers = off",
+        "ALTER DATABASE shop SET event_triggers = off",
+        "ALTER FUNCTION trap.lurks() SET event_triggers = off",
+        "SET session_replication_role = replica",
+    ] {
+        let error = attempt(&intruder, sql).await?.unwrap_or_default();
+        ensure!(error.starts_with("permission denied") || error.starts_with("must be owner"), "{sql}: {error:?}");
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_database_s_owner_chooses_no_code_for_background_work() -> Result<()> {
     let quire = Quire::builder().start().await?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quire_binder::names::TEMP_ALIAS;
-use quire_types::{Catalog, ColumnId, ConstraintKind, Generated, SchemaId, TableId, TypeId, TypeKind, sequences_of};
+use quire_types::{Catalog, ColumnId, ConstraintKind, SchemaId, TableId, TypeId, TypeKind, sequences_of};
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -136,9 +136,7 @@ impl Drops<'_> {
         let is_gone = |id: TableId| self.gone.contains(&Object::Relation(id));
         let Some(holder) = self.holder(object) else { return true };
         match object {
-            Object::Relation(id) => {
-                !self.is_identity_sequence(*id) && self.schema_of(*id).is_some_and(|schema| self.gone.contains(&Object::Schema(schema)))
-            }
+            Object::Relation(id) => self.schema_of(*id).is_some_and(|schema| self.gone.contains(&Object::Schema(schema))),
             Object::Default(table, column) => {
                 let default = columns_of(catalog, *table).and_then(|table| table.column(*column)?.default.clone());
                 sequences_of(&default.unwrap_or_default()).into_iter().any(is_gone)
@@ -175,11 +173,5 @@ impl Drops<'_> {
     fn range_of(&self, multirange: TypeId) -> Option<TypeId> {
         let mut ranges = self.before.types.0.values().filter(|ty| matches!(ty.kind, TypeKind::Range(_)));
         ranges.find(|range| range.id.multirange() == multirange).map(|range| range.id)
-    }
-
-    fn is_identity_sequence(&self, id: TableId) -> bool {
-        let owner = self.before.sequences.get(&id).and_then(|sequence| sequence.owner);
-        let column = owner.and_then(|(table, column)| self.before.tables.get(&table)?.column(column));
-        column.is_some_and(|column| matches!(column.generated, Some(Generated::Identity { .. })))
     }
 }
