@@ -93,7 +93,7 @@ impl EventState {
         Ok(event)
     }
 
-    /// Returns the result of one of the functions `pg_event_trigger_…` as text: a number, or rows as a JSON array. Fails with 39P03 outside
+    /// Returns the result of a function `pg_event_trigger_…` as text: a number, or rows as a JSON array. Fails with 39P03 outside
     /// the events that the function tells of.
     pub fn answer(&self, function: &str) -> Result<String, SqlError> {
         let event = self.events.lock().iter().rev().find_map(Weak::upgrade);
