@@ -12,6 +12,7 @@ pub mod builtins;
 mod calls;
 mod coerce;
 pub mod collations;
+pub mod compose;
 pub mod deparse;
 mod dml;
 mod environment;

@@ -8,16 +8,17 @@ use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::physical_expr::PhysicalExpr;
 use futures::StreamExt;
+pub(super) use quire_binder::compose::{binary, case, derived, from_item, new_columns, not_distinct, own_rows, query_of, unnamed_column};
+pub(crate) use quire_binder::compose::{exists, select, stored_rows};
 use quire_binder::tree::walk::{Node, NodeMut, Visit, replacing};
 use quire_binder::tree::{
-    Body, Case, Column, Cte, DefinitionRef, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Position, Purpose, Query, Relation,
-    Select, Source, SubqueryKind, Table, column_ids,
+    Column, Cte, DefinitionRef, Expr, ExprKind, FromItem, Function, HiddenColumn, Id, Query, Relation, Select, Source, column_ids,
 };
 use quire_binder::{Binder, Options, Type};
 use quire_operators::errors::datafusion_error;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::function_properties::Property;
-use quire_types::{Collation, SqlType, TableDef, ViewDef};
+use quire_types::{Collation, SqlType, ViewDef};
 
 use crate::SqlError;
 use crate::lower::environment::SessionEnvironment;
@@ -168,29 +169,6 @@ fn cte_references(walk: &dyn Fn(&mut Visit<'_>)) -> HashSet<Id> {
     ids
 }
 
-pub(super) fn unnamed_column(id: Id, ty: Type) -> Column {
-    Column { id, name: "value".into(), ty, origin: None, collation: None }
-}
-
-pub(super) fn new_columns(binder: &mut Binder<'_>, types: impl Iterator<Item = Type>) -> Vec<Column> {
-    types.map(|ty| unnamed_column(binder.new_id(), ty)).collect()
-}
-
-/// Puts a table in scope for a constraint check: its own rows or those of its partitions, ignoring policies.
-pub(crate) fn stored_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
-    table_relation(binder, table, !table.is_partitioned(), Purpose::Constraint)
-}
-
-/// Puts a table in scope, without its partitions or children, to change or lock its rows.
-pub(super) fn own_rows(binder: &mut Binder<'_>, table: &Arc<TableDef>) -> Relation {
-    table_relation(binder, table, true, Purpose::Find)
-}
-
-fn table_relation(binder: &mut Binder<'_>, table: &Arc<TableDef>, only: bool, purpose: Purpose) -> Relation {
-    let source = Source::Table(Table { def: DefinitionRef(table.clone()), only, purpose, policy: None, lock: None, sample: None });
-    Relation { source, ..binder.add_table(table, None) }
-}
-
 /// Returns expressions for a relation's row id and then its columns. The rows of a view have the id 0.
 pub(super) fn id_and_columns(relation: &Relation) -> Vec<Expr> {
     let id = if let Source::Table(_) = relation.source { relation.hidden(HiddenColumn::RowId) } else { Expr::integer(0, Type::INT8) };
@@ -203,61 +181,12 @@ pub(super) fn whole_row_expansion(relation: &Relation) -> HashMap<Id, Expr> {
     relation.replaced_by(relation.columns.iter().map(Column::expr).collect())
 }
 
-pub(super) fn from_item(relation: Relation) -> FromItem {
-    FromItem::Relation(Box::new(relation))
-}
-
-/// Builds the query `SELECT targets FROM from WHERE filter`.
-pub(crate) fn select(binder: &mut Binder<'_>, targets: Vec<Expr>, from: Vec<Relation>, filter: Option<Expr>) -> Query {
-    query_of(binder, Select { targets, from: from.into_iter().map(from_item).collect(), filter, ..Select::default() })
-}
-
-/// Wraps a SELECT in a query that returns all of its targets.
-pub(super) fn query_of(binder: &mut Binder<'_>, mut select: Select) -> Query {
-    select.filter.take_if(|filter| *filter == Expr::boolean(true));
-    let columns = new_columns(binder, select.targets.iter().map(|target| target.ty));
-    Query::new(Body::Select(Box::new(select)), columns)
-}
-
-/// Wraps a query as a relation for FROM. With `barrier`, the relation is behind that view's security barrier.
-pub(super) fn derived(binder: &mut Binder<'_>, query: Query, barrier: Option<&DefinitionRef<ViewDef>>) -> Relation {
-    let columns = query.columns.iter().map(|column| (column.name.clone(), column.ty)).collect();
-    match barrier {
-        Some(view) => binder.new_relation(&view.name, columns, Source::View(view.clone(), Some(Box::new(query)))),
-        None => binder.new_relation("rows", columns, Source::Subquery(Box::new(query))),
-    }
-}
-
-/// Builds the expression `EXISTS (SELECT FROM relation WHERE filter)`.
-pub(crate) fn exists(binder: &mut Binder<'_>, relation: Relation, filter: Expr) -> Expr {
-    let query = select(binder, vec![Expr::integer(1, Type::INT4)], vec![relation], Some(filter));
-    Expr::new(ExprKind::Subquery(Box::new(query), SubqueryKind::Exists), Type::BOOL)
-}
-
-pub(super) fn binary(binder: &mut Binder<'_>, left: Expr, operator: &str, right: Expr) -> Result<Expr, SqlError> {
-    binder.operator(operator, vec![left, right], Position::default())
-}
-
 /// Wraps a value in its collation key, so that `=` follows a nondeterministic collation. Without a collation, returns the value unchanged.
 pub(crate) fn equality_key(binder: &Binder<'_>, value: Expr, collation: Option<&Collation>) -> Expr {
     match collation {
         Some(collation) => binder.collation_key(value, collation),
         None => value,
     }
-}
-
-/// Builds the expression `left IS NOT DISTINCT FROM right`.
-pub(super) fn not_distinct(binder: &mut Binder<'_>, left: Expr, right: Expr) -> Result<Expr, SqlError> {
-    let ExprKind::Operator(equal, mut operands) = binary(binder, left, "=", right)?.kind else {
-        return Err(SqlError::internal("an equality is no operator"));
-    };
-    let distinct = Expr::new(ExprKind::Distinct(equal, Box::new([operands[0].take(), operands[1].take()])), Type::BOOL);
-    Ok(Expr::new(ExprKind::Not(Box::new(distinct)), Type::BOOL))
-}
-
-/// Builds a CASE expression without ELSE from pairs of condition and result.
-pub(super) fn case(branches: Vec<[Expr; 2]>, ty: Type) -> Expr {
-    Expr::new(ExprKind::Case(Box::new(Case { operand: None, branches, otherwise: Expr::null(ty) })), ty)
 }
 
 /// Wraps an expression so that it is evaluated only for the rows that satisfy a condition.
