@@ -3,24 +3,53 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use quire_tests::Cluster;
 use tokio_postgres::{Client, Row};
 
 const TABLES: &str = "CREATE TABLE shops (id int PRIMARY KEY, region text);
     CREATE TABLE sales (id int PRIMARY KEY, shop int NOT NULL, amount numeric(10, 2) NOT NULL, tip int);
     INSERT INTO shops SELECT i, nullif('r' || i % 4, 'r0') FROM generate_series(0, 11) g(i);
-    INSERT INTO sales SELECT i, i % 12, i * 0.25, nullif(i % 3, 0) FROM generate_series(1, 100) g(i)";
+    INSERT INTO sales SELECT i, i % 12, i * 0.25, nullif(i % 3, 0) FROM generate_series(1, 100) g(i);
+    CREATE TABLE visits (id int, at timestamptz NOT NULL, shop bigint, spent numeric) PARTITION BY RANGE (at);
+    CREATE TABLE early PARTITION OF visits FOR VALUES FROM (MINVALUE) TO ('2025-01-04');
+    CREATE TABLE late (spent numeric, shop bigint, at timestamptz NOT NULL, id int);
+    ALTER TABLE visits ATTACH PARTITION late FOR VALUES FROM ('2025-01-04') TO (MAXVALUE);
+    INSERT INTO visits SELECT i, timestamptz '2025-01-01' + i * interval '7 h', nullif(i % 14, 3), i FROM generate_series(1, 20) g(i);
+    CREATE VIEW named AS SELECT id, concat(region, '/', id) AS name FROM shops";
+
+/// A zone whose days differ from those of UTC.
+const ZONE: &str = "SET timezone = 'Asia/Kolkata'";
 
 /// Each view's name, the way that it is expected to take, and its query.
-const VIEWS: [(&str, &str, &str); 8] = [
+const VIEWS: &[(&str, &str, &str)] = &[
     ("tips", "changes", "SELECT shop, id % 7 AS day, count(*) AS n, count(tip) AS tipped, sum(tip) AS tips FROM sales GROUP BY 1, 2"),
     ("regions", "changes", "SELECT region, count(*), sum(amount * 2) FROM sales JOIN shops ON shops.id = shop GROUP BY region"),
     ("total", "changes", "SELECT count(*), sum(amount) FROM sales WHERE id % 40 = 0 AND tip = 1"),
     ("pairs", "changes", "SELECT a.tip, count(*), sum(b.amount) FROM sales a JOIN sales b ON a.shop = b.shop GROUP BY a.tip"),
     ("largest", "groups", "SELECT region, max(amount), count(DISTINCT tip) FROM sales, shops WHERE shops.id = shop GROUP BY region"),
-    ("busy", "groups", "SELECT shop, sum(tip) FROM sales GROUP BY shop HAVING count(*) > 7"),
-    ("unsold", "full", "SELECT shops.id, count(shop) FROM shops LEFT JOIN sales ON shops.id = shop GROUP BY 1"),
+    ("busy", "changes", "SELECT shop, sum(tip) FROM sales GROUP BY shop HAVING count(*) > 7"),
+    ("unsold", "changes", "SELECT shops.id, count(shop) FROM shops LEFT JOIN sales ON shops.id = shop GROUP BY 1"),
+    ("means", "changes", "SELECT tip, avg(amount) AS amount, avg(shop) AS shop, round(avg(id::bigint), 2) FROM sales GROUP BY tip"),
+    ("sums", "changes", "SELECT shop, sum(tip) AS tips, sum(amount) FILTER (WHERE id % 50 = 1) AS rare FROM sales GROUP BY shop"),
+    ("mean", "changes", "SELECT avg(amount), sum(tip) FROM sales WHERE id % 100 = 7 AND tip = 1"),
+    ("unnamed", "changes", "SELECT region, count(*) / 9 AS size FROM shops JOIN sales ON shops.id = shop GROUP BY shops.id"),
+    ("daily", "changes", "SELECT date_trunc('day', at), count(*), sum(shop) FROM visits GROUP BY 1"),
+    ("scales", "changes", "SELECT date_trunc('day', at, 'America/Lima'), sum(spent), avg(spent) FROM visits GROUP BY 1"),
+    ("local", "changes", "SELECT at::date, region, avg(spent) FROM visits LEFT JOIN shops ON shops.id = shop GROUP BY 1, 2"),
+    ("visited", "changes", "SELECT region, count(*), sum(visits.id) FROM visits RIGHT JOIN shops ON shops.id = shop GROUP BY 1"),
+    ("latest", "groups", "SELECT region, max(at) FROM shops LEFT JOIN visits ON shops.id = shop GROUP BY 1"),
+    ("twins", "changes", "SELECT region, tip FROM sales JOIN shops ON shops.id = shop"),
+    ("spending", "changes", "SELECT spent, ARRAY[shop] AS shops, spent::float8 / 3 AS third FROM visits WHERE id % 3 > 0"),
+    ("lonely", "changes", "SELECT shops.id FROM shops LEFT JOIN visits ON shops.id = shop WHERE at IS NULL"),
+    (
+        "chain",
+        "changes",
+        "SELECT s.region, v.spent, x.tip FROM shops s LEFT JOIN visits v ON v.shop = s.id AND v.spent > 5 AND s.region <> 'r2'
+         LEFT JOIN sales x ON x.shop = v.shop AND x.id % 5 = v.id % 5",
+    ),
+    ("parents", "changes", "SELECT a.id, b.region FROM shops a LEFT JOIN shops b ON b.id = a.id + 1"),
+    ("listed", "full", "SELECT json_agg(name ORDER BY id)::text AS names, current_user::text AS owner FROM named"),
     ("timed", "full", "SELECT count(*) FROM sales WHERE now() > '2000-01-01'"),
 ];
 
@@ -44,7 +73,24 @@ async fn rows(client: &Client, query: &str) -> Result<Vec<String>> {
 
 /// Waits until a view has all commits so far, checks that it equals its query at the LSN that it names, and returns its way and reason.
 async fn check(client: &Client, view: &str, query: &str) -> Result<(String, Option<String>)> {
-    let now: String = client.query_one("SELECT clock_timestamp()::text", &[]).await?.get(0);
+    check_since(client, view, query, &now(client).await?).await
+}
+
+async fn now(client: &Client) -> Result<String> {
+    Ok(client.query_one("SELECT clock_timestamp()::text", &[]).await?.get(0))
+}
+
+/// Checks all views after a change. Each must have taken its expected way if `are_ways_expected`.
+async fn check_all(client: &Client, change: &str, are_ways_expected: bool) -> Result<()> {
+    let changed = now(client).await?;
+    for (name, expected, query) in VIEWS {
+        let (way, reason) = check_since(client, name, query, &changed).await.with_context(|| format!("after {change}"))?;
+        ensure!(!are_ways_expected || way == *expected, "after {change}: {name} took the way {way}: {reason:?}");
+    }
+    Ok(())
+}
+
+async fn check_since(client: &Client, view: &str, query: &str, now: &str) -> Result<(String, Option<String>)> {
     let fresh = state(client, view, &format!("fresh_as_of > '{now}'")).await?;
     let stored = rows(client, &format!("SELECT * FROM {view}")).await?;
     client.batch_execute(&format!("SET quire.as_of = 'lsn {}'", fresh.get::<_, i64>(0))).await?;
@@ -62,7 +108,13 @@ fn changes(seed: u64) -> String {
              FROM generate_series(1, 40) g(i);
          UPDATE sales SET shop = (shop + {b}) % 13, tip = nullif(tip + 1, 3) WHERE id % 11 = {a};
          DELETE FROM sales WHERE id % 11 = {c} OR shop = {b};
-         UPDATE shops SET region = nullif('r' || {c} % 5, 'r0') WHERE id = {a}"
+         UPDATE shops SET region = nullif('r' || {c} % 5, 'r0') WHERE id = {a};
+         DELETE FROM shops WHERE id = {c} + 1;
+         INSERT INTO shops VALUES ({b} + 1, 'r' || {a} % 3), (({a} + 5) % 13, NULL) ON CONFLICT DO NOTHING;
+         INSERT INTO visits SELECT {seed} * 100 + i, timestamptz '2025-01-01' + i * {a} * interval '3 h', nullif(i * {c} % 14, {b}),
+             nullif(round(i * 1.2345, (i + {b}) % 4), 1) FROM generate_series(1, 6) g(i);
+         UPDATE visits SET at = at + ({b} - 5) * interval '13 h', spent = round(spent, {c} % 3) WHERE id % 4 = {a} % 4;
+         DELETE FROM visits WHERE shop = {a} OR id % 5 = {b} % 5"
     )
 }
 
@@ -71,47 +123,82 @@ async fn views_equal_their_queries_under_random_changes() -> Result<()> {
     let builder = Cluster::builder().compute_nodes(2).storage_flag("--seal-rows", "64").storage_flag("--history", "1h");
     let cluster = builder.start().await?;
     let (client, other) = (cluster.connect(0).await?, cluster.connect(1).await?);
+    client.batch_execute(ZONE).await?;
+    other.batch_execute(ZONE).await?;
     client.batch_execute(TABLES).await?;
     for (name, _, query) in VIEWS {
         client.batch_execute(&format!("CREATE MATERIALIZED VIEW {name} WITH (refresh_every = '100 ms') AS {query}")).await?;
     }
     client.batch_execute("CREATE UNIQUE INDEX ON tips (shop, day)").await?;
-    for (name, _, query) in VIEWS {
-        check(&other, name, query).await?;
-    }
-    for seed in 1..=10 {
+    check_all(&other, "CREATE", false).await?;
+    for seed in 1..=12 {
         client.batch_execute(&changes(seed)).await?;
-        for (name, expected, query) in VIEWS {
-            let (way, reason) = check(&other, name, query).await?;
-            ensure!(way == expected, "seed {seed}: {name} took the way {way}: {reason:?}");
-        }
+        check_all(&other, &format!("seed {seed}"), true).await?;
     }
 
     // A refresh keeps its row programs, which must also fit a change of one table alone, and groups with and without a NULL key.
-    for filter in ["shop IN (SELECT id FROM shops WHERE region > '')", "true", "tip > 0", "tip IS NULL"] {
-        client.batch_execute(&format!("UPDATE sales SET amount = amount + 1 WHERE {filter}")).await?;
-        for (name, expected, query) in VIEWS {
-            let (way, reason) = check(&other, name, query).await?;
-            ensure!(way == expected, "where {filter}: {name} took the way {way}: {reason:?}");
-        }
+    let filters = ["shop IN (SELECT id FROM shops WHERE region > '')", "true", "tip > 0", "tip IS NULL"];
+    let updates = filters.map(|filter| format!("UPDATE sales SET amount = amount + 1 WHERE {filter}"));
+    let others = ["DELETE FROM shops WHERE id % 2 = 0", "DELETE FROM visits", "DELETE FROM sales"].map(String::from);
+    for change in updates.into_iter().chain(others).chain([changes(13)]) {
+        client.batch_execute(&change).await?;
+        check_all(&other, &change, true).await?;
     }
 
     let mut reasons = BTreeSet::new();
     let (name, _, query) = VIEWS[1];
-    for (seed, statement) in [(11, "REFRESH MATERIALIZED VIEW regions"), (12, "TRUNCATE sales")] {
+    for (seed, statement) in [(14, "REFRESH MATERIALIZED VIEW regions"), (15, "TRUNCATE sales")] {
         client.batch_execute(&format!("{}; {statement}", changes(seed))).await?;
         let (way, reason) = check(&other, name, query).await?;
         ensure!(way == "full" && reasons.insert(reason), "after {statement}: {way}, {reasons:?}");
     }
-    for (name, _, query) in VIEWS {
-        check(&other, name, query).await?;
-    }
 
-    // An idle view commits nothing, so its rows keep their places.
-    let places = "SELECT ctid FROM unsold";
+    // Each of these makes some views start anew, and they follow changes again afterwards.
+    let upsets = [
+        "ALTER TABLE visits DETACH PARTITION late",
+        "ALTER TABLE visits ATTACH PARTITION late FOR VALUES FROM ('2025-01-04') TO (MAXVALUE)",
+        "TRUNCATE early",
+        "INSERT INTO visits VALUES (1, '2025-01-02', 1, 'NaN'), (2, '2025-01-05', 2, 'Infinity')",
+        "DELETE FROM visits WHERE id <= 2",
+    ];
+    for upset in upsets {
+        client.batch_execute(upset).await?;
+        check_all(&other, upset, false).await?;
+    }
+    client.batch_execute(&changes(16)).await?;
+    check_all(&other, "the upsets", true).await?;
+
+    // A full refresh gives the rows new places. So an idle view keeps them, unless it reads the clock.
+    let places = "SELECT 'listed', ctid FROM listed UNION ALL SELECT 'timed', ctid FROM timed";
     let before = rows(&client, places).await?;
-    check(&other, VIEWS[6].0, VIEWS[6].2).await?;
-    ensure!(rows(&client, places).await? == before);
+    check_all(&other, "no change", true).await?;
+    let after = rows(&client, places).await?;
+    ensure!(after[0] == before[0] && after[1] != before[1], "{before:?}, then {after:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_follows_changes_with_more_keys_than_a_node_keeps() -> Result<()> {
+    let cluster = Cluster::builder().compute_nodes(1).storage_flag("--history", "1h").start().await?;
+    let client = cluster.connect(0).await?;
+    let tables = "CREATE TABLE many AS SELECT i AS id, i % 7 AS n FROM generate_series(1, 260000) g(i);
+        CREATE TABLE few AS SELECT i AS id FROM generate_series(-2, 3) g(i)";
+    client.batch_execute(tables).await?;
+    let views = [
+        ("partners", "changes", "SELECT few.id, n FROM few LEFT JOIN many USING (id)"),
+        ("large", "groups", "SELECT id, avg(n) FROM many GROUP BY id HAVING sum(n) > 6"),
+    ];
+    for (name, _, query) in views {
+        client.batch_execute(&format!("CREATE MATERIALIZED VIEW {name} WITH (refresh_every = '100 ms') AS {query}")).await?;
+        check(&client, name, query).await?;
+    }
+    for change in ["INSERT INTO many VALUES (0, 9), (0, 9), (1, 8); DELETE FROM many WHERE id = 2", "UPDATE many SET id = -1 WHERE n > 6"] {
+        client.batch_execute(change).await?;
+        for (name, expected, query) in views {
+            let (way, reason) = check(&client, name, query).await?;
+            ensure!(way == expected, "after {change}: {name} took the way {way}: {reason:?}");
+        }
+    }
     Ok(())
 }
 

@@ -9,9 +9,6 @@ use crate::builtins::{self, Signature, type_info};
 use crate::tree::walk::Node;
 use crate::tree::{Constant, Expr, ExprKind, Function, Volatility};
 
-/// The built-in functions whose stable forms depend only on their arguments and on settings.
-const ZONED_FUNCTIONS: [&str; 7] = ["date", "date_part", "date_trunc", "extract", "generate_series", "make_timestamptz", "to_char"];
-
 impl Expr {
     /// Returns the greatest volatility among the functions, operators and casts in the expression.
     pub fn volatility(&self, catalog: &Catalog) -> Volatility {
@@ -27,35 +24,8 @@ impl Expr {
         greatest
     }
 
-    /// Whether the expression is immutable, or is stable only because it reads the time zone or the styles of dates and intervals.
-    pub fn is_immutable_under_fixed_settings(&self, catalog: &Catalog) -> bool {
-        let mut is_immutable = true;
-        self.walk(&mut |node| {
-            is_immutable &= match node {
-                Node::Expr(expr) => expr.own_volatility(catalog) == Volatility::Immutable || expr.converts_times(catalog),
-                Node::Aggregate(aggregate) => aggregate.call.function.volatility() == Volatility::Immutable,
-                Node::Query(_) | Node::Relation(_) => false,
-            };
-            is_immutable
-        });
-        is_immutable
-    }
-
-    /// Whether the expression's top node computes with dates and times, and reads no clock. A text may be `now`, and the offset of a
-    /// `timetz` depends on the current date, so neither counts as an input.
-    fn converts_times(&self, catalog: &Catalog) -> bool {
-        let is_time = |ty: Type| matches!(ty.base(catalog).plain(), Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ | Type::INTERVAL);
-        match &self.kind {
-            ExprKind::Call(call) => matches!(call.function, Function::Builtin(signature) if ZONED_FUNCTIONS.contains(&signature.name)),
-            ExprKind::Operator(_, operands) => operands.iter().all(|operand| is_time(operand.ty)),
-            ExprKind::Cast(value, _) => {
-                is_time(value.ty) && (is_time(self.ty) || self.ty.is(Type::TIME) || self.ty.category(catalog) == b'S')
-            }
-            _ => false,
-        }
-    }
-
-    fn own_volatility(&self, catalog: &Catalog) -> Volatility {
+    /// Returns the volatility of the expression's top node, without its operands.
+    pub fn own_volatility(&self, catalog: &Catalog) -> Volatility {
         match &self.kind {
             ExprKind::Call(call) if let Function::Builtin(signature) = call.function => of_builtin(signature, &call.args, catalog),
             ExprKind::Call(call) => call.function.volatility(),

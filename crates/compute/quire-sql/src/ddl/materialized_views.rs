@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quire_binder::tree::{Id, Statement};
 use quire_error::sqlstate;
 use quire_syntax::identifiers::{fold, split};
 use quire_syntax::marks;
@@ -21,7 +20,7 @@ use crate::ddl::relations::{NewView, is_temporary, new_view, table_of_query};
 use crate::ddl::views::{created_refresh_interval, settings_to_keep};
 use crate::dml::batches::insert::insert_query;
 use crate::dml::response::Response;
-use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
+use crate::dml::view_changes::prepared::{PreparedView, notice_way};
 use crate::dml::write_context::WriteContext;
 use crate::names::dependencies;
 use crate::names::materialized_views::query_of;
@@ -77,6 +76,7 @@ pub(crate) async fn create_materialized_view(
         settings,
     };
     transaction.change(WHAT, CatalogChange::CreateView { view, replace: false })?;
+    notice_way(cx, table.id, transaction)?;
     Ok(Response::Complete(format!("SELECT {rows}")))
 }
 
@@ -132,18 +132,9 @@ pub(crate) async fn bind_as_owner(
     transaction: &mut Transaction,
 ) -> Result<PreparedView, SqlError> {
     allow_owner(cx, table, transaction).await?;
-    let view = query_of(transaction.catalog(), table.id).cloned().ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
-    let (mut last_id, mut is_collated) = (Id(0), false);
-    let bound = cx.bind_with(&cx.parameters, &mut |binder| {
-        let plain = Statement::Query(Box::new(binder.view_query(&view)?));
-        let mut collated = plain.clone();
-        binder.apply_collations_to(&mut collated)?;
-        (last_id, is_collated) = (binder.new_id(), collated != plain);
-        Ok(collated)
-    })?;
-    cx.admit_nested(&bound.findings, transaction).await?;
-    let findings = bound.findings.clone();
-    Ok(PreparedView::new(ViewQuery { query: bound.into_query()?, last_id, is_collated }, findings, transaction.catalog()))
+    let prepared = PreparedView::bind(cx, table.id, transaction.catalog())?;
+    cx.admit_nested(&prepared.findings, transaction).await?;
+    Ok(prepared)
 }
 
 /// Begins a refresh with no permit but that for the view itself.

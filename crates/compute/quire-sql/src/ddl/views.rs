@@ -28,6 +28,7 @@ use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::alter_table::alter_table_with;
 use crate::ddl::tables::expressions::default_text;
 use crate::dml::response::Response;
+use crate::dml::view_changes::prepared::notice_way;
 use crate::lower::environment::SessionEnvironment;
 use crate::names::materialized_views::query_of;
 use crate::names::resolver::Relation;
@@ -234,6 +235,9 @@ pub(crate) async fn alter_view(cx: &mut StatementContext, alter: &AlterView, tra
             let action = alter_refresh_interval(cx, table.id, &alter.action, transaction)?;
             if before.is_some_and(|query| query.settings.is_none() && query.options.refresh_every_ms.is_none()) {
                 keep_settings_if_refreshing(cx, table.id, transaction).await?;
+            }
+            if matches!(&alter.action, ViewAction::Set(given) if given.iter().any(|(name, _)| fold(name) == REFRESH_EVERY)) {
+                notice_way(cx, table.id, transaction)?;
             }
             let (alter, further) = as_table(alter, &action);
             alter_table_with(cx, alter, &further, transaction).await?;

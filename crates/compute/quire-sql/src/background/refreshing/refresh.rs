@@ -1,6 +1,6 @@
 //! One automatic refresh of a materialized view.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,15 +9,16 @@ use quire_client::View;
 use quire_node::open_sessions;
 use quire_settings::definer::{Definer, Definition};
 use quire_types::{DatabaseId, Isolation, LockMode, RightsTarget, RowSet, TableDef, TableId};
+use quire_views::{Sources, Way};
 
 use crate::SqlError;
 use crate::background::sessions::{background_session, begin_maintenance, end_statement, rest};
 use crate::base::errors::client_error;
 use crate::ddl::materialized_views::{REFRESH, allow_owner, bind_as_owner, resume_after_query};
-use crate::dml::view_changes::changed_rows::{RowsMark, purged_rows};
+use crate::dml::view_changes::changed_rows::{Basis, RowsMark, purged_rows};
+use crate::dml::view_changes::kept::Kept;
 use crate::dml::view_changes::prepared::{PreparedView, ViewQuery};
-use crate::dml::view_changes::shape::deciding_tables;
-use crate::dml::view_changes::writing::{Basis, Way, bring_up_to_date};
+use crate::dml::view_changes::writing::bring_up_to_date;
 use crate::dml::write_context::WriteContext;
 use crate::names::materialized_views::query_of;
 use crate::planner::engine::Engine;
@@ -32,33 +33,39 @@ pub(super) struct Refreshed {
     /// The snapshot at which the view equals its query.
     pub(super) view: Arc<View>,
     bound: Arc<ViewQuery>,
-    /// The tables whose rows decide the query's result. `None` if the result may change without them.
-    tables: Option<BTreeSet<TableId>>,
-    /// For each of these tables, the purged rows that the node knew at the refresh. They are not among the later changes.
+    /// What decides the query's result, or why the result may change by itself.
+    sources: Result<Sources, &'static str>,
+    /// For each table of the sources, the purged rows that the node knew at the refresh. They are not among the later changes.
     purged: BTreeMap<TableId, RowSet>,
     /// The mark of the view's own table after the refresh.
     mark: RowsMark,
+    kept: Kept,
 }
 
 impl Refreshed {
     /// Whether the query's tables have the same rows in another snapshot.
     fn has_same_input(&self, view: &View) -> bool {
-        self.tables.as_ref().is_some_and(|tables| tables.iter().all(|id| RowsMark::of(&self.view, *id) == RowsMark::of(view, *id)))
+        self.sources.as_ref().is_ok_and(|sources| sources.tables.iter().all(|id| RowsMark::of(&self.view, *id) == RowsMark::of(view, *id)))
     }
 
     /// Returns the reason why a query that is bound at `view` cannot build on this refresh, if there is one.
-    fn obstacle(&self, view: &View, table: TableId, bound: &Arc<ViewQuery>, tables: Option<&BTreeSet<TableId>>) -> Option<&'static str> {
+    fn obstacle(&self, view: &View, table: TableId, prepared: &PreparedView) -> Option<&'static str> {
+        let sources = match &prepared.sources {
+            Ok(sources) => sources,
+            Err(reason) => return Some(*reason),
+        };
         let (old, new) = (&self.view.catalog, &view.catalog);
-        // A function may call others, which the bound query does not show.
+        // The bound query shows neither the functions that a function calls, nor partitions.
+        let is_same_table = |id: &TableId| old.tables.get(id).map(Arc::as_ptr) == new.tables.get(id).map(Arc::as_ptr);
         let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
+        let has_same_definitions =
+            Arc::ptr_eq(old, new) || !sources.reads_catalog && has_same_code && sources.tables.iter().all(is_same_table);
         let settings = |view: &View| view.catalog.tables.get(&table).map(|def| Definer::unattended(Definition::Table(def), &view.catalog));
-        if tables.is_none() {
-            Some("the query is not immutable")
-        } else if settings(&self.view) != settings(view) {
+        if settings(&self.view) != settings(view) {
             Some("the owner or a setting has changed")
         } else if self.mark != RowsMark::of(view, table) {
             Some("another refresh has written the view")
-        } else if !has_same_code || self.bound != *bound || self.tables.as_ref() != tables {
+        } else if !has_same_definitions || self.bound != prepared.bound || self.sources != prepared.sources {
             Some("a definition has changed, or a table was truncated")
         } else {
             None
@@ -110,7 +117,7 @@ pub(super) async fn refresh(
     // The catalog has the owner and the settings that the session was opened with.
     let has_same_catalog = last.as_ref().is_ok_and(|last| Arc::ptr_eq(&last.view.catalog, &view.catalog));
     idle.take_if(|kept| !has_same_catalog || kept.session.is_to_end().now_or_never().is_some());
-    let last = match last {
+    let mut last = match last {
         Ok(last) if has_same_catalog && last.mark == RowsMark::of(&view, id) && last.has_same_input(&view) => {
             return Ok(Some((Refreshed { view, ..last }, None)));
         }
@@ -121,13 +128,14 @@ pub(super) async fn refresh(
         Some(kept) => kept,
         None => OwnerSession { session: Box::new(background_session(engine, &name, &owner, APPLICATION).await?), operation: None },
     };
+    let counts = last.as_mut().map(|last| std::mem::take(&mut last.kept)).unwrap_or_default();
     let last = last.as_ref().map(|last| (last, &purged)).map_err(|reason| *reason);
     let mut statement = begin_maintenance(&mut kept.session, REFRESH, &table, &view.catalog);
     statement.give_way(client.clone(), id, patience);
-    let done = statement.run(in_transaction(&mut kept, &table, view, last).boxed()).await;
+    let done = statement.run(in_transaction(&mut kept, &table, view, last, counts).boxed()).await;
     end_statement(&mut kept.session, statement, done.as_ref().map(|_| REFRESH));
-    // Only an immutable query is refreshed from changes, and that leaves nothing behind in its session.
-    if matches!(done, Ok((_, Some(Way::Changes | Way::Groups)))) {
+    // Only an immutable query can be refreshed from changes, and that leaves nothing behind in its session.
+    if done.is_ok() && kept.operation.as_ref().is_some_and(|(_, prepared)| prepared.shape.is_ok()) {
         rest(&mut kept.session);
         *idle = Some(kept);
     }
@@ -143,6 +151,7 @@ async fn in_transaction(
     table: &Arc<TableDef>,
     view: Arc<View>,
     last: Last<'_>,
+    counts: Kept,
 ) -> Result<(Refreshed, Option<Way>), SqlError> {
     let mut transaction =
         Transaction::begin(view, Isolation::RepeatableRead, false, open_sessions::now()).with_locks(session.locker.begin());
@@ -158,7 +167,7 @@ async fn in_transaction(
         }
     };
     operation.cell.set(transaction.scope());
-    let written = Box::pin(write_rows(&mut operation, table, prepared, last, &mut transaction)).await;
+    let written = Box::pin(write_rows(&mut operation, table, prepared, last, counts, &mut transaction)).await;
     cx.end_restricted(&mut operation);
     let (written, prepared) = written?;
     *kept = Some((operation, prepared));
@@ -174,6 +183,7 @@ async fn write_rows(
     table: &Arc<TableDef>,
     prepared: Option<PreparedView>,
     last: Last<'_>,
+    mut kept: Kept,
     transaction: &mut Transaction,
 ) -> Result<((Refreshed, Option<Way>), PreparedView), SqlError> {
     // Readers go on, and REFRESH MATERIALIZED VIEW gets its turn.
@@ -187,17 +197,20 @@ async fn write_rows(
         }
         None => Box::pin(bind_as_owner(cx, table, transaction)).await?,
     };
-    let (bound, view) = (prepared.bound.clone(), scope.view);
-    let tables = deciding_tables(&bound.query, &view.catalog);
-    let known_purged = tables.iter().flatten().map(|id| (*id, purged_rows(&cx.engine.client, *id, view.lsn))).collect();
-    let last = last.and_then(|(last, purged)| last.obstacle(&view, table.id, &bound, tables.as_ref()).map_or(Ok((last, purged)), Err));
+    let view = scope.view;
+    let mut purged = BTreeMap::new();
+    if let Ok(sources) = &prepared.sources {
+        purged.extend(sources.tables.iter().map(|id| (*id, purged_rows(&cx.engine.client, *id, view.lsn))));
+    }
+    let last = last.and_then(|(last, purged)| last.obstacle(&view, table.id, &prepared).map_or(Ok((last, purged)), Err));
     let (way, mark) = match last {
         Ok((last, _)) if last.has_same_input(&view) => (None, last.mark),
         last => {
             let basis = last.map(|(last, purged)| Basis { view: &last.view, purged });
-            let (way, mark) = Box::pin(bring_up_to_date(cx, table, &mut prepared, basis, transaction)).await?;
+            let (way, mark) = Box::pin(bring_up_to_date(cx, table, &mut prepared, basis, &mut kept, transaction)).await?;
             (Some(way), mark)
         }
     };
-    Ok(((Refreshed { view, bound, tables, purged: known_purged, mark }, way), prepared))
+    let refreshed = Refreshed { view, bound: prepared.bound.clone(), sources: prepared.sources.clone(), purged, mark, kept };
+    Ok(((refreshed, way), prepared))
 }

@@ -14,11 +14,11 @@ use quire_node::open_sessions::{self, OpenSessions};
 use quire_node::turns::Turns;
 use quire_settings::as_of::SNAPSHOT_LOCKS;
 use quire_types::{Catalog, DatabaseId, TableId};
+use quire_views::{INTERVAL_TOO_LONG, KEPT_INTERVAL_MAX, Way};
 
 use crate::SqlError;
 use crate::background::refreshing::refresh::{Refreshed, refresh};
 use crate::base::errors::is_retryable;
-use crate::dml::view_changes::writing::Way;
 use crate::names::materialized_views::owner;
 use crate::planner::engine::Engine;
 
@@ -33,8 +33,6 @@ const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait after a failed refresh, unless the view's own interval is longer.
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
-/// The longest interval for which the last refresh's snapshot is kept. Storage retains replaced segments for as long.
-const KEPT_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// The longest interval for which a view's session stays open between refreshes. With a longer one, the time of opening it matters little.
 const IDLE_SESSION_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// How long a refresh may block a change of a table's definition after it was stopped once. The time doubles with each further stop in a
@@ -198,7 +196,7 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
                     (state.lsn, state.at, state.error, state.held) = (Some(lsn), Some(at), None, is_kept.then_some(lsn));
                     way.into_iter().for_each(|way| note_refresh(state, way, clock::since(began)));
                 });
-                last = if is_kept { Ok(refreshed) } else { Err("the interval is too long to keep the last snapshot") };
+                last = if is_kept { Ok(refreshed) } else { Err(INTERVAL_TOO_LONG) };
                 (failures, has_retried) = (0, false);
                 schedule.every.saturating_sub(clock::since(began))
             }
@@ -222,13 +220,10 @@ async fn refresh_while_owner(engine: &Weak<Engine>, schedule: Schedule, mut owne
 }
 
 fn note_refresh(state: &mut Freshness, way: Way, took: Duration) {
-    let (name, reason) = match way {
-        Way::Changes => ("changes", None),
-        Way::Groups => ("groups", None),
-        Way::Full(reason) => ("full", Some(reason.to_string())),
-    };
-    metrics::counter!("quire_sql_view_refreshes_total", "way" => name).increment(1);
-    (state.way, state.reason, state.milliseconds) = (Some(name.to_string()), reason, Some(took.as_secs_f64() * 1e3));
+    metrics::counter!("quire_sql_view_refreshes_total", "way" => way.name()).increment(1);
+    state.way = Some(way.name().to_string());
+    state.reason = way.reason().map(str::to_string);
+    state.milliseconds = Some(took.as_secs_f64() * 1e3);
 }
 
 /// Records a failed refresh, and logs it unless the one before has failed too.

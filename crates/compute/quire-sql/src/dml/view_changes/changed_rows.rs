@@ -3,17 +3,22 @@
 //! Row ids are never reused. So the inserted rows are those from the old snapshot's next row id on, and the deleted rows are among those
 //! that the new snapshot marks as deleted or that storage has purged meanwhile. The tables' row counts prove that none was missed.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use arrow::array::{ArrayRef, UInt64Array};
 use arrow::compute::take;
 use arrow::record_batch::RecordBatch;
-use quire_binder::tree::{self, Table};
+use futures::future::try_join_all;
+use quire_binder::tree;
 use quire_client::{StorageClient, View};
 use quire_operators::errors::{datafusion_error, scan_error};
 use quire_scan::OwnRows;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_table::permits::Purpose;
 use quire_table::provider::QuireTable;
-use quire_types::{Lsn, RowId, RowSet, SqlType, TableId};
+use quire_types::{Lsn, RowId, RowSet, SqlType, TableDef, TableId};
+use quire_views::JoinedTable;
 
 use crate::SqlError;
 use crate::dml::own_queries::{batch_of, with_integers};
@@ -22,12 +27,20 @@ use crate::planner::statement_context::StatementContext;
 /// The most inserted and deleted rows of one table from which a view is refreshed. They are held in memory, and joining more of them is
 /// seldom faster than running the whole query.
 const CHANGED_ROWS_MAX: u64 = 100_000;
+pub(super) const TOO_MANY_ROWS: &str = "too many rows have changed";
+
+/// The snapshot at which a view equals its query.
+pub(crate) struct Basis<'a> {
+    pub(crate) view: &'a View,
+    /// For each table, rows that have been purged since. The transaction's snapshot does not have them.
+    pub(crate) purged: &'a BTreeMap<TableId, RowSet>,
+}
 
 /// A table's next row id and its number of rows. Two snapshots of a table with equal marks have the same rows.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct RowsMark {
     next_row_id: RowId,
-    rows: u64,
+    pub(super) rows: u64,
 }
 
 impl RowsMark {
@@ -39,6 +52,12 @@ impl RowsMark {
     pub(super) fn after(self, deleted: u64, inserted: u64) -> RowsMark {
         RowsMark { next_row_id: RowId(self.next_row_id.0 + inserted), rows: (self.rows + inserted).saturating_sub(deleted) }
     }
+
+    /// Returns how many rows were inserted, and how many deleted, since an earlier mark, in one sum.
+    fn changes_since(self, old: RowsMark) -> u64 {
+        let inserted = self.next_row_id.0.saturating_sub(old.next_row_id.0);
+        inserted + (old.rows + inserted).saturating_sub(self.rows)
+    }
 }
 
 /// Returns the deleted rows of a table that the node has seen purged, if it has followed the log since `lsn`.
@@ -48,30 +67,57 @@ pub(crate) fn purged_rows(client: &StorageClient, table: TableId, lsn: Lsn) -> R
     newer
 }
 
-/// Opens a table at a snapshot, with the statement's permit.
-pub(super) async fn table_at(cx: &StatementContext, table: &Table, view: &View) -> Result<QuireTable, SqlError> {
-    let purpose = if table.purpose == tree::Purpose::Select { Purpose::Select } else { Purpose::Find };
-    let permit = cx.cell.permits.table(&table.def.0, purpose, &cx.cell.catalog())?;
-    let rows = cx.cell.source().rows(view, permit).await.map_err(scan_error)?;
-    Ok(QuireTable::new(table.def.0.clone(), rows, view.lsn, OwnRows::default(), cx.cell.source().clone()))
+/// Reads the rows that were deleted from or inserted into a table and its partitions since the basis: the columns that the view reads, and
+/// the sign -1 or 1. The inner error is the reason why the changes are of no use.
+pub(super) async fn table_changes(
+    cx: &StatementContext,
+    joined: &JoinedTable,
+    basis: &Basis<'_>,
+    now: &View,
+) -> Result<Result<Vec<RecordBatch>, &'static str>, SqlError> {
+    let mut count = 0;
+    let mut reads = vec![];
+    for part in joined.parts(&now.catalog) {
+        let marks = [basis.view, now].map(|view| RowsMark::of(view, part.id));
+        if marks[0] != marks[1] {
+            count += marks[1].changes_since(marks[0]);
+            reads.push(signed_rows(cx, joined, part, basis, now));
+        }
+    }
+    if count > CHANGED_ROWS_MAX {
+        return Ok(Err(TOO_MANY_ROWS));
+    }
+    let parts: Result<Vec<Vec<RecordBatch>>, &'static str> = try_join_all(reads).await?.into_iter().collect();
+    Ok(parts.map(|parts| parts.concat()))
 }
 
-/// Reads the given columns of the rows that were deleted or inserted between two snapshots, with the sign -1 or 1 as the last column. All
-/// of `purged` must be deleted in the new snapshot. The inner error is the reason why the changes are of no use.
-pub(super) async fn signed_rows(
+/// Opens a table or one of its partitions at a snapshot, with the statement's permit.
+async fn table_at(cx: &StatementContext, joined: &JoinedTable, part: &Arc<TableDef>, view: &View) -> Result<QuireTable, SqlError> {
+    let purpose = if joined.table.purpose == tree::Purpose::Select { Purpose::Select } else { Purpose::Find };
+    let permit = cx.cell.permits.table(part, purpose, &cx.cell.catalog())?;
+    let rows = cx.cell.source().rows(view, permit).await.map_err(scan_error)?;
+    Ok(QuireTable::new(part.clone(), rows, view.lsn, OwnRows::default(), cx.cell.source().clone()))
+}
+
+/// Reads the share of one table with rows in [`table_changes`].
+async fn signed_rows(
     cx: &StatementContext,
-    [old, new]: [QuireTable; 2],
-    purged: Option<&RowSet>,
-    columns: &[usize],
+    joined: &JoinedTable,
+    part: Arc<TableDef>,
+    basis: &Basis<'_>,
+    now: &View,
 ) -> Result<Result<Vec<RecordBatch>, &'static str>, SqlError> {
+    let columns = &joined.positions_in(&part).ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))?;
+    let old = table_at(cx, joined, &part, basis.view).await?;
+    let new = table_at(cx, joined, &part, now).await?;
     let (first_new, old_rows, new_rows) = (old.view.next_row_id, old.view.row_count(), new.view.row_count());
     let mut gone = new.view.deleted.clone();
-    purged.into_iter().for_each(|purged| gone.add(purged));
+    basis.purged.get(&part.id).into_iter().for_each(|purged| gone.add(purged));
     gone.remove(&old.view.deleted);
     let added = new.view.next_row_id.0.saturating_sub(first_new.0);
     let gone: Vec<u64> = gone.iter().take_while(|id| *id < first_new).take(CHANGED_ROWS_MAX as usize + 1).map(|id| id.0).collect();
     if gone.len() as u64 + added > CHANGED_ROWS_MAX {
-        return Ok(Err("too many rows have changed"));
+        return Ok(Err(TOO_MANY_ROWS));
     }
     let come: Vec<u64> = (first_new.0..first_new.0 + added).filter(|id| !new.view.deleted.contains(RowId(*id))).collect();
     // The new rows come from storage, and the old ones are read meanwhile.

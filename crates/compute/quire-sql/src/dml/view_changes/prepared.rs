@@ -1,19 +1,19 @@
-//! The bound query of a materialized view, and the row programs that earlier refreshes have compiled from it.
+//! The bound query of a materialized view, and the way in which the view is refreshed.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use arrow::record_batch::RecordBatch;
 use quire_binder::Findings;
-use quire_binder::tree::{Id, Query};
-use quire_types::{Catalog, SqlType};
+use quire_binder::tree::{Id, Query, Statement};
+use quire_error::sqlstate;
+use quire_settings::definer::{Definer, Definition};
+use quire_types::{Catalog, TableId};
+use quire_views::{Shape, Sources, Way};
 
 use crate::SqlError;
-use crate::base::row_value::RowValue;
-use crate::dml::own_queries::batch_of;
-use crate::dml::view_changes::shape::Shape;
-use crate::dml::write_context::WriteContext;
-use crate::program::prepared_query::{Inputs, PreparedQuery};
+use crate::dml::view_changes::steps::Programs;
+use crate::names::materialized_views::query_of;
+use crate::planner::statement_context::StatementContext;
 use crate::transaction::state::Transaction;
 
 /// The bound query of a materialized view.
@@ -21,9 +21,7 @@ use crate::transaction::state::Transaction;
 pub(crate) struct ViewQuery {
     pub(crate) query: Query,
     /// The last id that the query uses.
-    pub(crate) last_id: Id,
-    /// Whether a collation other than the default affects the query.
-    pub(crate) is_collated: bool,
+    pub(super) last_id: Id,
 }
 
 /// What the refreshes of a view share while the catalog and the statement context stay the same.
@@ -31,41 +29,56 @@ pub(crate) struct PreparedView {
     pub(crate) bound: Arc<ViewQuery>,
     /// The privileges and locks that the query needs.
     pub(crate) findings: Findings,
+    /// The error is the reason why the view is recomputed even if no table has changed.
+    pub(crate) sources: Result<Sources, &'static str>,
     /// The error is the reason why the view is always recomputed as a whole.
-    pub(super) shape: Result<Shape, &'static str>,
+    pub(crate) shape: Result<Shape, &'static str>,
     pub(super) programs: Programs,
 }
 
-/// Queries that read their changed rows as the relation `STAGED`.
-#[derive(Default)]
-pub(super) struct Programs {
-    /// For each relation, the query over its changed rows while the relations after it are unchanged.
-    pub(super) terms: HashMap<Id, PreparedQuery>,
-    /// The last query that added differences to the view's rows, with the grouping keys that may be NULL in it.
-    pub(super) added_sums: Option<(Vec<bool>, PreparedQuery)>,
-}
-
 impl PreparedView {
-    pub(crate) fn new(bound: ViewQuery, findings: Findings, catalog: &Catalog) -> PreparedView {
-        let shape = if bound.is_collated { Err("the query uses a collation") } else { Shape::of(&bound.query, catalog) };
-        PreparedView { bound: Arc::new(bound), findings, shape, programs: Programs::default() }
+    /// Binds and analyses the query of a view. It checks no privilege and takes no lock.
+    pub(crate) fn bind(cx: &StatementContext, table: TableId, catalog: &Catalog) -> Result<PreparedView, SqlError> {
+        let view = query_of(catalog, table).ok_or_else(|| SqlError::internal("a materialized view has no query"))?;
+        let mut last_id = Id(0);
+        let mut is_collated = false;
+        let bound = cx.bind_with(&cx.parameters, &mut |binder| {
+            let plain = Statement::Query(Box::new(binder.view_query(view)?));
+            let mut collated = plain.clone();
+            binder.apply_collations_to(&mut collated)?;
+            last_id = binder.new_id();
+            is_collated = collated != plain;
+            Ok(collated)
+        })?;
+        let findings = bound.findings.clone();
+        let query = bound.into_query()?;
+        let sources = Sources::of(&query, catalog);
+        let shape = match &sources {
+            Err(reason) => Err(*reason),
+            Ok(_) if is_collated => Err("the query uses a collation"),
+            Ok(_) => Shape::of(&query, catalog),
+        };
+        Ok(PreparedView { bound: Arc::new(ViewQuery { query, last_id }), findings, sources, shape, programs: Programs::default() })
     }
 }
 
-/// Runs a query over changed rows, as a row program if it can be one. DataFusion takes longer to plan such a query than a program takes to
-/// run it.
-pub(super) async fn few_rows(
-    cx: &mut WriteContext,
-    query: &PreparedQuery,
-    changed: &[RecordBatch],
-    transaction: &mut Transaction,
-) -> Result<Vec<RecordBatch>, SqlError> {
-    let values = Box::pin(query.values_with(cx, transaction, Inputs { staged: &[changed], ..Inputs::default() })).await?;
-    let (catalog, mut columns, mut rows) = (cx.cell.catalog(), vec![], vec![]);
-    for (at, column) in query.columns().iter().enumerate() {
-        let ty = column.ty.sql_type(&catalog).unwrap_or(SqlType::Text);
-        columns.push((Arc::new(ty.field(&column.name, true)), RowValue::array_of(values.iter().map(|row| &row[at]), ty)?));
+/// Tells the client in which way a view refreshes itself, and why. Does nothing for a view without `refresh_every`.
+pub(crate) fn notice_way(cx: &mut StatementContext, id: TableId, transaction: &Transaction) -> Result<(), SqlError> {
+    let catalog = transaction.catalog();
+    let every_ms = query_of(catalog, id).and_then(|query| query.options.refresh_every_ms);
+    let Some((table, every_ms)) = catalog.tables.get(&id).zip(every_ms) else { return Ok(()) };
+    let operation = cx.restricted_to(&Definer::unattended(Definition::Table(table), catalog))?;
+    operation.cell.set(transaction.scope());
+    let view = format!("materialized view \"{}\"", table.name);
+    match PreparedView::bind(&operation, id, catalog) {
+        Ok(PreparedView { sources, shape, .. }) => {
+            let (way, reason) = Way::expected(shape.as_ref().map_err(|reason| *reason), Duration::from_millis(every_ms));
+            let when = if sources.is_ok() { "when its tables change" } else { "at every interval" };
+            let message = format!("{view} is refreshed in the way \"{}\" {when}, because {reason}", way.name());
+            cx.notice("NOTICE", sqlstate::SUCCESSFUL_COMPLETION, message);
+        }
+        // The cause may be gone by the time of a refresh.
+        Err(error) => cx.notice("WARNING", sqlstate::WARNING, format!("{view} cannot be refreshed now: {}", error.message)),
     }
-    cx.engine.held_rows.push(&mut rows, batch_of(columns, values.len())?)?;
-    Ok(rows)
+    Ok(())
 }
