@@ -13,7 +13,7 @@ use crate::tallies::{CACHED, MIB, until_gauge};
 use crate::undo::point;
 
 /// The timeout after which a stream counts as hung.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const PUBLISHED: &str = "CREATE TABLE t (a int PRIMARY KEY, b text); CREATE PUBLICATION p FOR ALL TABLES";
 const CREATE: &str = "CREATE_REPLICATION_SLOT s LOGICAL pgoutput";
 const START: &str = "START_REPLICATION SLOT s LOGICAL 0/0 (proto_version '1', publication_names 'p')";
@@ -24,14 +24,14 @@ async fn dial(address: &str, user: &str) -> Result<Raw> {
     Ok(raw)
 }
 
-async fn open(address: &str, user: &str) -> Result<Raw> {
+pub(crate) async fn open(address: &str, user: &str) -> Result<Raw> {
     let mut raw = dial(address, user).await?;
     raw.until(b'Z').await?;
     Ok(raw)
 }
 
 /// Runs a command and returns its only row.
-async fn row(raw: &mut Raw, command: &str) -> Result<Vec<String>> {
+pub(crate) async fn row(raw: &mut Raw, command: &str) -> Result<Vec<String>> {
     raw.write(&query(command)).await?;
     let messages = raw.until(b'Z').await?;
     let error = messages.iter().find(|message| message.0 == b'E').map(|error| field(&error.1, b'M'));
@@ -59,7 +59,7 @@ async fn transaction(raw: &mut Raw) -> Result<(String, u64)> {
 }
 
 /// Builds a standby status update that confirms a position.
-fn status(position: u64) -> Vec<u8> {
+pub(crate) fn status(position: u64) -> Vec<u8> {
     message(b'd', &[b"r", &position.to_be_bytes().repeat(3), &[0; 9]])
 }
 

@@ -21,6 +21,9 @@ COMMANDS = [
     "TIMELINE_HISTORY 2",
     "BASE_BACKUP ( LABEL 'a' )",
     START,
+    r"SELECT pg_logical_slot_peek_changes ( 'json' , NULL , 1 , 'add-tables' , '*.a\ b , c\..*' , 'actions' , 'insert , delete' )",
+    r"SELECT pg_logical_slot_peek_changes ( 'json' , NULL , 1 , 'format-version' , '2' , 'add-msg-prefixes' , 'a\,b , c' )",
+    "SELECT pg_logical_slot_peek_changes ( 'lines' , NULL , 1 , 'include-xids' , 'off' , 'skip-empty-xacts' , '1' )",
 ]
 # A standby status update, and hot standby feedback.
 REPLIES = [b"r" + struct.pack("!QQQq?", 1 << 24, 1 << 24, 0, 0, True), b"h" + bytes(24)]
@@ -30,6 +33,8 @@ def replication(connect: Callable[..., Connection]) -> Case:
     """A command may be refused and must leave its session alive. A broken message in a stream may end the session, with 08P01."""
     session = Session(lambda: connect(parameters=("replication", "database")))
     session.get().run("CREATE PUBLICATION fuzzed FOR ALL TABLES")
+    for slot, plugin in (("json", "wal2json"), ("lines", "test_decoding")):
+        session.get().run(f"SELECT pg_create_logical_replication_slot('{slot}', '{plugin}')")
 
     def run(rng: random.Random) -> tuple[bytes, str | None]:
         connection, command, replies = session.get(), rng.choice(COMMANDS), b""

@@ -39,6 +39,8 @@ pub(crate) struct Write {
     pub(crate) is_truncated: bool,
     /// Whether the commit creates the table.
     pub(crate) is_created: bool,
+    /// Whether old rows are named by a replica identity: the table has one, and it had one before the commit if that matters.
+    pub(crate) has_identity: bool,
     pub(crate) hints: WriteHints,
 }
 
@@ -120,6 +122,7 @@ pub(crate) fn writes_of<E>(
             let found = route(table)?;
             (is_published, has_limit) = (found.is_some(), false);
             writes.extend(found.map(|route| Write {
+                has_identity: route.table.has_replica_identity(),
                 route,
                 deleted: RowSet::default(),
                 logged: 0..0,
@@ -149,7 +152,8 @@ pub(crate) fn writes_of<E>(
     Ok(writes)
 }
 
-fn written_table(change: &Change) -> Option<TableId> {
+/// Returns the table whose rows a change writes.
+pub(crate) fn written_table(change: &Change) -> Option<TableId> {
     match change {
         Change::Truncated(table)
         | Change::DeltaAdded { table, .. }

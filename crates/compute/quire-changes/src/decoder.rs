@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use quire_client::{FollowError, FollowedEntry, View};
 use quire_kit::clock;
 use quire_operators::errors::storage_error;
-use quire_types::{CatalogChange, Change, DatabaseId, LogTime, Lsn, RowId, SlotLoss, StreamPosition};
+use quire_types::{Actions, CatalogChange, Change, DatabaseId, LogTime, LogicalMessage, Lsn, RowId, SlotLoss, StreamPosition};
 use tokio::sync::mpsc;
 
 use crate::chunk::{Chunk, Progress};
-use crate::commits::{Commit, Write, may_be_large, writes_of};
+use crate::commits::{Commit, Write, may_be_large, writes_of, written_table};
 use crate::large_writes::{LargeWrite, Truncation, emptied_roots, truncation};
 use crate::messages::{Messages, commit_position, lone_message_position};
 use crate::overruns::is_plain;
@@ -32,7 +32,7 @@ pub async fn decode(setup: Setup, out: mpsc::Sender<Chunk>) -> Result<(), Decode
     let mut decoder = Decoder {
         routes: Routes::new(&setup, &view.catalog),
         stored: StoredRows::new(setup.source.clone()),
-        messages: Messages::new(out, setup.encoding.clone(), reached),
+        messages: Messages::new(out, &setup, reached),
         is_over: setup.end.is_some_and(|end| end <= reached.position),
         start: setup.start.max(setup.confirmed),
         setup: &setup,
@@ -93,10 +93,24 @@ fn check_identities(writes: &[Write], before: &View, lsn: Lsn) -> Result<(), Dec
         let earlier = before.catalog.tables.get(&write.route.table.id).zip(before.tables.get(&write.route.table.id));
         earlier.is_some_and(|(table, rows)| **table != *write.route.table && write.lacks_identity_of_old_rows(table, rows.next_row_id))
     };
-    writes.iter().find(lacks_identity).map_or(Ok(()), |write| {
+    writes.iter().filter(|write| write.has_identity).find(lacks_identity).map_or(Ok(()), |write| {
         let detail = format!("A transaction changed rows of table \"{}\" and gave it a new key as its identity.", write.route.table.name);
         Err(DecodeError::unstreamable(lsn, detail))
     })
+}
+
+/// Decides the identities of the writes for a plugin that sends tables without one, from the definitions before the commit. A table that
+/// has just got its identity still counts as having none. Fails if one has just lost it, since its changes would be left out silently.
+fn settle_identities(writes: &mut [Write], before: &View, lsn: Lsn) -> Result<(), DecodeError> {
+    for write in writes.iter_mut().filter(|write| !write.deleted.is_empty()) {
+        let Some(earlier) = before.catalog.tables.get(&write.route.table.id) else { continue };
+        if earlier.has_replica_identity() && !write.has_identity && write.route.actions.intersects(Actions::UPDATE | Actions::DELETE) {
+            let detail = format!("A transaction changed rows of table \"{}\" and removed its replica identity.", write.route.table.name);
+            return Err(DecodeError::unstreamable(lsn, detail));
+        }
+        write.has_identity &= earlier.has_replica_identity();
+    }
+    Ok(())
 }
 
 struct Decoder<'a> {
@@ -156,8 +170,13 @@ impl<'a> Decoder<'a> {
         if committed_at < self.start {
             return Ok(());
         }
-        let writes = writes_of(&changes, &streamed.hints, |table| self.routes.of(setup, table))?;
-        before.iter().try_for_each(|before| check_identities(&writes, before, lsn))?;
+        let mut writes = writes_of(&changes, &streamed.hints, |table| self.routes.of(setup, table))?;
+        if let Some(before) = &before {
+            if setup.text.is_some() {
+                settle_identities(&mut writes, before, lsn)?;
+            }
+            check_identities(&writes, before, lsn)?;
+        }
         let batches =
             changes.iter().filter_map(|change| if let Change::DeltaAdded { table, delta } = change { Some((table, delta)) } else { None });
         for ((table, delta), rows) in batches.zip(rows) {
@@ -165,14 +184,25 @@ impl<'a> Decoder<'a> {
                 self.stored.deltas.keep(*table, delta.first, &rows);
             }
         }
-        let messages: Vec<_> =
-            streamed.messages.iter().filter(|message| setup.has_messages && message.database == setup.database).cloned().collect();
-        if !writes.is_empty() || !messages.is_empty() {
+        let messages: Vec<_> = streamed.messages.iter().filter(|message| self.sends(message)).cloned().collect();
+        if !writes.is_empty() || !messages.is_empty() || self.sends_if_empty(&changes, &streamed.messages) {
             self.waiting_rows += 1 + writes.iter().map(|write| write.deleted_weight() + write.logged.end - write.logged.start).sum::<u64>();
             let views = before.filter(|_| !writes.iter().all(Write::is_small)).map(|before| Box::new([before, self.view.clone()]));
             self.waiting.push(Commit { begin, end, has_room: streamed.has_room, writes, messages, views });
         }
         Ok(())
+    }
+
+    fn sends(&self, message: &LogicalMessage) -> bool {
+        let is_wanted = self.setup.text.as_ref().map_or(self.setup.has_messages, |text| text.format.sends_message(&message.prefix));
+        is_wanted && message.database == self.setup.database
+    }
+
+    /// Whether a commit is sent as an empty transaction if none of its changes is: it is of the slot's database, and the plugin does that.
+    fn sends_if_empty(&self, changes: &[Change], messages: &[LogicalMessage]) -> bool {
+        self.setup.text.as_ref().is_some_and(|text| text.format.sends_empty_transactions())
+            && (changes.iter().filter_map(written_table).any(|table| self.routes.has_table(table))
+                || messages.iter().any(|message| message.is_transactional && message.database == self.setup.database))
     }
 
     async fn send_waiting(&mut self) -> Result<(), DecodeError> {
@@ -205,12 +235,19 @@ impl<'a> Decoder<'a> {
         let mut large = large.into_iter();
         for write in &commit.writes {
             match large.next().flatten() {
-                None => writer.write(&mut self.messages, commit.end.lsn, write).await?,
+                None => writer.write(self.setup, &mut self.messages, commit.end.lsn, write).await?,
                 Some(large) => Box::pin(large.send(&mut self.stored, &mut self.messages, commit.end.lsn)).await?,
             }
         }
-        commit.messages.iter().try_for_each(|message| self.messages.logical_message(message))?;
-        Ok(self.messages.commit()?)
+        let Some(text) = &self.setup.text else {
+            commit.messages.iter().try_for_each(|message| self.messages.logical_message(message))?;
+            return Ok(self.messages.commit()?);
+        };
+        commit.messages.iter().try_for_each(|message| self.messages.write_text_message(text, message))?;
+        if commit.messages.iter().all(|message| message.is_transactional) {
+            self.messages.write_text_commit(text)?;
+        }
+        Ok(())
     }
 
     /// Sends a commit's truncations with the rows that precede them. Returns, for each write that is not small, what is left to send.
@@ -234,7 +271,10 @@ impl<'a> Decoder<'a> {
             }
             all.push(Some(large));
         }
-        if !truncated.is_empty() {
+        if let Some(text) = &self.setup.text {
+            let tables: Vec<_> = truncated.into_values().filter_map(|route| route.text.as_ref()).collect();
+            self.messages.write_text_truncations(text, &tables)?;
+        } else if !truncated.is_empty() {
             self.messages.truncate(&truncated.into_values().collect::<Vec<_>>())?;
         }
         Ok(all)

@@ -88,6 +88,7 @@ pub(crate) struct LargeWrite<'a> {
     /// The views that have the old rows and the new rows.
     views: [&'a View; 2],
     actions: Actions,
+    has_identity: bool,
     /// The ids of the rows in the order in which they are sent: old rows, dead rows of segments, dead rows of the log, and live rows.
     /// The transaction wrote its segments before the rows that it still had in memory, but the log numbers those first.
     rows: [RowSet; 4],
@@ -131,7 +132,7 @@ impl<'a> LargeWrite<'a> {
         let views = [if write.is_truncated { before } else { after }, after];
         let has_deletes = write.hints.is_rewrite || write.hints.actions.intersects(Actions::UPDATE | Actions::DELETE);
         let are_dead_truncated = write.is_truncated && !has_deletes && truncation != Truncation::OldRows;
-        Ok(LargeWrite { setup, route, views, actions, rows, part_rows, are_dead_truncated })
+        Ok(LargeWrite { setup, route, views, actions, has_identity: write.has_identity, rows, part_rows, are_dead_truncated })
     }
 
     /// Removes the rows that the transaction inserted before it truncated the table, and returns them as a write of their own, which is
@@ -164,7 +165,8 @@ impl<'a> LargeWrite<'a> {
             }
         }
         let deleted_ids: Vec<u64> = self.rows[..3].iter().filter(|_| needs_old).flat_map(RowSet::iter).map(|row| row.0).collect();
-        let rows = RowMessages { route: self.route, lsn, actions: self.actions };
+        let rows =
+            RowMessages { route: self.route, lsn, actions: self.actions, has_identity: self.has_identity, text: self.setup.text.as_ref() };
         let mut next = self.part_after(None);
         while let Some(part) = next.filter(|_| !messages.is_closed()) {
             let links = Links { pairing: is_paired.then_some(&pairing), deleted_ids: &deleted_ids, old };

@@ -1,4 +1,4 @@
-//! Logical decoding: turns the log's entries into the messages of PostgreSQL's `pgoutput`.
+//! Logical decoding: turns the log's entries into the messages of `pgoutput`, `wal2json` or `test_decoding`.
 //!
 //! [`decode`] starts from the view at a slot's LSN and applies each entry to it, so it always has the catalog and the rows of that moment.
 //! The log names deleted rows by their ids, and the decoder looks their values up. This crate knows no sessions, changes no slot, and
@@ -8,7 +8,7 @@
 #![recursion_limit = "256"]
 
 mod setup;
-pub use setup::{DecodeError, Filter, Setup, SqlHost};
+pub use setup::{DecodeError, Filter, Setup, SqlHost, TextSetup};
 
 mod chunk;
 pub use chunk::{Chunk, Message, Progress};
@@ -39,3 +39,8 @@ pub use segment_rows::rows_in_segments;
 mod row_messages;
 
 mod messages;
+
+mod text_tables;
+
+mod text_formats;
+pub use text_formats::TextFormat;

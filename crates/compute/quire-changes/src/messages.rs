@@ -1,14 +1,14 @@
 //! Writes the messages of `pgoutput`, gives each its position, and sends them in chunks.
 //!
-//! A transaction's Begin is written with its first change, so a transaction with nothing to send leaves no trace.
+//! A transaction's Begin is written with its first change, so a transaction with nothing to send leaves no trace. [`text`] writes the
+//! messages of the other plugins into the same chunks.
 
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use quire_binder::Type;
 use quire_error::SqlError;
 use quire_kit::clock;
-use quire_types::{Catalog, ColumnDef, LogicalMessage, SqlType, StreamPosition, TableDef, TableId};
+use quire_types::{Catalog, ColumnDef, LogicalMessage, StreamPosition, TableDef, TableId};
 use quire_values::Output;
 use quire_values::encodings::Encoding;
 use tokio::sync::mpsc;
@@ -18,6 +18,10 @@ use crate::commits::Commit;
 use crate::overruns::Overrun;
 use crate::routes::Route;
 use crate::setup::Setup;
+use crate::text_tables::listed_type;
+
+mod text;
+use text::TextState;
 
 /// The microseconds from 1970 to 2000, from which PostgreSQL counts.
 const EPOCH_MICROS: u64 = 946_684_800_000_000;
@@ -44,6 +48,8 @@ pub(crate) struct Messages {
     receiver: mpsc::Sender<Chunk>,
     /// The number of messages written so far.
     pub(crate) count: u64,
+    /// The transaction id of each message of the current chunk.
+    xids: Vec<u32>,
     /// The time in the frames of the current chunk.
     now: u64,
     /// The end of the current transaction.
@@ -56,16 +62,18 @@ pub(crate) struct Messages {
     overruns: Vec<Overrun>,
     /// The last description that was sent for each table.
     described: HashMap<TableId, Arc<Vec<Vec<u8>>>>,
+    text: TextState,
 }
 
 impl Messages {
-    pub(crate) fn new(receiver: mpsc::Sender<Chunk>, encoding: Option<Encoding>, start: Progress) -> Messages {
+    pub(crate) fn new(receiver: mpsc::Sender<Chunk>, setup: &Setup, start: Progress) -> Messages {
         let (out, described) = Default::default();
         Messages {
             out,
-            encoding,
+            encoding: setup.encoding.clone(),
             receiver,
             count: 0,
+            xids: vec![],
             now: now(),
             end: start,
             last: start.position,
@@ -73,6 +81,7 @@ impl Messages {
             has_room: false,
             overruns: vec![],
             described,
+            text: TextState::new(setup.held_rows.clone()),
         }
     }
 
@@ -81,12 +90,17 @@ impl Messages {
         self.receiver.is_closed()
     }
 
-    /// Sends what has been written, and waits while the receiver is behind.
+    /// Sends what has been written, and waits while the receiver is behind. Sends nothing while a message is unfinished.
     pub(crate) async fn send(&mut self, progress: Option<Progress>) {
+        if self.text.joined.is_some() {
+            return;
+        }
         let next = if self.out.is_full() { Output::for_values(self.out.end()) } else { Output::default() };
         let bytes = std::mem::replace(&mut self.out, next).into_bytes();
+        let chunk = Chunk { bytes, xids: std::mem::take(&mut self.xids), progress, overruns: std::mem::take(&mut self.overruns) };
         // The caller asks `is_closed`.
-        let _closed = self.receiver.send(Chunk { bytes, progress, overruns: std::mem::take(&mut self.overruns) }).await;
+        let _closed = self.receiver.send(chunk).await;
+        self.text.release_memory();
         self.now = now();
     }
 
@@ -199,9 +213,9 @@ impl Messages {
         if std::mem::replace(&mut self.has_begun, true) {
             return Ok(());
         }
-        let frame = self.open(StreamPosition(self.last.0 + StreamPosition::STEP / 2), b'B');
+        let frame = self.open(self.begin_position(), b'B');
         [commit_position(self.end.position).0, self.time()].iter().for_each(|word| self.out.put(word.to_be_bytes()));
-        self.out.put((self.end.lsn.0 as u32).max(XID_MIN).to_be_bytes());
+        self.out.put(self.xid().to_be_bytes());
         self.close(frame)
     }
 
@@ -212,14 +226,31 @@ impl Messages {
         Ok(self.open(self.last, kind))
     }
 
-    /// Begins a CopyData message with an XLogData message with a message of this kind.
+    /// Begins a message of this kind.
     fn open(&mut self, position: StreamPosition, kind: u8) -> usize {
+        let frame = self.open_frame(position);
+        self.out.put([kind]);
+        frame
+    }
+
+    /// Begins a CopyData message with an XLogData message.
+    fn open_frame(&mut self, position: StreamPosition) -> usize {
         self.count += 1;
+        self.xids.push(if self.has_begun { self.xid() } else { 0 });
         let frame = self.out.begin_message(b'd');
         self.out.put(*b"w");
         [position.0, position.0, self.now].iter().for_each(|word| self.out.put(word.to_be_bytes()));
-        self.out.put([kind]);
         frame
+    }
+
+    /// Returns the position of the current transaction's Begin, before any change is written.
+    fn begin_position(&self) -> StreamPosition {
+        StreamPosition(self.last.0 + StreamPosition::STEP / 2)
+    }
+
+    /// Returns the id of the current transaction.
+    fn xid(&self) -> u32 {
+        (self.end.lsn.0 as u32).max(XID_MIN)
     }
 
     fn time(&self) -> u64 {
@@ -247,17 +278,14 @@ pub(crate) fn relation_messages(
     relation.push(table.replica_identity.letter());
     relation.extend((columns.len() as u16).to_be_bytes());
     for column in columns {
-        let ty = Type::of_column(column, catalog);
+        let ty = listed_type(column, catalog);
         if ty.oid >= DESCRIBED_OID_MIN {
             let (schema, name) = ty.base(catalog).catalog_name(catalog);
             messages.push(named(b'Y', ty.oid, (schema, &name))?);
         }
         relation.push(u8::from(table.is_in_identity(column.id)));
         put_name(&column.name, setup.encoding.as_ref(), &mut relation)?;
-        // The system catalogs show no modifier for some decimals, and consumers compare the two.
-        let is_decimal = column.domain.is_none() && matches!(column.ty.element().unwrap_or(column.ty), SqlType::Numeric { .. });
-        let modifier = if is_decimal { quire_values::typmod(column.ty) } else { ty.modifier };
-        relation.extend(ty.oid.to_be_bytes().into_iter().chain(modifier.to_be_bytes()));
+        relation.extend(ty.oid.to_be_bytes().into_iter().chain(ty.modifier.to_be_bytes()));
     }
     messages.push(relation);
     Ok(messages)

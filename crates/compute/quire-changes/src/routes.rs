@@ -1,4 +1,4 @@
-//! Decides, for each table and catalog, whether and how the requested publications send its changes.
+//! Decides, for each table and catalog, whether and how the requested publications, or a plugin without any, send its changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,14 +9,16 @@ use quire_binder::Type;
 use quire_error::{SqlError, sqlstate};
 use quire_table::indexes::unique_key::UniqueKey;
 use quire_types::{
-    Actions, Catalog, ColumnDef, ColumnId, ConstraintKind, Coverage, Deferrable, Generated, KeyPart, PublicationDef, ReplicaIdentity,
-    TableDef, TableId,
+    Actions, Catalog, ColumnDef, ColumnId, ConstraintKind, Coverage, Deferrable, FIRST_ROLE, Generated, KeyPart, PublicationDef,
+    ReplicaIdentity, TableDef, TableId,
 };
 
 use crate::messages::relation_messages;
 use crate::pairing::Pass;
 use crate::setup::{Filter, Setup};
 use crate::stored_rows::Columns;
+use crate::text_formats::{TextFormat, TextTable};
+use crate::text_tables::{describe_table, sent_name};
 
 /// The actions that send rows, in the order of [`Route::filters`].
 pub(crate) const ROW_ACTIONS: [Actions; 3] = [Actions::INSERT, Actions::UPDATE, Actions::DELETE];
@@ -33,6 +35,8 @@ pub(crate) struct Route {
     pub(crate) columns: Vec<SentColumn>,
     /// The messages Type and Relation that describe `sent_as`.
     pub(crate) description: Arc<Vec<Vec<u8>>>,
+    /// The description of `sent_as` for a plugin that writes text, which has no such messages.
+    pub(crate) text: Option<TextTable>,
     /// For INSERT, UPDATE and DELETE, the filters of which a row must pass one. Without any, all rows pass.
     pub(crate) filters: [Vec<Arc<RowFilter>>; 3],
     /// The passes that pair old and new rows; none if the table has no key.
@@ -98,6 +102,11 @@ impl Routes {
         Routes { catalog: Arc::new(all.of_database(setup.database)), known: HashMap::default() }
     }
 
+    /// Whether a table belongs to the slot's database.
+    pub(crate) fn has_table(&self, table: TableId) -> bool {
+        self.catalog.tables.contains_key(&table)
+    }
+
     /// Returns the route of a table, or `None` if no requested publication covers the table.
     pub(crate) fn of(&mut self, setup: &Setup, table: TableId) -> Result<Option<Arc<Route>>, SqlError> {
         if let Some(known) = self.known.get(&table) {
@@ -112,7 +121,9 @@ impl Routes {
 type Covering<'a> = (&'a PublicationDef, Coverage<'a>);
 
 fn route(setup: &Setup, catalog: &Arc<Catalog>, table: &Arc<TableDef>) -> Result<Option<Route>, SqlError> {
+    let implied = setup.text.as_ref().and_then(|text| implied_publication(&text.format, catalog, table));
     let mut covering = covering(setup, catalog, table)?;
+    covering.extend(implied.iter().filter_map(|publication| Some((publication, publication.coverage(catalog, table)?))));
     let topmost = covering.iter().map(|(_, coverage)| &coverage.sent_as).min_by_key(|sent_as| catalog.ancestors(sent_as).len());
     let Some(sent_as) = topmost.filter(|_| !table.is_partitioned()).cloned() else { return Ok(None) };
     let actions = covering.iter().fold(Actions::NONE, |all, (publication, _)| all | publication.actions);
@@ -148,9 +159,29 @@ fn route(setup: &Setup, catalog: &Arc<Catalog>, table: &Arc<TableDef>) -> Result
             keys.iter().flat_map(|key| &key.columns.positions).chain(filters.iter().flatten().flat_map(|filter| &filter.positions));
         shown.chain(compared).copied().collect::<BTreeSet<usize>>().into_iter().collect()
     };
-    let (old_reads, new_reads, description) = (reads(true), reads(false), Arc::new(relation_messages(setup, catalog, &sent_as, &sent)?));
+    let (old_reads, new_reads) = (reads(true), reads(false));
+    let text = setup.text.as_ref().map(|text| describe_table(text, setup.host.as_ref(), catalog, &sent_as, &sent));
+    let description = Arc::new(if text.is_some() { vec![] } else { relation_messages(setup, catalog, &sent_as, &sent)? });
     let (rank, catalog, table) = (rank(catalog, table), catalog.clone(), table.clone());
-    Ok(Some(Route { catalog, table, sent_as, actions, columns, description, filters, keys, old_reads, new_reads, rank }))
+    Ok(Some(Route { catalog, table, sent_as, actions, columns, description, text, filters, keys, old_reads, new_reads, rank }))
+}
+
+/// Returns a publication that sends a table as a plugin without publications does, or `None` if the plugin's options leave it out.
+fn implied_publication(format: &TextFormat, catalog: &Catalog, table: &TableDef) -> Option<PublicationDef> {
+    let (schema, name) = sent_name(format, catalog, table);
+    format.sends_table(&schema, &name).then(|| PublicationDef {
+        database: catalog.database,
+        oid: 0,
+        name: String::new(),
+        owner: FIRST_ROLE.0,
+        all_tables: true,
+        actions: format.actions(),
+        via_root: false,
+        has_generated_columns: true,
+        tables: vec![],
+        schemas: vec![],
+        comment: None,
+    })
 }
 
 /// Returns the requested publications that cover a table. One that was created later covers nothing yet; a misspelled one is an error.

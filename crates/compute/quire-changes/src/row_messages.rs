@@ -10,13 +10,14 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quire_error::SqlError;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_types::{Actions, Lsn, ReplicaIdentity, SqlType};
-use quire_values::{Printer, Shape};
+use quire_values::{Output, Printer, Shape};
 
 use crate::messages::Messages;
 use crate::pairing::Link;
 use crate::routes::{ROW_ACTIONS, Route, RowFilter};
-use crate::setup::{DecodeError, Setup};
+use crate::setup::{DecodeError, Setup, TextSetup};
 use crate::stored_rows::Columns;
+use crate::text_formats::{RowChange, TextTable, Tuple};
 
 /// Rows of a table with their values as a client sees them, and the results of the row filters.
 pub(crate) struct ShownRows {
@@ -81,12 +82,16 @@ pub(crate) struct RowMessages<'a> {
     pub(crate) lsn: Lsn,
     /// The kinds of statements that may have changed the rows.
     pub(crate) actions: Actions,
+    /// Whether old rows are named by a replica identity.
+    pub(crate) has_identity: bool,
+    pub(crate) text: Option<&'a TextSetup>,
 }
 
 impl RowMessages<'_> {
     /// Writes the DELETE of a deleted row, unless its successor is sent as UPDATE.
     pub(crate) fn deleted(&self, messages: &mut Messages, row: Row<'_>, successor: Link) -> Result<(), DecodeError> {
         match self.cause(successor, Actions::DELETE) {
+            Some(Actions::UPDATE) if self.omits_old_rows() => Ok(()),
             Some(cause) if row.passes(cause) => self.write(messages, Some(row), None),
             _ => Ok(()),
         }
@@ -95,6 +100,7 @@ impl RowMessages<'_> {
     /// Writes the INSERT of a new row without a predecessor.
     pub(crate) fn inserted(&self, messages: &mut Messages, row: Row<'_>, predecessor: Link) -> Result<(), DecodeError> {
         match self.cause(predecessor, Actions::INSERT) {
+            Some(Actions::UPDATE) if self.omits_old_rows() => self.write_kind(messages, b'U', None, Some(row)),
             Some(cause) if row.passes(cause) => self.write(messages, None, Some(row)),
             _ => Ok(()),
         }
@@ -114,6 +120,11 @@ impl RowMessages<'_> {
         }
     }
 
+    /// Whether the plugin shows no old rows of this write, so that an UPDATE needs no pairing.
+    fn omits_old_rows(&self) -> bool {
+        self.text.is_some() && !self.has_identity
+    }
+
     /// Returns the published action for which a row with this link is sent as `plain`, which is DELETE or INSERT.
     fn cause(&self, link: Link, plain: Actions) -> Option<Actions> {
         let cause = match link {
@@ -129,7 +140,10 @@ impl RowMessages<'_> {
     }
 
     fn write_kind(&self, messages: &mut Messages, kind: u8, old: Option<Row<'_>>, new: Option<Row<'_>>) -> Result<(), DecodeError> {
-        if kind != b'I' && !self.route.table.has_replica_identity() {
+        if let Some((setup, table)) = self.text.zip(self.route.text.as_ref()) {
+            return Ok(self.write_text(messages, setup, table, old, new, kind)?);
+        }
+        if kind != b'I' && !self.has_identity {
             let detail = format!("Rows of table \"{}\" were updated or deleted while it had no replica identity.", self.route.table.name);
             return Err(DecodeError::unstreamable(self.lsn, detail));
         }
@@ -141,6 +155,40 @@ impl RowMessages<'_> {
             self.tuple(messages, b'N', new)?;
         }
         Ok(messages.close_change(frame)?)
+    }
+
+    fn write_text(
+        &self,
+        messages: &mut Messages,
+        setup: &TextSetup,
+        table: &TextTable,
+        old: Option<Row<'_>>,
+        new: Option<Row<'_>>,
+        kind: u8,
+    ) -> Result<(), SqlError> {
+        let action = match kind {
+            b'I' => Actions::INSERT,
+            _ if !self.has_identity && !setup.format.sends_unidentified_rows() => return Ok(()),
+            b'U' => Actions::UPDATE,
+            _ => Actions::DELETE,
+        };
+        let old = if self.has_identity { old.map(|old| self.texts(old, true)) } else { None };
+        messages.write_text_row(setup, &RowChange { table, action, old, new: new.map(|new| self.texts(new, false)) })
+    }
+
+    /// Returns the texts of a row's values. An old row has values only in the columns of the replica identity.
+    fn texts(&self, Row(printers, row): Row<'_>, is_old: bool) -> Tuple {
+        let mut out = Output::default();
+        let mut places = Vec::with_capacity(printers.columns.len());
+        for (values, column) in printers.columns.iter().zip(&self.route.columns) {
+            let shown = values.as_ref().filter(|(_, printer)| (!is_old || column.is_identity) && !printer.is_null(row));
+            places.push(shown.map(|(_, printer)| {
+                let start = out.end();
+                printer.write_text(row, &mut out);
+                start..out.end()
+            }));
+        }
+        Tuple { bytes: out.into_bytes(), places }
     }
 
     /// Writes a tuple of this kind. An old tuple has values only in the columns of the replica identity.

@@ -9,9 +9,11 @@ use quire_client::View;
 use quire_error::{SqlError, sqlstate};
 use quire_operators::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
-use quire_types::{Catalog, DatabaseId, Lsn, RowCondition, SlotLoss, SqlType, StreamPosition, TableDef};
+use quire_types::{Catalog, ColumnDef, DatabaseId, Lsn, RowCondition, SlotLoss, SqlType, StreamPosition, TableDef};
 use quire_values::Style;
 use quire_values::encodings::Encoding;
+
+use crate::text_formats::TextFormat;
 
 /// The input of [`decode`](crate::decode).
 pub struct Setup {
@@ -22,6 +24,8 @@ pub struct Setup {
     /// The view, of all databases, after which the log is read: that of the slot's `restart`, or a current one if the slot is not behind.
     pub view: Arc<View>,
     pub database: DatabaseId,
+    /// The format of a plugin that writes text. `None` is `pgoutput`, whose options and encoding are the fields below.
+    pub text: Option<TextSetup>,
     /// The option `publication_names`.
     pub publications: Vec<String>,
     /// Commits that end at or before this position are skipped.
@@ -41,10 +45,23 @@ pub struct Setup {
     pub encoding: Option<Encoding>,
 }
 
+/// What `wal2json` and `test_decoding` need beyond the log. Their texts are UTF-8 for every client, as PostgreSQL's are in the encoding
+/// of the database.
+pub struct TextSetup {
+    pub format: TextFormat,
+    /// The session's time zone, for the times of commits.
+    pub time_zone: Arc<str>,
+    /// The session's search path, for the names of types.
+    pub search_path: Arc<[String]>,
+}
+
 /// The parts of decoding that need SQL. Each method gets the catalog, of the slot's database, at the commit that is being decoded.
 pub trait SqlHost: Send + Sync {
     /// Converts stored values to the arrays from which a result's values are written, in the session's time zone.
     fn shown(&self, catalog: &Arc<Catalog>, values: &ArrayRef, ty: SqlType) -> Result<ArrayRef, SqlError>;
+
+    /// Formats a column's own DEFAULT expression, as `pg_get_expr` does.
+    fn column_default(&self, catalog: &Arc<Catalog>, table: &TableDef, column: &ColumnDef) -> Option<String>;
 
     /// Compiles a publication's row filter on a table.
     fn filter(&self, catalog: &Arc<Catalog>, table: &Arc<TableDef>, condition: &RowCondition) -> Result<Filter, SqlError>;

@@ -80,7 +80,7 @@ struct TableWriter<'a> {
 }
 
 impl WindowWriter<'_> {
-    pub(crate) async fn write(&mut self, messages: &mut Messages, lsn: Lsn, write: &Write) -> Result<(), DecodeError> {
+    pub(crate) async fn write(&mut self, setup: &Setup, messages: &mut Messages, lsn: Lsn, write: &Write) -> Result<(), DecodeError> {
         let (route, pairing, old) = (write.route.as_ref(), &mut self.pairing, write.old_count());
         let table = self.tables.get_mut(&route.table.id).expect("the window has read the rows of each small write");
         let (count, written) = (old + (write.logged.end - write.logged.start) as usize, table.written);
@@ -102,7 +102,8 @@ impl WindowWriter<'_> {
                 }
             }
         }
-        let (rows, row_at) = (RowMessages { route, lsn, actions }, |row: usize| Row(&table.printers[place(row).0], place(row).1));
+        let rows = RowMessages { route, lsn, actions, has_identity: write.has_identity, text: setup.text.as_ref() };
+        let row_at = |row: usize| Row(&table.printers[place(row).0], place(row).1);
         for row in 0..count {
             match (row >= old).then(|| pairing.predecessor(row)) {
                 Some(Link::To(before)) => {

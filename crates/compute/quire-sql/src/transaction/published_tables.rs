@@ -55,7 +55,8 @@ impl Transaction {
         }
         // DROP TABLE may have removed the table from its publications already.
         let is_published = [self.catalog(), &self.view().catalog].iter().any(|catalog| !catalog.published_actions(table).is_empty());
-        let Some(name) = self.catalog().tables.get(&table).filter(|_| is_published).map(|def| def.name.clone()) else { return };
+        let is_sent = is_published || self.view().stream.sends_table(self.catalog(), table);
+        let Some(name) = self.catalog().tables.get(&table).filter(|_| is_sent).map(|def| def.name.clone()) else { return };
         self.stream_warnings.push(lost_changes(&name, fate));
     }
 

@@ -130,6 +130,7 @@ impl From<&t::Slot> for p::Slot {
             name: slot.name.clone(),
             id: slot.id,
             database: slot.database.0,
+            plugin: slot.plugin as u32,
             is_temporary: slot.is_temporary,
             has_failover: slot.has_failover,
             confirmed: slot.confirmed.0,
@@ -140,27 +141,34 @@ impl From<&t::Slot> for p::Slot {
     }
 }
 
-impl From<p::Slot> for t::Slot {
-    fn from(slot: p::Slot) -> Self {
-        t::Slot {
+impl TryFrom<p::Slot> for t::Slot {
+    type Error = Malformed;
+
+    fn try_from(slot: p::Slot) -> Result<Self> {
+        Ok(t::Slot {
             name: slot.name,
             id: slot.id,
             database: t::DatabaseId(slot.database),
+            plugin: plugin_of(slot.plugin)?,
             is_temporary: slot.is_temporary,
             has_failover: slot.has_failover,
             confirmed: t::StreamPosition(slot.confirmed),
             restart: t::Lsn(slot.restart),
             restart_at: t::LogTime(slot.restart_at_us),
             loss: slot.loss.map(Into::into),
-        }
+        })
     }
+}
+
+fn plugin_of(number: u32) -> Result<t::Plugin> {
+    required(t::Plugin::ALL.into_iter().find(|plugin| *plugin as u32 == number), "slot.plugin")
 }
 
 impl From<&t::SlotChange> for p::SlotChange {
     fn from(change: &t::SlotChange) -> Self {
         let (name, id, change) = match change.clone() {
-            t::SlotChange::Create { name, id, database, is_temporary, has_failover, copy_of } => {
-                (name, id, Change::Create(Create { database: database.0, is_temporary, has_failover, copy_of }))
+            t::SlotChange::Create { name, id, database, plugin, is_temporary, has_failover, copy_of } => {
+                (name, id, Change::Create(Create { database: database.0, plugin: plugin as u32, is_temporary, has_failover, copy_of }))
             }
             t::SlotChange::Confirm { name, id, confirmed, restart, restart_at } => {
                 (name, id, Change::Confirm(Confirm { confirmed: confirmed.0, restart: restart.0, restart_at_us: restart_at.0 }))
@@ -179,9 +187,15 @@ impl TryFrom<p::SlotChange> for t::SlotChange {
 
     fn try_from(p::SlotChange { name, id, change }: p::SlotChange) -> Result<Self> {
         Ok(match required(change, "slot.change")? {
-            Change::Create(Create { database, is_temporary, has_failover, copy_of }) => {
-                t::SlotChange::Create { name, id, database: t::DatabaseId(database), is_temporary, has_failover, copy_of }
-            }
+            Change::Create(Create { database, plugin, is_temporary, has_failover, copy_of }) => t::SlotChange::Create {
+                name,
+                id,
+                database: t::DatabaseId(database),
+                plugin: plugin_of(plugin)?,
+                is_temporary,
+                has_failover,
+                copy_of,
+            },
             Change::Confirm(Confirm { confirmed, restart, restart_at_us }) => {
                 let (confirmed, restart, restart_at) = (t::StreamPosition(confirmed), t::Lsn(restart), t::LogTime(restart_at_us));
                 t::SlotChange::Confirm { name, id, confirmed, restart, restart_at }

@@ -23,7 +23,15 @@ fn change(state: &mut State, change: SlotChange) -> Outcome {
 
 fn creation(name: &str, copy_of: Option<&str>) -> SlotChange {
     let copy_of = copy_of.map(Into::into);
-    SlotChange::Create { name: name.into(), id: 7, database: FIRST_DATABASE.0, is_temporary: false, has_failover: false, copy_of }
+    SlotChange::Create {
+        name: name.into(),
+        id: 7,
+        database: FIRST_DATABASE.0,
+        plugin: Default::default(),
+        is_temporary: false,
+        has_failover: false,
+        copy_of,
+    }
 }
 
 fn confirm(state: &mut State, id: u64, confirmed: StreamPosition, restart: u64) {

@@ -92,7 +92,15 @@ pub(super) async fn tell() -> Vec<String> {
 
 async fn create_slot(client: &StorageClient, name: &str) -> Lsn {
     let (id, database, is_temporary) = (random::u64(), FIRST_DATABASE.0, name == TEMPORARY);
-    let create = SlotChange::Create { name: name.into(), id, database, is_temporary, has_failover: false, copy_of: None };
+    let create = SlotChange::Create {
+        name: name.into(),
+        id,
+        database,
+        plugin: Default::default(),
+        is_temporary,
+        has_failover: false,
+        copy_of: None,
+    };
     let stream = StreamRequest { slots: vec![create], messages: vec![] };
     client.commit(Commit { writes: vec![], stream, ..ledger::one_row() }).await.unwrap().committed().unwrap()
 }

@@ -148,8 +148,8 @@ async fn start_replication(
     role: RoleId,
 ) -> Result<ReplicationResponse, SqlError> {
     session.check_outside("START_REPLICATION")?;
-    let options = OutputOptions::parse(options)?;
     let held = acquire_slot(&session.statement, slot).await?;
+    let options = OutputOptions::parse(held.slot.plugin, options)?;
     let decoding = Decoding::start(&session.statement, &held, options, Extent { start, end: None, messages_max: None }).await?;
     // The session stays active without a transaction, which would keep storage from collecting garbage for as long as the stream lasts.
     session.listed.rests(State::Idle, session.oldest_cursor());

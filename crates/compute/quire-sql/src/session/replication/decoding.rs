@@ -1,4 +1,4 @@
-//! Starts the decoder for a slot, with the options of `pgoutput`, and gives it the parts of SQL that it needs.
+//! Starts the decoder for a slot, with the options of its plugin, and gives it the parts of SQL that it needs.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,7 +8,7 @@ use datafusion::prelude::SessionContext;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use quire_binder::Clause;
-use quire_changes::{Chunk, DecodeError, Filter, Setup, SqlHost};
+use quire_changes::{Chunk, DecodeError, Filter, Setup, SqlHost, TextFormat, TextSetup};
 use quire_client::{ClientError, PastPoint, StorageClient, View};
 use quire_error::sqlstate;
 use quire_kit::threads::{self, WorkerTask};
@@ -17,7 +17,7 @@ use quire_settings::options::SessionOptions;
 use quire_settings::parameter::names_in;
 use quire_settings::settings::PlanSettings;
 use quire_syntax::option_values::parse_boolean;
-use quire_types::{Catalog, ColumnDef, ColumnId, Lsn, RowCondition, Slot, SlotChange, SlotLoss, SqlType, StreamPosition, TableDef};
+use quire_types::{Catalog, ColumnDef, ColumnId, Lsn, Plugin, RowCondition, Slot, SlotChange, SlotLoss, SqlType, StreamPosition, TableDef};
 use quire_values::{TimeContext, named};
 use tokio::sync::mpsc;
 
@@ -25,6 +25,8 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::base::wire_values::{as_shown, field_of};
 use crate::lower::definitions::compile_stored;
+use crate::lower::shown_expressions;
+use crate::pg_catalog::objects::domains::gives_default;
 use crate::planner::engine::Engine;
 use crate::planner::statement_context::StatementContext;
 use crate::session::engine::contexts::nested_context;
@@ -37,17 +39,22 @@ const PROTOCOL_VERSION_MAX: u32 = 4;
 /// The most chunks that wait for the consumer: enough for the decoder to work while one is being sent.
 const CHUNKS_QUEUED_MAX: usize = 2;
 
-/// The options of `pgoutput` that change what is sent.
+/// The options of a plugin that change what is sent.
 #[derive(Debug, Default)]
 pub(crate) struct OutputOptions {
+    /// The options of a plugin that writes text. The other fields are those of `pgoutput`.
+    pub(super) text: Option<TextFormat>,
     publications: Vec<String>,
     is_binary: bool,
     has_messages: bool,
 }
 
 impl OutputOptions {
-    /// Parses the options of `pgoutput`, each a name with an optional value.
-    pub(crate) fn parse(given: &[(String, Option<String>)]) -> Result<OutputOptions, SqlError> {
+    /// Parses a plugin's options, each a name with an optional value.
+    pub(crate) fn parse(plugin: Plugin, given: &[(String, Option<String>)]) -> Result<OutputOptions, SqlError> {
+        if let Some(text) = TextFormat::parse(plugin, given)? {
+            return Ok(OutputOptions { text: Some(text), ..OutputOptions::default() });
+        }
         let invalid = |message: String| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message);
         let (mut options, mut version, mut streaming) = (OutputOptions::default(), 0u32, None);
         for (place, (name, value)) in given.iter().enumerate() {
@@ -140,12 +147,14 @@ impl Decoding {
         };
         let (engine, caller, planning) = (cx.engine.clone(), cx.cell.clone(), set.planning.clone());
         let host = Host { engine, caller, planning, is_binary: options.is_binary, planner: OnceLock::new() };
+        let search_path = cx.settings.lock().search_path();
         let setup = Setup {
             source: cx.engine.source.clone(),
             held_rows: cx.engine.held_rows.clone(),
             host: Arc::new(host),
             view,
             database: slot.database,
+            text: options.text.map(|format| TextSetup { format, time_zone: set.planning.time_zone.clone(), search_path }),
             publications: options.publications,
             start: extent.start,
             confirmed: slot.confirmed,
@@ -226,6 +235,10 @@ impl SqlHost for Host {
         }
         let (_, cell) = self.planner_at(catalog);
         Ok(named(&values, &field_of(&values, ty), &cell.types.add_to_context(time_context))?)
+    }
+
+    fn column_default(&self, catalog: &Arc<Catalog>, table: &TableDef, column: &ColumnDef) -> Option<String> {
+        if gives_default(catalog, column) { None } else { shown_expressions::default(&self.planner_at(catalog).1, table, column, false) }
     }
 
     fn filter(&self, catalog: &Arc<Catalog>, table: &Arc<TableDef>, condition: &RowCondition) -> Result<Filter, SqlError> {

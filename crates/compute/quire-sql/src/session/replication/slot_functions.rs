@@ -6,7 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use quire_changes::{Chunk, Progress};
+use quire_changes::{Chunk, Progress, TextFormat};
 use quire_client::{ClientError, FollowError, StorageClient};
 use quire_error::sqlstate;
 use quire_functions::functions::lsn_key;
@@ -23,7 +23,7 @@ use crate::planner::statement_context::StatementContext;
 use crate::session::connection::Session;
 use crate::session::replication::decoding::{Decoding, Extent, OutputOptions};
 use crate::session::replication::slots::{
-    HeldSlot, NewSlot, PLUGIN, acquire_slot, check_may_replicate, copy_slot, create_slot, drop_slot, progress_at,
+    HeldSlot, NewSlot, acquire_slot, check_may_replicate, copy_slot, create_slot, drop_slot, progress_at,
 };
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::slots::SlotCall;
@@ -60,7 +60,7 @@ impl Session {
                 released(held, position, gives).await?
             }
             "pg_copy_logical_replication_slot" => {
-                let held = copy_slot(cx, slot, second, flag(2), text(3).unwrap_or(PLUGIN)).await?;
+                let held = copy_slot(cx, slot, second, flag(2), text(3)).await?;
                 let position = held.slot.confirmed;
                 released(held, position, gives).await?
             }
@@ -149,10 +149,12 @@ async fn changes(
     let [upto_lsn, upto_count, options] = arguments else { return Err(SqlError::internal("a function lacks its default arguments")) };
     let (upto, options) = (upto_lsn.as_str().map(position_of).transpose()?.filter(|upto| upto.0 > 0), option_pairs(options)?);
     let held = acquire_slot(cx, slot).await?;
-    let options = OutputOptions::parse(&options)?;
-    if !function.contains("_binary_") {
+    let options = OutputOptions::parse(held.slot.plugin, &options)?;
+    let gives_text = !function.contains("_binary_");
+    if gives_text && options.text.as_ref().is_none_or(TextFormat::is_declared_binary) {
+        let plugin = held.slot.plugin.name();
         let called = format!("function \"{function}(name,pg_lsn,integer,text[])\"");
-        let message = format!("logical decoding output plugin \"{PLUGIN}\" produces binary output, but {called} expects textual data");
+        let message = format!("logical decoding output plugin \"{plugin}\" produces binary output, but {called} expects textual data");
         return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
     }
     let newest = cx.engine.client.snapshot().await.map_err(client_error)?.stream.position;
@@ -168,7 +170,7 @@ async fn changes(
             chunks.push(chunk);
         }
     }
-    let rows = message_rows(&chunks, gives)?;
+    let rows = message_rows(&chunks, if gives_text { SqlType::Text } else { SqlType::Bytea }, gives)?;
     if let Some(progress) = progress.filter(|progress| function.contains("_get_") && progress.position > start) {
         held.confirm(progress.position, Some(progress)).await?;
     }
@@ -176,8 +178,8 @@ async fn changes(
     Ok(rows)
 }
 
-/// Builds the set of records with each message's position, transaction id and bytes.
-fn message_rows(chunks: &[Chunk], gives: &Field) -> Result<RowValue, SqlError> {
+/// Builds the set of records with each message's position, transaction id and data.
+fn message_rows(chunks: &[Chunk], data_type: SqlType, gives: &Field) -> Result<RowValue, SqlError> {
     let DataType::List(item) = gives.data_type() else { return Err(SqlError::internal("the changes of a slot are a set")) };
     let mut positions: Vec<StreamPosition> = chunks.iter().flat_map(Chunk::messages).map(|message| message.position).collect();
     for place in (1..positions.len()).rev() {
@@ -185,17 +187,13 @@ fn message_rows(chunks: &[Chunk], gives: &Field) -> Result<RowValue, SqlError> {
             positions[place - 1] = positions[place];
         }
     }
-    let [mut lsns, mut xids, mut data] = [SqlType::Text, SqlType::Int8, SqlType::Bytea].map(ColumnBuilder::new);
-    let (mut xid, time_context) = (0, TimeContext::unknown());
+    let [mut lsns, mut xids, mut data] = [SqlType::Text, SqlType::Int8, data_type].map(ColumnBuilder::new);
+    let time_context = TimeContext::unknown();
     for (message, position) in chunks.iter().flat_map(Chunk::messages).zip(&positions) {
         cancel::check()?;
-        xid = message.begun_xid().unwrap_or(xid);
         lsns.append_text(&position.to_string(), &time_context)?;
-        xids.append_binary(&i64::from(xid).to_be_bytes(), &time_context)?;
+        xids.append_binary(&i64::from(message.xid).to_be_bytes(), &time_context)?;
         data.append_binary(message.data, &time_context)?;
-        if message.data.starts_with(b"C") {
-            xid = 0;
-        }
     }
     let rows = StructArray::try_new(columns_of(item)?.clone(), vec![lsns.finish(), xids.finish(), data.finish()], None);
     let set = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([positions.len()]), Arc::new(rows.map_err(arrow_error)?), None);

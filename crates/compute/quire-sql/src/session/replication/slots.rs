@@ -10,17 +10,17 @@ use quire_changes::Progress;
 use quire_client::{ClientError, StorageClient, View};
 use quire_error::sqlstate;
 use quire_kit::{clock, random};
-use quire_types::{Access, Incarnation, LogTime, RoleId, SLOTS_MAX, Slot, SlotChange, SlotLoss, StreamPosition};
+use quire_types::{Access, Incarnation, LogTime, Plugin, RoleId, SLOTS_MAX, Slot, SlotChange, SlotLoss, StreamPosition};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::slots::{SlotLock, active_slots, change_slot, commit_slot_change};
 
-/// The only output plugin.
-pub(super) const PLUGIN: &str = "pgoutput";
 /// The feature level from which the log has slots.
 const SLOTS_LEVEL: u32 = 10;
+/// The feature level from which a slot may have another plugin than `pgoutput`.
+const PLUGINS_LEVEL: u32 = 11;
 /// The longest name of a slot, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
 /// The pause before a slot is tried again that was locked, but whose holder is not listed. A new leader takes moments to learn all locks.
@@ -107,13 +107,13 @@ pub(crate) async fn create_slot(cx: &StatementContext, new: NewSlot<'_>) -> Resu
     Ok((held, view))
 }
 
-/// Creates a slot at the position of the slot `source`. Without `is_temporary`, the copy is temporary if the source is.
+/// Creates a slot at the position of the slot `source`. Without `is_temporary` or `plugin`, the copy has those of the source.
 pub(super) async fn copy_slot(
     cx: &StatementContext,
     source: &str,
     name: &str,
     is_temporary: Option<bool>,
-    plugin: &str,
+    plugin: Option<&str>,
 ) -> Result<HeldSlot, SqlError> {
     let source = find_slot(cx, source).await?;
     if let Some(loss) = &source.loss {
@@ -121,6 +121,7 @@ pub(super) async fn copy_slot(
         return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(loss.detail.clone()));
     }
     check_database(cx, &source)?;
+    let plugin = plugin.unwrap_or(source.plugin.name());
     let new =
         NewSlot { name, plugin, is_temporary: is_temporary.unwrap_or(source.is_temporary), has_two_phase: false, has_failover: false };
     Ok(Box::pin(add_slot(cx, new, Some(source.name.clone()))).await?.0)
@@ -132,16 +133,18 @@ async fn add_slot(cx: &StatementContext, new: NewSlot<'_>, copy_of: Option<Strin
     let before = client.snapshot().await.map_err(client_error)?;
     check_primary(&before)?;
     check_room(&before, name)?;
-    check_options(new)?;
-    if client.level().await.map_err(client_error)? < SLOTS_LEVEL {
-        let reason = format!("replication slots need feature level {SLOTS_LEVEL} of the log");
+    let plugin = check_options(new)?;
+    let level = if plugin == Plugin::Pgoutput { SLOTS_LEVEL } else { PLUGINS_LEVEL };
+    if client.level().await.map_err(client_error)? < level {
+        let reason = format!("replication slots need feature level {level} of the log for {}", plugin.name());
         return Err(client_error(ClientError::NotYet { reason }));
     }
     let id = random::u64();
     let incarnation = incarnation_of(cx);
     let lock = SlotLock::take(client, id, cx.cell.backend_pid(), None).await?;
     let lock = lock.ok_or_else(|| SqlError::internal("the id of a new replication slot is locked"))?;
-    let create = SlotChange::Create { name: name.to_string(), id, database: cx.cell.database(), is_temporary, has_failover, copy_of };
+    let create =
+        SlotChange::Create { name: name.to_string(), id, database: cx.cell.database(), plugin, is_temporary, has_failover, copy_of };
     let outcome = commit_slot_change(client, incarnation, create).await?;
     let view = client.snapshot().await.map_err(client_error)?;
     if outcome.committed().is_none() {
@@ -256,15 +259,20 @@ fn check_room(view: &View, name: &str) -> Result<(), SqlError> {
     }
 }
 
-fn check_options(new: NewSlot<'_>) -> Result<(), SqlError> {
-    if new.plugin != PLUGIN {
-        Err(SqlError::new(sqlstate::UNDEFINED_FILE, format!("could not access file \"{}\": No such file or directory", new.plugin))
-            .with_hint(format!("The only output plugin is \"{PLUGIN}\".")))
-    } else if new.has_two_phase {
+/// Checks the options of a new slot, and returns its plugin.
+fn check_options(new: NewSlot<'_>) -> Result<Plugin, SqlError> {
+    let Some(plugin) = Plugin::named(new.plugin) else {
+        return Err(SqlError::new(
+            sqlstate::UNDEFINED_FILE,
+            format!("could not access file \"{}\": No such file or directory", new.plugin),
+        )
+        .with_hint(format!("The output plugins are {}.", Plugin::ALL.map(Plugin::name).join(", "))));
+    };
+    if new.has_two_phase {
         Err(SqlError::unsupported("decoding of prepared transactions"))
     } else if new.has_failover && new.is_temporary {
         Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "cannot enable failover for a temporary replication slot"))
     } else {
-        Ok(())
+        Ok(plugin)
     }
 }

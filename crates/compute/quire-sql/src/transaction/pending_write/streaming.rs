@@ -16,8 +16,10 @@ use crate::transaction::pending_write::PendingWrite;
 pub(in crate::transaction) struct Streaming {
     /// The transaction's catalog epoch for which `is_published` and `checked` hold.
     pub(in crate::transaction) epoch: u64,
-    /// Whether a publication sends changes of the table. The commit then carries the rows that the transaction has deleted again.
+    /// Whether a publication or a slot sends changes of the table. The commit then carries the rows that were deleted again.
     pub(super) is_published: bool,
+    /// Whether only a slot does, whose plugin needs no replica identity.
+    is_unlisted: bool,
     /// The actions for which the table's replica identity was found to suit its publications.
     pub(in crate::transaction) checked: Actions,
     /// The actions that have changed rows.
@@ -63,8 +65,19 @@ impl PendingWrite {
         self.streaming.actions |= actions;
     }
 
-    /// Records whether the table, whose definition is `table`, is published from now on.
-    pub(in crate::transaction) fn set_published(&mut self, is_published: bool, table: &TableDef) {
+    /// Records whether, from now on, a publication covers the table, and whether a slot sends it without one.
+    pub(in crate::transaction) fn set_streamed(&mut self, is_listed: bool, has_slot: bool, table: &TableDef) {
+        self.streaming.is_unfit |= self.suits_only_slots(table);
+        self.streaming.is_unlisted = has_slot && !is_listed;
+        self.set_published(is_listed || has_slot, table);
+    }
+
+    /// Whether rows were changed without a replica identity, which a publication would have refused.
+    fn suits_only_slots(&self, table: &TableDef) -> bool {
+        self.streaming.is_unlisted && self.streaming.actions.intersects(Actions::UPDATE | Actions::DELETE) && !table.has_replica_identity()
+    }
+
+    fn set_published(&mut self, is_published: bool, table: &TableDef) {
         match (self.streaming.is_published, is_published) {
             (false, true) => self.streaming.is_unfit |= self.deletes_without_identity(table),
             (true, false) => self.streaming.is_unfit |= self.forget_dead_rows(),
@@ -118,7 +131,8 @@ impl PendingWrite {
             false if is_published => actions,
             _ => Actions::NONE,
         };
-        let is_unfit = is_unfit || !is_published && (self.dead_rows > 0 || self.deletes_without_identity(table));
+        let is_unfit =
+            is_unfit || self.suits_only_slots(table) || !is_published && (self.dead_rows > 0 || self.deletes_without_identity(table));
         WriteHints { actions, is_rewrite, is_unfit }
     }
 
@@ -275,6 +289,19 @@ mod tests {
         });
         assert_eq!(are_unfit, [true, true, false]);
         assert_eq!(sent(&kept), (vec![1, 2], vec![0]));
+    }
+
+    #[test]
+    fn a_write_for_a_slot_keeps_its_rows_and_is_unfit_without_an_identity() {
+        let mut write = PendingWrite::new(1, RowId(0));
+        write.set_streamed(false, true, &table());
+        insert(&mut write, &[1]);
+        assert!(!write.hints(&table()).is_unfit);
+        write.delete([OWN_BATCH_ROWS]).unwrap();
+        write.note(Actions::DELETE);
+        assert_eq!(sent(&write), (vec![1], vec![0]));
+        write.set_streamed(true, true, &table());
+        assert!(write.hints(&table()).is_unfit);
     }
 
     #[test]
