@@ -73,12 +73,19 @@ impl<'a> SessionHost<'a> {
         text.error(self.session.with_type_names(error))
     }
 
-    /// Returns a PL/pgSQL query's parsed SQL and the form of it that is prepared for the argument types, and loads the arguments as
-    /// parameter values.
+    fn statements_of(&mut self, sql: &str) -> Result<Arc<[Arc<Text>]>, Error> {
+        self.session.procedural.dynamic_text(sql, &self.session.statement.cell.catalog())
+    }
+
+    /// Returns the parsed SQL of a query of one statement and the form of it that is prepared for the argument types, and loads the
+    /// arguments as parameter values.
     fn load(&mut self, query: &Query<'_>) -> Result<(Arc<Text>, Arc<Variant>), Error> {
         let text = match query {
             Query::Prepared(prepared, _) => text_of(prepared).clone(),
-            Query::Text(sql, _) => self.session.procedural.dynamic_text(sql, &self.session.statement.cell.catalog())?,
+            Query::Text(sql, _) => match &*self.statements_of(sql)? {
+                [text] => text.clone(),
+                _ => return Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open multi-query plan as cursor")),
+            },
         };
         let variant = text.variants.load(query, &mut self.values).map_err(inner)?.into_owned();
         Ok((text, variant))
@@ -95,6 +102,17 @@ impl<'a> SessionHost<'a> {
         // The next statement sees what was committed during a utility statement, such as LOCK.
         self.session.procedural.snapshot_at.take_if(|_| !statement.is_of_rows);
         response.map_err(|error| self.error_in(text, error))
+    }
+
+    /// Returns the rows of a response, or `None` if it is not of a kind that has any.
+    fn row_source(&self, response: Response, variant: &Variant) -> Option<Box<dyn RowSource>> {
+        match response {
+            Response::Rows(rows) => Some(StreamedRows::boxed(rows, self.session.statement.cell.catalog())),
+            Response::Values(result) => {
+                Some(Box::new(InMemoryRows { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 }))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -116,16 +134,30 @@ impl Host for SessionHost<'_> {
 
     fn run<'a>(&'a mut self, query: Query<'a>, rows_max: usize) -> BoxFuture<'a, Result<Outcome, Error>> {
         async move {
-            let (text, variant) = self.load(&query)?;
-            if let Some(expression) = self.callable(&text, &variant) {
-                return self.called(&expression).await.map_err(|error| self.error_in(&text, error));
-            }
-            let rows = match self.respond(&text, variant.statement(&text.parsed), Some(rows_max).filter(|rows| *rows > 0)).await? {
-                Response::Values(result) => return Ok(outcome_of_values(&result, variant.columns(&result.columns), rows_max)),
-                Response::Rows(rows) => outcome_of_rows(rows, rows_max, self.session.statement.cell.catalog()).boxed(),
-                other => return outcome_without_rows(&other),
+            let dynamic;
+            let texts = match query {
+                Query::Prepared(prepared, _) => std::slice::from_ref(text_of(prepared)),
+                Query::Text(sql, _) => {
+                    dynamic = self.statements_of(sql)?;
+                    &dynamic[..]
+                }
             };
-            rows.await
+            let mut outcome = Outcome::default();
+            for (place, text) in texts.iter().enumerate() {
+                // Only the last statement has a result, and the others run to their end.
+                let rows_max = if place + 1 == texts.len() { rows_max } else { 0 };
+                let variant = text.variants.load(&query, &mut self.values).map_err(inner)?.into_owned();
+                if let Some(expression) = self.callable(text, &variant) {
+                    return self.called(&expression).await.map_err(|error| self.error_in(text, error));
+                }
+                let response = self.respond(text, variant.statement(&text.parsed), Some(rows_max).filter(|rows| *rows > 0)).await?;
+                outcome = match response {
+                    Response::Values(result) => outcome_of_values(&result, variant.columns(&result.columns), rows_max),
+                    Response::Rows(rows) => outcome_of_rows(rows, rows_max, self.session.statement.cell.catalog()).boxed().await?,
+                    other => outcome_without_rows(&other)?,
+                };
+            }
+            Ok(outcome)
         }
         .boxed()
     }
@@ -133,14 +165,26 @@ impl Host for SessionHost<'_> {
     fn rows<'a>(&'a mut self, query: Query<'a>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>> {
         async move {
             let (text, variant) = self.load(&query)?;
-            match self.respond(&text, variant.statement(&text.parsed), None).await? {
-                Response::Rows(rows) => Ok(StreamedRows::boxed(rows, self.session.statement.cell.catalog())),
-                Response::Values(result) => {
-                    Ok(Box::new(InMemoryRows { columns: variant.columns(&result.columns), rows: result.rows, taken: 0 })
-                        as Box<dyn RowSource>)
-                }
-                _ => Err(Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor")),
-            }
+            let response = self.respond(&text, variant.statement(&text.parsed), None).await?;
+            let rows = self.row_source(response, &variant);
+            rows.ok_or_else(|| Error::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor"))
+        }
+        .boxed()
+    }
+
+    fn rows_of_statement<'a>(
+        &'a mut self,
+        sql: &'a str,
+        values: &'a [Value],
+        place: usize,
+    ) -> BoxFuture<'a, Result<(Box<dyn RowSource>, bool), Error>> {
+        async move {
+            let texts = self.statements_of(sql)?;
+            let text = texts.get(place).ok_or_else(|| Error::syntax("empty query does not return tuples"))?;
+            let variant = text.variants.load(&Query::Text(sql, values), &mut self.values).map_err(inner)?.into_owned();
+            let response = self.respond(text, variant.statement(&text.parsed), None).await?;
+            let rows = self.row_source(response, &variant).ok_or_else(|| Error::syntax("query does not return tuples"))?;
+            Ok((rows, place + 1 == texts.len()))
         }
         .boxed()
     }

@@ -37,6 +37,20 @@ pub(crate) struct Text {
 impl Text {
     /// Parses a SQL statement or expression of a PL/pgSQL function. Fails with 42601 unless the text is exactly one statement.
     pub(crate) fn read(sql: &str, kind: Sql, catalog: &Catalog, from: TextSource) -> Result<Text, Error> {
+        let mut all = Text::read_all(sql, kind, catalog, from)?;
+        match (all.pop(), all.is_empty()) {
+            (Some(text), true) => Ok(text),
+            (None, _) => Err(Error::syntax("missing SQL statement")),
+            (Some(_), false) => Err(Error::syntax("cannot insert multiple commands into a prepared statement")),
+        }
+    }
+
+    /// Parses the text of an EXECUTE, which may have any number of statements.
+    pub(super) fn read_dynamic(sql: &str, catalog: &Catalog) -> Result<Arc<[Arc<Text>]>, Error> {
+        Text::read_all(sql, Sql::Statement, catalog, TextSource::User)?.into_iter().map(|text| text.allowed().map(Arc::new)).collect()
+    }
+
+    fn read_all(sql: &str, kind: Sql, catalog: &Catalog, from: TextSource) -> Result<Vec<Text>, Error> {
         let prefix_length = if kind == Sql::Statement { 0 } else { SELECT.len() };
         let text = format!("{}{sql}", &SELECT[..prefix_length]);
         let source = SourceText::from(Arc::<str>::from(text));
@@ -47,11 +61,9 @@ impl Text {
         {
             **query = with_cast;
         }
-        match (parsed.pop(), parsed.is_empty()) {
-            (Some(parsed), true) => Ok(Text { parsed: Arc::new(parsed), shown: sql.into(), prefix_length, variants: Variants::default() }),
-            (None, _) => Err(Error::syntax("missing SQL statement")),
-            (Some(_), false) => Err(Error::syntax("cannot insert multiple commands into a prepared statement")),
-        }
+        let shown: Arc<str> = sql.into();
+        let text_of = |parsed| Text { parsed: Arc::new(parsed), shown: shown.clone(), prefix_length, variants: Variants::default() };
+        Ok(parsed.into_iter().map(text_of).collect())
     }
 
     /// Declares the PL/pgSQL variables that the SQL mentions, so that the binder resolves them as parameters.
