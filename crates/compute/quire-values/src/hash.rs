@@ -1,5 +1,8 @@
 //! PostgreSQL's hash of a byte string, which `hashtext` and hash partitions use.
 
+mod values;
+pub use values::hash_value;
+
 /// Computes PostgreSQL's `hash_bytes_extended`, which is Bob Jenkins' lookup3. With seed 0, the lower half is PostgreSQL's `hash_bytes`.
 pub fn hash_bytes(bytes: &[u8], seed: u64) -> u64 {
     let start = 0x9e37_79b9u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095);

@@ -49,7 +49,7 @@ mod letters;
 pub use letters::{lower_letter, upper_letter, without_accents, without_case};
 
 mod hash;
-pub use hash::hash_bytes;
+pub use hash::{hash_bytes, hash_value};
 
 mod selection;
 pub use selection::selected;

@@ -4,7 +4,7 @@ use quire_types::SqlType::{self, Exact, Float4, Float8, Int2, Int4, Int8, Numeri
 use quire_values::RowValue;
 use quire_values::exact::{RoundingMode, ShortNumeric};
 
-use super::form::{FormCall, MakeForm, ScalarForm, binary, lenient, strict, unary};
+use super::form::{FormCall, MakeForm, ScalarForm, binary, strict, unary};
 
 /// Converts a number to a value of the float type `ty`. Returns `None` if the number may have overflowed or underflowed.
 #[inline]
@@ -72,7 +72,6 @@ fn of_numerics(name: &str) -> Option<ScalarForm> {
 
 /// The numeric functions that have single-row implementations, by name.
 pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
-    ("random", |call| if call.arguments.is_empty() { lenient(|_| Some(random())) } else { None }),
     ("mod", |call| operator("%", call.arguments, call.result)),
     ("power pow", |call| operator("^", call.arguments, call.result)),
     ("abs", absolute),
@@ -86,11 +85,6 @@ pub(super) const FUNCTIONS: &[(&str, MakeForm)] = &[
     ("sin", |call| of_float(call, f64::sin, true)),
     ("cos", |call| of_float(call, f64::cos, true)),
 ];
-
-fn random() -> RowValue {
-    const BITS: u32 = f64::MANTISSA_DIGITS;
-    RowValue::Float((quire_kit::random::u64() >> (u64::BITS - BITS)) as f64 / (1u64 << BITS) as f64)
-}
 
 fn absolute(call: &FormCall<'_>) -> Option<ScalarForm> {
     let ty = call.result;

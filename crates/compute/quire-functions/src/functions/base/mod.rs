@@ -14,6 +14,7 @@ pub(crate) mod prepared;
 pub(crate) mod result_limits;
 pub(crate) mod session;
 pub(crate) mod session_config;
+pub(crate) mod session_random;
 mod typed;
 
 pub use long_constant::{is_long, shared_constant};
@@ -21,4 +22,5 @@ pub use native::{shown_type, sql_error};
 pub use overloads::matching_forms;
 pub use result_limits::count_memory_in;
 pub use session::{SessionStyle, SessionTypes, StartTimes, time_context_of};
+pub use session_random::SessionRandom;
 pub use typed::TypedCall;

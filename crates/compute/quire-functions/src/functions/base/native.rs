@@ -16,6 +16,7 @@ use super::call_name::call_name;
 use super::long_constant::repeated;
 use super::result_limits::CallMemory;
 use super::session::time_context_of;
+use super::session_random::{Generator, SessionRandom};
 
 /// One invocation of a scalar function on a batch: the argument arrays, of one length unless [shared](invoke_sharing), with their fields;
 /// the result's field; the session's time context; and the memory reservation for the result.
@@ -27,6 +28,8 @@ pub(crate) struct Call<'a> {
     pub(crate) zone: &'a str,
     pub(crate) time_context: &'a TimeContext<'a>,
     pub(crate) room: &'a CallMemory<'a>,
+    /// The session's random numbers; `None` without a session.
+    pub(crate) random: Option<&'a SessionRandom>,
 }
 
 impl Call<'_> {
@@ -34,6 +37,14 @@ impl Call<'_> {
     #[inline]
     pub(crate) fn row_of(&self, i: usize, row: usize) -> usize {
         if self.arrays[i].len() == 1 { 0 } else { row }
+    }
+
+    /// Calls `draw` with the generator of the session's random numbers.
+    pub(crate) fn draw<T>(&self, draw: impl FnOnce(&mut Generator) -> T) -> T {
+        match self.random {
+            Some(random) => random.draw(draw),
+            None => draw(&mut Generator::unseeded()),
+        }
     }
 }
 
@@ -144,6 +155,7 @@ pub(crate) fn invoke_sharing(
     let rows = if constant { 1 } else { args.number_rows };
     let (time_context, room) = (time_context_of(&args.config_options), CallMemory::of(&args.config_options));
     let (fields, returns) = (&args.arg_fields, &args.return_field);
+    let random = args.config_options.extensions.get::<SessionRandom>();
     // Arrays and rows are made one by one.
     let own = if has_views_within(returns.data_type()) { with_few_buffers } else { with_own_items };
     let part = |from: usize, rows: usize| -> Result<ArrayRef> {
@@ -153,7 +165,7 @@ pub(crate) fn invoke_sharing(
         };
         let arrays = (0..args.args.len()).map(argument).collect::<Result<Vec<_>>>()?;
         Ok(own(&until_cancelled(|| {
-            run(Call { arrays, fields, returns, rows, zone: time_context.zone(), time_context: &time_context, room: &room })
+            run(Call { arrays, fields, returns, rows, zone: time_context.zone(), time_context: &time_context, room: &room, random })
         })?)?)
     };
     let at_once = rows_at_once(&args.args, is_shared);

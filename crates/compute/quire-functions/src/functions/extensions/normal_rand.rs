@@ -11,7 +11,7 @@ use crate::functions::base::column_builders::check_cancelled;
 use crate::functions::base::native::{Call, sql_error};
 use crate::functions::base::overloads::{Function, Kind, ResultType, each3, form};
 use crate::functions::base::result_limits::requested;
-use crate::functions::numbers::random::standard_normal;
+use crate::functions::base::session_random::Generator;
 
 pub(super) fn udf() -> ScalarUDF {
     let forms = vec![form(&[Kind::Int4, Kind::Float8, Kind::Float8], ResultType::List(Kind::Float8), samples)];
@@ -26,13 +26,14 @@ fn samples(call: &Call) -> Result<ArrayRef> {
         Ok(Some((count, mean, deviation)))
     });
     let (mut lists, mut total) = (ListBuilder::new(Float64Builder::new()), 0);
+    let mut generator = Generator::unseeded();
     for row in wanted {
         let (count, mean, deviation) = row.map_err(sql_error)?.unwrap_or_default();
         total += count;
         requested(Some(total * size_of::<f64>())).map_err(sql_error)?;
         for number in 0..count {
             check_cancelled(number)?;
-            lists.values().append_value(mean + deviation * standard_normal());
+            lists.values().append_value(mean + deviation * generator.standard_normal());
         }
         lists.append(true);
     }

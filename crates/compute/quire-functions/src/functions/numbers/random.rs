@@ -1,50 +1,70 @@
-//! Random numbers: `random(min, max)` and `random_normal`.
+//! Random numbers: `random()`, `random(min, max)`, `random_normal` and `setseed`.
 
-use std::f64::consts::TAU;
-
+use arrow::array::ArrayRef;
 use dashu_int::ops::BitTest;
 use dashu_int::{IBig, UBig};
+use datafusion::common::Result;
 use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quire_error::{SqlError, sqlstate};
-use quire_kit::random;
+use quire_types::SqlType;
 use quire_values::exact::Exact as Number;
 
 use crate::functions::base::column_builders::{float8s, int4s, int8s};
-use crate::functions::base::overloads::Kind::{Exact, Float8, Int4, Int8};
-use crate::functions::base::overloads::{Function, ResultType, each2, form};
+use crate::functions::base::native::Call;
+use crate::functions::base::overloads::Kind::{Exact, Float8, Int4, Int8, Of};
+use crate::functions::base::overloads::{Function, ResultType, each1, each2, form};
+use crate::functions::base::session_random::Generator;
 
-/// How many more random bytes are drawn than a range needs. The remainder then favors no value by more than 2⁻⁶⁴.
-const SPARE_BYTES: usize = 8;
-
-pub(super) fn udfs() -> [ScalarUDF; 2] {
+pub(super) fn udfs() -> [ScalarUDF; 4] {
+    let fraction = form(&[], ResultType::Is(Float8), |call| call.draw(|from| float8s((0..call.rows).map(|_| Ok(Some(from.fraction()))))));
     let between = vec![
         form(&[Int4, Int4], ResultType::Is(Int4), |call| {
-            int4s(each2(call.int4(0), call.int4(1), |min, max| Ok(Some(integer_between(min.into(), max.into())? as i32))))
+            call.draw(|from| {
+                int4s(each2(call.int4(0), call.int4(1), |min, max| Ok(Some(integer_between(from, min.into(), max.into())? as i32))))
+            })
         }),
         form(&[Int8, Int8], ResultType::Is(Int8), |call| {
-            int8s(each2(call.int8(0), call.int8(1), |min, max| integer_between(min, max).map(Some)))
+            call.draw(|from| int8s(each2(call.int8(0), call.int8(1), |min, max| integer_between(from, min, max).map(Some))))
         }),
-        form(&[Exact, Exact], ResultType::Is(Exact), |call| call.exact_pairs(numeric_between)),
+        form(&[Exact, Exact], ResultType::Is(Exact), |call| {
+            call.draw(|from| call.exacts(each2(call.exact(0), call.exact(1), |min, max| numeric_between(from, &min, &max).map(Some))))
+        }),
     ];
     let normal = form(&[Float8, Float8], ResultType::Is(Float8), |call| {
-        float8s(each2(call.float8(0), call.float8(1), |mean, deviation| Ok(Some(mean + deviation * standard_normal()))))
+        call.draw(|from| float8s(each2(call.float8(0), call.float8(1), |mean, spread| Ok(Some(mean + spread * from.standard_normal())))))
     });
-    [Function::of("quire_random_between", Volatility::Volatile, between), Function::of("random_normal", Volatility::Volatile, vec![normal])]
+    [
+        Function::of("random", Volatility::Volatile, vec![fraction]),
+        Function::of("quire_random_between", Volatility::Volatile, between),
+        Function::of("random_normal", Volatility::Volatile, vec![normal]),
+        Function::of("setseed", Volatility::Volatile, vec![form(&[Float8], ResultType::Is(Of(SqlType::Void)), set_seed)]),
+    ]
+}
+
+fn set_seed(call: &Call) -> Result<ArrayRef> {
+    call.texts(each1(call.float8(0), |seed| {
+        if !(-1.0..=1.0).contains(&seed) {
+            let message = format!("setseed parameter {seed} is out of allowed range [-1,1]");
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+        }
+        call.random.ok_or_else(|| SqlError::internal("setseed has no session"))?.set_seed(seed);
+        Ok(Some(""))
+    }))
 }
 
 fn bounds_out_of_order() -> SqlError {
     SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "lower bound must be less than or equal to upper bound")
 }
 
-fn integer_between(min: i64, max: i64) -> Result<i64, SqlError> {
+fn integer_between(from: &mut Generator, min: i64, max: i64) -> Result<i64, SqlError> {
     if min > max {
         return Err(bounds_out_of_order());
     }
-    Ok(min.wrapping_add_unsigned((random::u128() % (u128::from(max.abs_diff(min)) + 1)) as u64))
+    Ok(min.wrapping_add_unsigned(from.up_to(max.abs_diff(min))))
 }
 
 /// Returns a numeric from `min` to `max`, with the greater of their scales.
-fn numeric_between(min: &Number, max: &Number) -> Result<Number, SqlError> {
+fn numeric_between(from: &mut Generator, min: &Number, max: &Number) -> Result<Number, SqlError> {
     let finite = |bound: &Number, side: &str| match bound {
         Number::Finite(number) => Ok((number.unscaled.clone(), number.scale)),
         Number::NaN => Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("{side} bound cannot be NaN"))),
@@ -54,14 +74,7 @@ fn numeric_between(min: &Number, max: &Number) -> Result<Number, SqlError> {
     let scale = min.1.max(max.1);
     let [min, max] = [min, max].map(|(unscaled, own)| unscaled * IBig::from(10).pow(scale - own));
     let count: UBig = UBig::try_from(max - &min).map_err(|_| bounds_out_of_order())? + UBig::ONE;
-    let mut bytes = vec![0; count.bit_len().div_ceil(8) + SPARE_BYTES];
-    random::fill(&mut bytes);
+    // With one more word than the range needs, the remainder favors no value by more than 2⁻⁶⁴.
+    let bytes: Vec<u8> = (0..=count.bit_len().div_ceil(64)).flat_map(|_| from.word().to_le_bytes()).collect();
     Ok(Number::new(min + IBig::from(UBig::from_le_bytes(&bytes) % count), scale))
-}
-
-/// Returns a standard normal random number, by the Box-Muller transform of two uniform numbers in (0, 1].
-pub(crate) fn standard_normal() -> f64 {
-    const STEPS: u64 = 1 << f64::MANTISSA_DIGITS;
-    let uniform = || (random::below(STEPS) + 1) as f64 / STEPS as f64;
-    (-2.0 * uniform().ln()).sqrt() * (TAU * uniform()).cos()
 }
