@@ -187,3 +187,42 @@ async fn a_program_with_credit_gives_up_for_memory_and_can_be_cancelled() -> Res
     ensure!(error.as_ref().and_then(tokio_postgres::Error::code) == Some(&SqlState::QUERY_CANCELED), "{error:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn tools_list_the_catalogs_by_programs() -> Result<()> {
+    let mut quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE TYPE mood AS ENUM ('sad'); CREATE TABLE people (id int DEFAULT 1, moods mood[])").await?;
+    for (sql, rows) in [
+        (
+            "WITH RECURSIVE tree AS (SELECT oid, typelem, typbasetype FROM pg_type WHERE typname = '_mood' UNION ALL
+                SELECT t.oid, t.typelem, t.typbasetype FROM pg_type t, tree WHERE t.oid = tree.typelem OR t.oid = tree.typbasetype)
+            TABLE tree",
+            2,
+        ),
+        (
+            "SELECT attname, pg_get_expr(adbin, adrelid) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+                JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 LEFT JOIN pg_attrdef ON adrelid = c.oid AND adnum = attnum
+            WHERE relkind = 'r' AND nspname NOT LIKE 'pg_%' AND nspname <> 'information_schema'",
+            2,
+        ),
+        ("SELECT table_name FROM information_schema.tables WHERE table_schema = 'public'", 1),
+    ] {
+        let [ran, abandoned] = programs(&mut quire).await?;
+        ensure!(client.query(sql, &[]).await?.len() == rows, "{sql}");
+        ensure!(programs(&mut quire).await? == [ran + 1, abandoned], "{sql}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_script_of_functions_sees_its_own_and_what_was_committed_before_it() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let (client, other) = (quire.connect().await?, quire.connect().await?);
+    let function = |name: &str, value: &str| format!("CREATE FUNCTION {name}() RETURNS int LANGUAGE sql AS 'SELECT {value} + 1';");
+    client.batch_execute(&format!("BEGIN; {} {}", function("one", "0"), function("two", "one()"))).await?;
+    other.batch_execute(&function("ten", "9")).await?;
+    client.batch_execute(&format!("{} {} COMMIT", function("eleven", "ten()"), function("total", "eleven() + two()"))).await?;
+    ensure!(other.query_one("SELECT total()", &[]).await?.get::<_, i32>(0) == 14);
+    Ok(())
+}

@@ -21,6 +21,8 @@ use crate::transaction::row_keys::RowKey;
 pub(super) const SEEK_COST: u64 = 8;
 /// The cost of asking a system catalog for the rows about one object.
 pub(super) const CATALOG_COST: u64 = 64;
+/// Taking this many columns from a row of a system catalog costs as much as one row read.
+pub(super) const COLUMNS_PER_COST: u64 = 4;
 
 /// The plan of a whole query that is to run in the row-at-a-time interpreter instead of DataFusion.
 pub(super) struct QueryPlan {

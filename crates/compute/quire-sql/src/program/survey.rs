@@ -33,7 +33,7 @@ pub(super) struct Survey {
     pub(super) changes_settings: bool,
     takes_locks: bool,
     locks_rows: bool,
-    reads_catalogs: bool,
+    pub(super) reads_catalogs: bool,
     pub(super) queries: usize,
     nodes: usize,
 }
@@ -47,7 +47,7 @@ impl Survey {
             is_supported = is_supported && survey.note(node);
             is_supported
         });
-        // A program that reads system catalogs must be able to give up, since their sizes are not estimated.
+        // A program that reads system catalogs must be able to give up, since their sizes are only guessed.
         is_supported &= !survey.reads_catalogs || survey.tables.is_empty() && !survey.has_effects;
         // Which rows get an advisory lock depends on the plan, and must not change with the size of a table.
         (is_supported && (!survey.takes_locks || survey.tables.is_empty())).then_some(survey)

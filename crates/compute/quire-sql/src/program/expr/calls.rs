@@ -127,7 +127,9 @@ impl Compiler<'_> {
     }
 
     fn plain_types(&self, operands: &[Expr], result: Type) -> Option<(SmallVec<SqlType, 4>, SqlType)> {
-        Some((operands.iter().map(|operand| self.plain(operand.ty)).collect::<Option<_>>()?, self.plain(result)?))
+        // Operators and functions read a `name` as they read a text.
+        let held = |operand: &Expr| if operand.ty == Type::NAME { Some(SqlType::Text) } else { self.plain(operand.ty) };
+        Some((operands.iter().map(held).collect::<Option<_>>()?, self.plain(result)?))
     }
 
     /// Compiles an operation that has an implementation for single values, `form`. `shell` builds the expression for the Arrow kernel that

@@ -43,7 +43,7 @@ const KERNEL_WORK: u64 = 4;
 /// The memory that the interpreter for small queries may hold without a reservation. Beyond it the query falls back to DataFusion if it
 /// can, because DataFusion streams and spills; otherwise memory is reserved in steps of this size.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 20;
-/// The memory that a program with credit may hold before it falls back to DataFusion: about a million values.
+/// The memory that a program with credit, or over system catalogs, may hold before it falls back to DataFusion: about a million values.
 const CREDITED_BYTES_MAX: usize = 32 << 20;
 /// Such a program also holds at most half of the memory limit divided by this number, since it does not wait for admission.
 const CREDITED_MEMORY_DIVISOR: usize = 16;
@@ -312,10 +312,11 @@ impl<'a> Machine<'a> {
         Ok(())
     }
 
-    /// Reserves the next step of memory. A run that can still give up does so instead, unless it has credit and the memory is at hand.
+    /// Reserves the next step of memory. A run that can still give up does so instead, unless the memory is at hand, and it
+    /// has credit or reads system catalogs.
     fn reserve_more(&mut self) -> Result<()> {
         let bytes_max = CREDITED_BYTES_MAX.min(self.context.engine.admission.half_memory() / CREDITED_MEMORY_DIVISOR);
-        if self.credit == 0 || self.held_bytes > bytes_max {
+        if self.credit == 0 && self.catalogs.is_empty() || self.held_bytes > bytes_max {
             self.expect_work(u64::MAX)?;
         }
         let charge = self.context.engine.held_rows.reserve(UNCOUNTED_BYTES_MAX);

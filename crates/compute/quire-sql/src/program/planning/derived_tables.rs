@@ -40,11 +40,7 @@ impl Planner<'_> {
             Source::Cte(id) => self.with_scan(*id, ids)?,
             Source::Functions { functions, .. } => self.functions(functions.clone(), ids),
             Source::Ephemeral(number) => Plan::leaf(Operator::Ephemeral(*number, relation.columns.clone()), UNKNOWN_ROWS),
-            Source::System(schema, name) => {
-                let plan = self.catalog_rows(relation, [schema, name], &conditions)?;
-                // The estimate of a lookup counts its condition already.
-                return Some(self.filter_with(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions, &|_| 1.0));
-            }
+            Source::System(..) => return self.catalog_rows(relation, conditions),
             Source::Table(_) | Source::View(_, None) | Source::Sequence(_) | Source::Files(_) => return None,
         };
         Some(self.filter(self.compute(plan, self.whole_row(relation).into_iter().collect()), conditions))

@@ -173,6 +173,10 @@ impl Planner<'_> {
         if matches!(item.kind, ItemKind::Stored(_)) && repeated.as_ref().is_some_and(is_cheap) {
             return repeated;
         }
+        // A run indexes a catalog by itself, once it has made many lookups.
+        if matches!(&item.kind, ItemKind::Other(relation) if self.has_catalog_key(relation, &conditions)) {
+            return repeated;
+        }
         // A subquery that reads columns of an outer query runs an unknown number of times.
         let is_correlated = conditions.iter().any(|condition| self.reads_any(condition, &|id| !list.has(id)));
         // A hash table of a view would compute its columns for rows that the subquery never asks for. So would DataFusion, which takes
@@ -219,7 +223,7 @@ impl Planner<'_> {
         Some(self.filter(plan, rest))
     }
 
-    fn cannot_fail(&self, expr: &Expr) -> bool {
+    pub(super) fn cannot_fail(&self, expr: &Expr) -> bool {
         is_leakproof(expr, self.catalog) && !self.has_subplan(expr, |_| true)
     }
 

@@ -42,6 +42,10 @@ const VECTORIZED_SPEEDUP: f64 = 16.0;
 /// The highest estimated cost, a few milliseconds, of a query that is compiled to run without DataFusion. A costlier query is left to
 /// DataFusion.
 const COST_MAX: f64 = 60_000.0;
+/// The cost for DataFusion to plan and start the read of one system catalog. It caches no such plan, and takes milliseconds for each.
+const CATALOG_RELATION_COST: f64 = 15_000.0;
+/// The highest estimated cost of a query over system catalogs that runs without DataFusion: some tens of milliseconds.
+const CATALOG_COST_MAX: f64 = 300_000.0;
 /// The cost of sorting, hashing or aggregating a row.
 const HELD_ROW_COST: f64 = 0.5;
 /// The assumed fraction of rows that pass a condition without statistics.
@@ -125,12 +129,16 @@ impl<'a> Planner<'a> {
     fn new(context: &'a StatementContext, scope: &'a Scope, survey: &'a Survey) -> Self {
         let all_rows = || survey.tables.iter().map(|table| rows_with_descendants(scope, table)).sum::<u64>();
         let scans = if survey.relations > 1 { all_rows() as f64 / VECTORIZED_SPEEDUP } else { 0.0 };
+        let cost_max = match survey.reads_catalogs {
+            true => (CATALOG_RELATION_COST * survey.relations as f64).min(CATALOG_COST_MAX),
+            false => (RELATION_COST * (survey.relations.max(1) as f64).sqrt() + scans).min(COST_MAX),
+        };
         Planner {
             context,
             catalog: &scope.catalog,
             scope,
             survey,
-            cost_max: (RELATION_COST * (survey.relations.max(1) as f64).sqrt() + scans).min(COST_MAX),
+            cost_max,
             subplans: HashMap::default(),
             with: vec![],
             with_sources: HashMap::default(),
