@@ -250,6 +250,7 @@ fn compound_operand(parser: &mut Parser, rule: OperatorRule) -> Result<Expr, Par
         .or_else(|| xml_parse(parser))
         .or_else(|| plain_name(parser))
         .or_else(|| plain_call(parser))
+        .or_else(|| named_call(parser))
         .or_else(|| array_constructor(parser))
         .or_else(|| negated_exists(parser, rule))
         .or_else(|| prefix_operation(parser, rule))
@@ -274,6 +275,15 @@ fn field_name(parser: &Parser) -> Option<Result<Expr, ParserError>> {
 /// Parses `ARRAY[…]`. After an error, sqlparser would parse the elements again as the subscript of a column.
 fn array_constructor(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     parser.parse_keyword_with_tokens(Keyword::ARRAY, &[Token::LBracket]).then(|| parser.parse_array_expr(true))
+}
+
+/// Parses a call of a function whose name is no keyword. sqlparser would first try to read it as a type, and format the error.
+fn named_call(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let is_name = matches!(&parser.peek_token_ref().token, Token::Word(word) if word.keyword == Keyword::NoKeyword);
+    (is_name && parser.peek_nth_token_ref(1).token == Token::LParen).then(|| {
+        let name = parser.parse_identifier()?;
+        parser.parse_function(vec![name].into())
+    })
 }
 
 /// Parses a call with commas, such as `overlay(a, b, 1)`, of a function that also has a syntax with keywords. sqlparser would try that syntax

@@ -27,10 +27,10 @@ pub trait GroupedKey<V>: Ord + Clone {
     }
 }
 
-/// A secondary key of a table, view or sequence.
+/// A secondary key of a table, view, sequence or function.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lookup {
-    /// A name that the relation, or one of its indexes, takes in a schema.
+    /// A name that the object, or one of its indexes, takes in a schema.
     Name(SchemaId, Arc<str>),
     /// A relation that a table's definition uses, or the table that owns a sequence.
     Uses(TableId),
@@ -191,7 +191,6 @@ macro_rules! grouped_by_field {
 grouped_by_field! {
     SchemaId => SchemaDef, database: DatabaseId;
     TypeId => TypeDef, schema: SchemaId;
-    FunctionId => FunctionDef, schema: SchemaId;
     (TableId, String) => TriggerDef, table: TableId;
 }
 
@@ -233,6 +232,18 @@ impl GroupedKey<Arc<SequenceDef>> for TableId {
     fn lookups(sequence: &Arc<SequenceDef>) -> Vec<Lookup> {
         let owner = sequence.owner.map(|(table, _)| Lookup::Uses(table));
         owner.into_iter().chain([Lookup::Name(sequence.schema, sequence.name.as_str().into())]).collect()
+    }
+}
+
+impl GroupedKey<Arc<FunctionDef>> for FunctionId {
+    type Group = SchemaId;
+
+    fn group(&self, function: &Arc<FunctionDef>) -> SchemaId {
+        function.schema
+    }
+
+    fn lookups(function: &Arc<FunctionDef>) -> Vec<Lookup> {
+        vec![Lookup::Name(function.schema, function.name.as_str().into())]
     }
 }
 

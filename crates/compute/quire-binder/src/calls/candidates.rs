@@ -172,15 +172,16 @@ impl Binder<'_> {
 
     fn user_functions(&self, name: &QualifiedName) -> Vec<(usize, &Arc<FunctionDef>)> {
         let functions = &self.catalog.functions;
-        let named = |schema, name: &str| functions.0.values_of(schema).filter(|def| def.name == name).collect::<Vec<_>>();
         if functions.0.is_empty() {
             return vec![];
         }
         // Earlier releases stored the id of any of the overloads, and chose among them by the types of the arguments.
         if let Some(stored) = name.function_id().and_then(|id| functions.get(id)) {
-            return named(stored.schema, &stored.name).into_iter().map(|def| (usize::from(def.id != stored.id), def)).collect();
+            return functions.named(stored.schema, &stored.name).map(|def| (usize::from(def.id != stored.id), def)).collect();
         }
-        let found = schemas(self.catalog, self.env.search_path(), name.schema.as_deref()).into_iter().flat_map(|id| named(id, &name.name));
+        let found = schemas(self.catalog, self.env.search_path(), name.schema.as_deref())
+            .into_iter()
+            .flat_map(|id| functions.named(id, &name.name));
         found.map(|def| (self.rank_of(def.schema), def)).collect()
     }
 

@@ -8,13 +8,12 @@ use quire_types::{Catalog, CatalogChange, PublicationChange, PublicationDef};
 
 /// Returns a transaction's catalog changes as the log must get them: afterwards the publications of the current database list only what
 /// `catalog` has, which is the result of those changes.
-pub(super) fn with_publications_settled(changes: &[CatalogChange], catalog: &Catalog) -> Vec<CatalogChange> {
+pub(super) fn with_publications_settled(mut changes: Vec<CatalogChange>, catalog: &Catalog) -> Vec<CatalogChange> {
     let settled = |publication: &Arc<PublicationDef>| {
         let mut now = publication.as_ref().clone();
         now.forget_dropped(catalog);
         Arc::new(now)
     };
-    let mut changes = changes.to_vec();
     let mut latest: BTreeMap<u32, Option<Arc<PublicationDef>>> = BTreeMap::new();
     // The log never hears of a table that the transaction has created, listed and dropped, so no step may list it.
     for change in &mut changes {
