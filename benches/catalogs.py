@@ -1,4 +1,4 @@
-"""The catalog statements of migrations, on Quire and PostgreSQL in turn, among few and among many tables: `make bench WHAT=catalogs`."""
+"""The catalog statements of tools, and of migrations among few and many tables, on Quire and PostgreSQL in turn: `make bench WHAT=catalogs`."""
 
 import argparse
 import statistics
@@ -6,6 +6,7 @@ from collections import defaultdict
 from dataclasses import asdict
 from typing import Any
 
+import catalog_tools
 import harness
 import psycopg
 from harness import Dev, Failed, Postgres
@@ -71,9 +72,10 @@ def compared(sessions: list[psycopg.Connection], tables: int, repeats: int) -> l
 
 
 def measured(args: argparse.Namespace) -> dict[str, Any]:
+    figures = catalog_tools.compared(args, RATIO_MAX)
     quire = Dev(args.quire, args.work / "quire", args.logs / "quire.log")
     postgres = Postgres(args.work, args.logs)
-    figures, created = [], 0
+    created = 0
     with quire, postgres, connect(postgres.url) as theirs, connect(quire.url) as ours:
         versions = {"postgres": theirs.info.server_version, "quire": ours.info.server_version}
         print("| Median | PostgreSQL | Quire | Ratio | Bar |\n|---|---:|---:|---:|---|", flush=True)
