@@ -8,13 +8,29 @@ import shutil
 import sys
 import time
 import urllib.parse
-from collections.abc import Iterator
 
 import harness
 from clients import isolation, versions
-from harness import Cluster, Failed, Postgres, Relay, Serve, Shelf, expect, in_thread, logged_errors, parts, psql
+from harness import Failed, Relay, Shelf, in_thread, logged_errors, parts, psql
 
-from . import gitea, mediawiki, pg_boss, pgadmin, postgraphile, postgrest, prefect, procrastinate, redmine, synapse
+from . import (
+    dlt,
+    gitea,
+    mediawiki,
+    migra,
+    pg_boss,
+    pgadmin,
+    pgtap,
+    postgraphile,
+    postgres_exporter,
+    postgrest,
+    prefect,
+    procrastinate,
+    redmine,
+    servers,
+    synapse,
+    zero,
+)
 from .deployment import DATABASE, Application, Deployment, Scenario
 
 APPLICATIONS = {
@@ -28,6 +44,12 @@ APPLICATIONS = {
     "mediawiki": mediawiki.APPLICATION,
     "pgadmin": pgadmin.APPLICATION,
     "postgrest": postgrest.APPLICATION,
+    "migra": migra.APPLICATION,
+    "pgtap": pgtap.APPLICATION,
+    "postgres-exporter": postgres_exporter.APPLICATION,
+    "zero": zero.APPLICATION,
+    "zero-failover": zero.ACROSS_FAILOVER,
+    "dlt": dlt.APPLICATION,
 }
 PROBLEMS_SHOWN_MAX = 10
 
@@ -37,28 +59,13 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--on", choices=["quire", "serve", "postgres"], default="quire", help="the database; serve has --log-store")
     versions.add_option(parser)
     parser.add_argument("--host-network", action="store_true", help="run without a network namespace that has only loopback")
+    harness.option(parser, "pg-replication", None, type=harness.path, help="the folder with dlt's source pg_replication, which no registry has")
     parts.add_names(parser, "application", APPLICATIONS)
-    return parser.parse_args()
-
-
-@contextlib.contextmanager
-def database(args: argparse.Namespace, work: pathlib.Path, logs: pathlib.Path) -> Iterator[list[str]]:
-    """Starts new servers, and gives the URL of each node that takes SQL."""
-    if args.on == "postgres":
-        with Postgres(work, logs) as server:
-            yield [server.url]
-    elif args.on == "serve":
-        store = (work / "objects").as_uri()
-        with Serve(args.quire, work / "serve", store, logs / "serve.log", "--postgres-version", args.postgres_version) as node:
-            yield [node.url]
-            # What the application has written must be enough to start from an empty directory.
-            node.restart()
-    else:
-        with Cluster(args.quire, work, logs, compute_nodes=2, compute_flags=("--postgres-version", str(args.postgres_version))) as cluster:
-            for url in cluster.urls:
-                reported = psql(url, "SELECT current_setting('server_version_num')::int / 10000")
-                expect("the version that a node reports", reported, [str(args.postgres_version)])
-            yield cluster.urls
+    args = parser.parse_args()
+    if not args.pg_replication and args.names == list(APPLICATIONS):
+        print(f"dlt: left out: {dlt.SOURCE_NEEDED}", flush=True)
+        args.names.remove("dlt")
+    return args
 
 
 def database_errors(application: Application, relay: Relay, log: pathlib.Path) -> list[str]:
@@ -76,14 +83,14 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
     logs.mkdir(parents=True)
     server_logs.mkdir()
     found = []
-    with harness.folder("applications") as work, database(args, work, server_logs) as urls:
-        psql(urls[0], f"CREATE DATABASE {DATABASE} {application.database_options}")
-        psql(urls[0], f"ALTER DATABASE {DATABASE} SET quire.strict_sql = on")
-        nodes = [urllib.parse.urlsplit(url) for url in urls]
+    with harness.folder("applications") as work, servers.start(args, work, server_logs, application.is_behind_proxy) as database:
+        psql(database.urls[0], f"CREATE DATABASE {DATABASE} {application.database_options}")
+        psql(database.urls[0], f"ALTER DATABASE {DATABASE} SET quire.strict_sql = on")
+        nodes = [urllib.parse.urlsplit(url) for url in database.urls]
         relay = Relay([node.port for node in nodes if node.port])
         try:
             with in_thread(relay) as port, contextlib.ExitStack() as cleanup:
-                scenario(Deployment(args.on != "postgres", str(nodes[0].username), port, work, logs, cleanup))
+                scenario(Deployment(args.on != "postgres", str(nodes[0].username), port, work, logs, cleanup, database.fail_over))
         except Failed as error:
             found.append(str(error))
         found += database_errors(application, relay, out / "errors.sql") + logged_errors(logs, application.harmless_log)
@@ -92,7 +99,7 @@ def problems(application: Application, scenario: Scenario, args: argparse.Namesp
 
 
 def run(args: argparse.Namespace) -> None:
-    shelf = Shelf(args.packages)
+    shelf = Shelf(args.packages, {dlt.SOURCE: args.pg_replication} if args.pg_replication else None)
     scenarios = {}
     for name in args.names:
         print(f"{name}: installing", flush=True)

@@ -33,7 +33,10 @@ def each_client(client: Callable[[int], T]) -> list[T]:
 
 @dataclass
 class Deployment:
-    """`port` is the relay's. `work` is for files, `logs` for what the application prints, and `cleanup` stops its processes."""
+    """`port` is the relay's. `work` is for files, `logs` for what the application prints, and `cleanup` stops its processes.
+
+    `fail_over` ends servers under the application, and returns when they are back.
+    """
 
     is_quire: bool
     user: str
@@ -41,9 +44,10 @@ class Deployment:
     work: pathlib.Path
     logs: pathlib.Path
     cleanup: contextlib.ExitStack
+    fail_over: Callable[[], None]
 
-    def url(self, scheme: str = "postgresql") -> str:
-        return f"{scheme}://{self.user}@{HOST}:{self.port}/{DATABASE}"
+    def url(self, scheme: str = "postgresql", user: str = "", database: str = DATABASE) -> str:
+        return f"{scheme}://{user or self.user}@{HOST}:{self.port}/{database}"
 
     def sql(self, statements: str) -> list[str]:
         return psql(self.url(), statements, timeout=STEP_SECONDS_MAX)
@@ -76,3 +80,5 @@ class Application:
     handled_errors: str | None = None
     # Text of a log line that has the level of an error on PostgreSQL too.
     harmless_log: str | None = None
+    # Whether it reaches a cluster's compute nodes through `quire proxy`.
+    is_behind_proxy: bool = False

@@ -56,7 +56,9 @@ class Connection(socketserver.BaseRequestHandler):
         if startup[4:8] == CANCEL_REQUEST:
             self.cancel(startup)
         elif startup:
-            self.pass_on(client, startup)
+            # The client of a node that is down sees its connection end.
+            with contextlib.suppress(ConnectionRefusedError):
+                self.pass_on(client, startup)
 
     def cancel(self, request: bytes) -> None:
         """Every node gets the request, since only one of them knows its key."""
