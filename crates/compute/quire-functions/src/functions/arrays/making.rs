@@ -29,6 +29,7 @@ pub(crate) fn udfs() -> Vec<ScalarUDF> {
             ],
         ),
         Function::udf("trim_array", vec![form(&[Kind::Array, Int4], ResultType::By(same), trim)]),
+        Function::udf("quire_from_zero", vec![form(&[Kind::Array], ResultType::By(same), from_zero)]),
     ]
 }
 
@@ -155,6 +156,21 @@ fn trim(call: &Call) -> Result<ArrayRef> {
         left.iter_mut().take(1).for_each(|dimension| dimension.length -= cut);
         let shape = Shape::new(&left).map_err(|error| sql_error(SqlError::from(error)))?;
         Ok(Some((shape, arrays.lists.value(row).slice(0, shape.items()))))
+    };
+    let rows = call.each_row().map(|at| row(at?)).collect::<Result<Vec<_>>>()?;
+    gathered(call, &result_item(call), rows)
+}
+
+/// Gives arrays the lower bound 0, which those have that are cast from `int2vector` or `oidvector`.
+fn from_zero(call: &Call) -> Result<ArrayRef> {
+    let arrays = arrays_of(&call.arrays[0])?;
+    let row = |row: usize| -> Result<ArrayValue> {
+        if arrays.lists.is_null(row) {
+            return Ok(None);
+        }
+        let items = arrays.lists.value(row);
+        let shape = Shape::new(&[Dimension { first: 0, length: items.len() as i32 }]);
+        Ok(Some((shape.map_err(|error| sql_error(SqlError::from(error)))?, items)))
     };
     let rows = call.each_row().map(|at| row(at?)).collect::<Result<Vec<_>>>()?;
     gathered(call, &result_item(call), rows)

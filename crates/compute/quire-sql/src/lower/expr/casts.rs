@@ -32,6 +32,10 @@ impl Lowering<'_> {
             false if value.is_null() => Value::null(to, self.field_of(to)?)?,
             false => self.with_modifier(self.cast_to_base(Value { ty: from, ..value }, to, context)?, to),
         };
+        // A catalog's vector is stored from 1 and subscripted from 0.
+        let is_of_vector = matches!(from, Type::INT2VECTOR | Type::OIDVECTOR) && from != to && context == CastContext::Explicit;
+        let is_from_zero = is_of_vector && to.element(&self.catalog).is_some() && !converted.is_null();
+        let converted = if is_from_zero { self.kernel("quire_from_zero", vec![converted], to)? } else { converted };
         self.within_domains(Value { ty, ..converted })
     }
 
