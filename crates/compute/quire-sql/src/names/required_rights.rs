@@ -52,7 +52,7 @@ pub(crate) fn of_statement(statement: &Statement, resolver: &Resolver<'_>) -> Re
                         privileges.extend(reference(key, resolver)?);
                     }
                     AlterTableOperation::AddColumn { column_def, .. } => privileges.extend(column_references(column_def, resolver)?),
-                    AlterTableOperation::RenameTable { .. } => privileges.extend(creation(&alter.name, false, resolver)),
+                    AlterTableOperation::RenameTable { .. } => privileges.extend(renaming(&alter.name, resolver)?),
                     _ => {}
                 }
             }
@@ -158,6 +158,21 @@ pub(crate) fn creation(name: &ObjectName, temporary: bool, resolver: &Resolver<'
         return Some(Privilege::whole(RightsTarget::Database(resolver.catalog.database), Rights::TEMPORARY));
     }
     Some(Privilege::whole(RightsTarget::Schema(target?.id), Rights::CREATE))
+}
+
+/// Returns the privilege needed to give a relation another name: that of creating one in the relation's own schema.
+fn renaming(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Option<Privilege>, SqlError> {
+    let schema = resolver.find_relation(name)?.map(|relation| match relation {
+        Relation::Table(table) | Relation::ForeignTable(table) | Relation::MaterializedView(table) | Relation::Index(table, _) => {
+            table.schema
+        }
+        Relation::View(view) => view.schema,
+        Relation::Sequence(sequence) => sequence.schema,
+    });
+    Ok(schema.map(|schema| match schema == TEMP_SCHEMA {
+        true => Privilege::whole(RightsTarget::Database(resolver.catalog.database), Rights::TEMPORARY),
+        false => Privilege::whole(RightsTarget::Schema(schema), Rights::CREATE),
+    }))
 }
 
 fn of_create_table(create: &CreateTable, resolver: &Resolver<'_>) -> Result<Vec<Privilege>, SqlError> {
