@@ -7,6 +7,7 @@ mod aggregates;
 mod arguments;
 mod candidates;
 mod files;
+mod json_records;
 mod lenient;
 mod name;
 mod operators;
@@ -274,6 +275,9 @@ impl Binder<'_> {
             && let Some(def) = body_of(&call.function)
         {
             call.function = Function::User(DefinitionRef(def.clone()));
+        }
+        if self.options.expands {
+            json_records::ask_for_json(&mut call);
         }
         Ok(Expr { kind: ExprKind::Call(Box::new(call)), ty, at })
     }

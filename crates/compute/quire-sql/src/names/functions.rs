@@ -123,7 +123,10 @@ pub(crate) fn instantiated(
         let returned = if argument.mode.is_result() { columns.next() } else { None };
         argument.ty = actual(argument.ty, given.or(returned).unwrap_or(&result));
     }
-    instance.returns = actual(instance.returns, &result);
+    // A function that returns `record` does so also for a caller that asks for JSON.
+    if is_polymorphic(instance.returns) {
+        instance.returns = actual(instance.returns, &result);
+    }
     Arc::new(instance)
 }
 

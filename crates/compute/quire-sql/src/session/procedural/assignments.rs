@@ -40,6 +40,18 @@ impl SessionHost<'_> {
         }
     }
 
+    /// Converts a record as `to_json` does.
+    pub(super) fn json_of(&mut self, record: &Value) -> Result<RowValue, SqlError> {
+        // No variable is a `json` that is declared as `record`, so no assignment has this target.
+        let target = (SqlType::Json, Some((Type::RECORD.oid, -1)), vec![]);
+        let json = self.computed_assignment(std::slice::from_ref(record), target, &|binder| {
+            let record = binder.expr(&parameter(1))?;
+            let at = record.at;
+            binder.call("to_json", vec![record], at)
+        })?;
+        Ok(json.datum.as_single().cloned().unwrap_or_default())
+    }
+
     /// Returns a variable's value with one element, slice or field replaced.
     pub(super) fn with_part(&mut self, whole: Value, parts: &[Part], with: Value) -> Result<Value, SqlError> {
         let (ty, mut values, mut chain) = (whole.ty, vec![with, whole], vec![]);

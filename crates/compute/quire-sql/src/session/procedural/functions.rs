@@ -107,6 +107,8 @@ enum ResultForm {
     Fields(Vec<SqlType>),
     /// A record returned as text, because the caller does not know its fields.
     Text,
+    /// A record returned as JSON, because the caller builds a document of it and does not know its fields.
+    Json,
 }
 
 impl ResultForm {
@@ -115,6 +117,7 @@ impl ResultForm {
             DataType::Struct(fields) if !is_range(field.data_type()) => {
                 ResultForm::Fields(fields.iter().map(|field| type_of(field)).collect())
             }
+            _ if function.returns == FunctionType::RECORD && SqlType::of_field(field) == Some(SqlType::Json) => ResultForm::Json,
             _ if function.returns == FunctionType::RECORD => ResultForm::Text,
             _ => ResultForm::Declared,
         }
@@ -125,6 +128,7 @@ impl SessionHost<'_> {
     fn result(&mut self, value: Value, form: &ResultForm) -> Result<RowValue, SqlError> {
         let fields: Result<Vec<RowValue>, SqlError> = match (form, &value.datum) {
             (_, Datum::Null) | (ResultForm::Text, _) => return self.stored(&value, RECORD),
+            (ResultForm::Json, _) => return self.json_of(&value),
             (ResultForm::Declared, Datum::Single(single)) => return Ok(single.clone()),
             (ResultForm::Declared, Datum::Row(row)) => row.fields.iter().map(|(_, field)| self.stored(field, field.ty)).collect(),
             (ResultForm::Fields(types), Datum::Single(_)) => types.iter().take(1).map(|ty| self.stored(&value, *ty)).collect(),
