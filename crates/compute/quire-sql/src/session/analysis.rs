@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use quire_binder::{Options, Type};
 use quire_syntax::identifiers::{fold, split};
+use quire_syntax::marks::executed_in;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::statements::Command;
 use sqlparser::ast::Statement;
@@ -143,7 +144,7 @@ fn statement_within(statement: &Statement) -> Option<Statement> {
         Statement::Explain { statement, .. } if is_of_rows(statement) => Some(Statement::clone(statement)),
         Statement::Explain { statement, .. } => statement_within(statement),
         Statement::Declare { stmts, .. } => stmts.last()?.for_query.clone().map(Statement::Query),
-        Statement::CreateTable(create) => create.query.clone().map(Statement::Query),
+        Statement::CreateTable(create) => create.query.clone().filter(|query| executed_in(query).is_none()).map(Statement::Query),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@ use quire_binder::tree::Query;
 use quire_error::sqlstate;
 use quire_node::open_sessions;
 use quire_syntax::identifiers::fold;
+use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::{Command, PgStatement};
 use sqlparser::ast::{CloseCursor, Declare, FetchDirection, Ident, Statement, Value, ValueWithSpan};
 use tokio::sync::Mutex;
@@ -55,12 +56,7 @@ impl Session {
                 return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
             }
         }
-        if self.statement.cursors.lock().contains_key(&name) {
-            return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
-        }
-        if self.statement.cursors.lock().len() >= CURSORS_MAX {
-            return Err(SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, format!("a session has at most {CURSORS_MAX} cursors")));
-        }
+        self.check_cursor_name(&name)?;
         let may_run_ahead = self.procedural.depth > 0 && !locks_rows && query.locks.is_empty();
         let few = if may_run_ahead { self.few_rows(query.clone(), transaction).await? } else { None };
         let (columns, handles, mut rows) = match few {
@@ -92,6 +88,44 @@ impl Session {
         let cursor = Cursor { columns, rows, locks_rows, is_binary, is_held, is_kept: is_held && !self.statement.is_in_block };
         self.statement.cursors.lock().insert(name, cursor);
         Ok(Response::Complete("DECLARE CURSOR".into()))
+    }
+
+    /// Opens a function's cursor over the result of a statement that DECLARE does not take: EXECUTE, EXPLAIN, or a change with RETURNING.
+    pub(crate) async fn open_over(
+        &mut self,
+        name: &str,
+        response: Response,
+        text: SourceText,
+        is_scrollable: bool,
+    ) -> Result<(), SqlError> {
+        self.check_cursor_name(name)?;
+        let rows = match response {
+            Response::Rows(rows) => self.statement.collect_locked_rows(rows).await?,
+            Response::Values(result) => self.statement.streamed(result)?,
+            _ => return Err(SqlError::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor")),
+        };
+        let behind = match is_scrollable {
+            true => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
+            false => ScrollBuffer::Few,
+        };
+        let listed = ListedCursor { text, is_holdable: false, is_scrollable, is_binary: false, place: None, made: open_sessions::now() };
+        self.statement.cell.listed.cursors.lock().insert(name.to_string(), listed);
+        let columns = rows.columns;
+        let rows = Arc::new(Mutex::new(ScrolledRows::new(rows.stream, behind)));
+        let cursor = Cursor { columns, rows, locks_rows: false, is_binary: false, is_held: false, is_kept: false };
+        self.statement.cursors.lock().insert(name.to_string(), cursor);
+        Ok(())
+    }
+
+    /// Checks that a cursor with this name may be opened. Fails with 42P03 if it exists, and with 53400 if there are too many.
+    fn check_cursor_name(&self, name: &str) -> Result<(), SqlError> {
+        if self.statement.cursors.lock().contains_key(name) {
+            return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
+        }
+        if self.statement.cursors.lock().len() >= CURSORS_MAX {
+            return Err(SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, format!("a session has at most {CURSORS_MAX} cursors")));
+        }
+        Ok(())
     }
 
     /// Runs a cursor's query at once and returns all its rows, if the query is cheap, has no side effects and has a small result. Functions

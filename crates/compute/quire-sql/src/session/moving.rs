@@ -14,9 +14,9 @@ use quire_error::sqlstate;
 use quire_node::open_sessions;
 use quire_settings::options::{Login, SessionOptions};
 use quire_settings::settings::SettingsState;
-use quire_syntax::identifiers::{fold, split};
+use quire_syntax::identifiers::split;
+use quire_syntax::marks::executed_in;
 use quire_syntax::parse::ParsedStatement;
-use quire_syntax::statements::Command;
 use quire_types::{DatabaseId, RoleId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ use crate::base::wire_type::WireType;
 use crate::planner::engine::Engine;
 use crate::session::connection::Session;
 use crate::session::prepared::Prepared;
+use crate::session::prepared_statements::prepared_in;
 use crate::session::transactions::transaction_block::Block;
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::own_sequences::SequencesState;
@@ -256,13 +257,7 @@ impl Session {
         if !state.is_by_sql {
             return Ok(statements.pop().map(|statement| (statement, state.given.iter().copied().map(Type::new).collect())));
         }
-        let prepare = statements.into_iter().rev().find_map(|ParsedStatement { command, source }| match command.sql()? {
-            Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
-                Some((ParsedStatement { command: Command::Sql(statement.clone()), source }, data_types.clone()))
-            }
-            _ => None,
-        });
-        let (statement, types) = prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))?;
+        let (statement, types) = prepared_in(statements, name)?;
         self.enter_scope().await?;
         Ok(Some((statement, self.parameter_types(&types)?)))
     }
@@ -273,6 +268,9 @@ impl Session {
         match statement {
             Statement::Execute { name: Some(name), .. } => split(name).ok().map(|(_, name)| name).filter(|name| self.is_dormant(name)),
             Statement::Explain { statement, .. } => self.dormant_in(statement),
+            Statement::CreateTable(create) => {
+                Some(split(&executed_in(create.query.as_deref()?)?.0).ok()?.1).filter(|name| self.is_dormant(name))
+            }
             _ => None,
         }
     }

@@ -7,10 +7,11 @@ use quire_binder::{Binder, Clause, Options, Type};
 use quire_error::sqlstate;
 use quire_node::open_sessions;
 use quire_syntax::identifiers::fold;
-use quire_syntax::parse::ParsedStatement;
+use quire_syntax::marks::{executed_in, with_executed};
+use quire_syntax::parse::{self, ParsedStatement, TextSource};
 use quire_syntax::statements::Command;
 use quire_values::TimeContext;
-use sqlparser::ast::{self, DataType, Expr, Ident, Statement};
+use sqlparser::ast::{self, CreateTable, DataType, Expr, Ident, Statement};
 
 use crate::SqlError;
 use crate::base::constants;
@@ -103,10 +104,27 @@ impl Session {
         Ok(Response::Complete("PREPARE".into()))
     }
 
+    /// Whether this is a function's session, and the name is not that of a statement which a function has prepared in it.
+    fn is_left_to_client(&self, name: &str) -> bool {
+        self.statement.cell.listed.statements_of_client.is_some() && !self.statements.contains_key(name)
+    }
+
+    /// Analyses a prepared statement of the client again from its text, for a function that executes it.
+    fn statement_of_client(&self, name: &str) -> Result<Option<Arc<Prepared>>, SqlError> {
+        let Some(all) = &self.statement.cell.listed.statements_of_client else { return self.statement_named(name) };
+        let listed = all.lock().get(name).map(|listed| (listed.text.clone(), listed.is_by_sql, listed.parameters.clone()));
+        let Some((text, is_by_sql, parameters)) = listed else { return self.statement_named(name) };
+        let mut statements = parse::split_body(&text, &self.statement.cell.catalog(), TextSource::User)?;
+        let parsed = if is_by_sql { Some(prepared_in(statements, name)?.0) } else { statements.pop() };
+        let types: Vec<Type> = parameters.iter().map(|ty| ty.bound).collect();
+        parsed.map(|parsed| self.analyse_in_scope(name, Arc::new(parsed), types)).transpose()
+    }
+
     /// Returns the prepared statement that an EXECUTE names, and checks that it has `given` parameters.
     fn statement_to_execute(&self, name: &ast::ObjectName, given: usize) -> Result<Arc<Prepared>, SqlError> {
         let (_, name) = quire_syntax::identifiers::split(name)?;
-        let Some(prepared) = self.statement_named(&name)? else { return Err(SqlError::syntax("the prepared statement is empty")) };
+        let found = if self.is_left_to_client(&name) { self.statement_of_client(&name) } else { self.statement_named(&name) };
+        let Some(prepared) = found? else { return Err(SqlError::syntax("the prepared statement is empty")) };
         let wanted = prepared.parameters.len();
         if given != wanted {
             return Err(SqlError::syntax(format!("wrong number of parameters for prepared statement \"{name}\""))
@@ -118,6 +136,10 @@ impl Session {
     /// Converts an EXECUTE whose arguments are all plain constants to a request like those of the protocol, since such arguments need no
     /// snapshot. Returns `None` for other arguments.
     pub(crate) fn constant_execute_request(&self, name: &ast::ObjectName, given: &[Expr]) -> Result<Option<Request>, SqlError> {
+        // The client's statement is analysed in the transaction's scope.
+        if self.is_left_to_client(&quire_syntax::identifiers::split(name)?.1) {
+            return Ok(None);
+        }
         let (prepared, env) = (self.statement_to_execute(name, given.len())?, SessionEnvironment::new(&self.statement.cell));
         let mut binder = Binder::new(&env, Options::default(), vec![]);
         // An invalid argument is reported later, when the arguments are evaluated.
@@ -149,6 +171,21 @@ impl Session {
         statement.cloned().ok_or_else(|| SqlError::unsupported("EXECUTE of a utility statement with computed arguments"))
     }
 
+    /// Returns a CREATE TABLE with the prepared query in the place of its EXECUTE, if it has one. The arguments become the parameters of the
+    /// current statement.
+    pub(crate) async fn with_prepared_query(&mut self, create: &CreateTable, transaction: &mut Transaction) -> Result<Statement, SqlError> {
+        let mut made = create.clone();
+        if let Some(query) = create.query.as_deref()
+            && let Some((name, arguments)) = executed_in(query)
+        {
+            let Statement::Query(prepared) = self.executed(&name, arguments, transaction).await? else {
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, "prepared statement is not a SELECT"));
+            };
+            made.query = Some(with_executed(query, prepared));
+        }
+        Ok(Statement::CreateTable(made))
+    }
+
     /// Resolves the parameter types listed in a PREPARE, in the current scope.
     pub(super) fn parameter_types(&self, types: &[DataType]) -> Result<Vec<Type>, SqlError> {
         let (catalog, path) = (self.statement.cell.catalog(), self.statement.search_path());
@@ -168,6 +205,17 @@ impl Session {
         self.close_statement(&name);
         Ok(Response::Complete("DEALLOCATE".into()))
     }
+}
+
+/// Finds the last PREPARE of this name among a text's statements. Returns what it prepares, and the parameter types that it lists.
+pub(super) fn prepared_in(statements: Vec<ParsedStatement>, name: &str) -> Result<(ParsedStatement, Vec<DataType>), SqlError> {
+    let prepare = statements.into_iter().rev().find_map(|ParsedStatement { command, source }| match command.sql()? {
+        Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
+            Some((ParsedStatement { command: Command::Sql(statement.clone()), source }, data_types.clone()))
+        }
+        _ => None,
+    });
+    prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))
 }
 
 /// Binds the arguments of an EXECUTE as `SELECT arguments`, each cast to its parameter's type.

@@ -7,8 +7,8 @@ use sqlparser::ast::{
 };
 
 use super::{
-    COLLATED, COLLATED_IN, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, NOT_NULL, OWN_CHECK, OWN_NOT_NULL, RETURNED, RETYPED, SEQUENCE_NAME,
-    SET_COLUMNS, UNTYPED,
+    COLLATED, COLLATED_IN, EXECUTED, INCLUDED, INDEX_ON_ONLY, LIKE, NO_DATA, NOT_NULL, OWN_CHECK, OWN_NOT_NULL, RETURNED, RETYPED,
+    SEQUENCE_NAME, SET_COLUMNS, UNTYPED,
 };
 use crate::identifiers::{fold, split};
 
@@ -29,14 +29,40 @@ pub fn collation_and_using(using: Option<Expr>) -> (Option<ObjectName>, Option<E
 
 /// Returns the defining query of CREATE … AS, without the `LIMIT 0` wrapper that stands for WITH NO DATA.
 pub fn whole_query(query: Query) -> Box<Query> {
+    let wrapped = without_data(&query).cloned();
+    Box::new(wrapped.unwrap_or(query))
+}
+
+/// Returns the query inside the wrapper that stands for WITH NO DATA, if `query` is that wrapper.
+fn without_data(query: &Query) -> Option<&Query> {
     if let SetExpr::Select(select) = query.body.as_ref()
         && let [from] = select.from.as_slice()
         && let TableFactor::Derived { subquery, alias: Some(alias), .. } = &from.relation
         && alias.name.value == NO_DATA
     {
-        return subquery.clone();
+        return Some(subquery.as_ref());
     }
-    Box::new(query)
+    None
+}
+
+/// Returns the name of the prepared statement and its arguments, if this is the query of a CREATE TABLE AS EXECUTE.
+pub fn executed_in(query: &Query) -> Option<(ObjectName, &[Expr])> {
+    let SetExpr::Values(values) = without_data(query).unwrap_or(query).body.as_ref() else { return None };
+    let [Expr::Identifier(mark), Expr::Identifier(name), arguments @ ..] = values.rows.first()?.content.as_slice() else { return None };
+    (mark.value == EXECUTED).then(|| (ObjectName::from(vec![name.clone()]), arguments))
+}
+
+/// Returns the query of a CREATE TABLE AS EXECUTE with the prepared query in the place of the EXECUTE.
+pub fn with_executed(query: &Query, prepared: Box<Query>) -> Box<Query> {
+    let mut wrapper = query.clone();
+    if let SetExpr::Select(select) = wrapper.body.as_mut()
+        && let [from] = select.from.as_mut_slice()
+        && let TableFactor::Derived { subquery, .. } = &mut from.relation
+    {
+        *subquery = prepared;
+        return Box::new(wrapper);
+    }
+    prepared
 }
 
 /// Returns the referenced columns of a foreign key, and the columns that its ON DELETE SET NULL or SET DEFAULT lists.

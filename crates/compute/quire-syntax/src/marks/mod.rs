@@ -113,6 +113,9 @@ pub(crate) const RETYPED: &str = "quire:retyped";
 /// The alias that stands for WITH NO DATA: `AS query WITH NO DATA` is `AS SELECT * FROM (query) AS mark LIMIT 0`. Written by
 /// `rewrite::create_table_as::with_data`, read by [`whole_query`].
 pub(crate) const NO_DATA: &str = "quire:source";
+/// The column name that stands for the EXECUTE of CREATE TABLE AS: `AS EXECUTE p(a)` is `AS VALUES (mark, "p", a)`. Written by
+/// `rewrite::create_table_as::executed`, read by [`executed_in`].
+pub(crate) const EXECUTED: &str = "quire:execute";
 /// The placeholder column name that carries the column list of a foreign key's SET action through sqlparser: `REFERENCES t (a) ON DELETE
 /// SET NULL (b)` becomes `REFERENCES t (a, "quire:set", b) ON DELETE SET NULL`. Written by `rewrite::foreign_keys::move_list`, read by
 /// [`referenced_and_set`].

@@ -5,11 +5,12 @@ use quire_error::SqlError;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::marks::{NO_DATA, UNTYPED};
+use crate::identifiers::fold;
+use crate::marks::{EXECUTED, NO_DATA, UNTYPED};
 use crate::rewrite::like;
 use crate::words::{at, closing_parenthesis, created_table, is, is_word, keyword, word, words};
 
-/// Rewrites these parts of CREATE TABLE and CREATE MATERIALIZED VIEW: UNLOGGED, LIKE, columns without types and WITH [NO] DATA.
+/// Rewrites these parts of CREATE TABLE and CREATE MATERIALIZED VIEW: UNLOGGED, LIKE, columns without types, EXECUTE and WITH [NO] DATA.
 pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
     if is_word(tokens.get(1), "MATERIALIZED") {
         with_data(tokens);
@@ -54,8 +55,30 @@ pub(crate) fn rewrite(tokens: &mut Vec<TokenWithSpan>) -> Result<(), SqlError> {
         }
         tokens.splice(i + 1..end, typed);
     }
+    executed(tokens);
     with_data(tokens);
     Ok(())
+}
+
+/// Replaces `AS EXECUTE name (arguments)` by its mark. Anything but WITH [NO] DATA after it is left to be a syntax error.
+fn executed(tokens: &mut Vec<TokenWithSpan>) {
+    let Some(execute) = tokens.iter().position(|t| keyword(Some(t)) == Keyword::AS).map(|place| place + 1) else { return };
+    let Some(TokenWithSpan { token: Token::Word(name), span }) = tokens.get(execute + 1) else { return };
+    let span = *span;
+    let open = execute + 2;
+    let close = if is(tokens.get(open), &Token::LParen) { closing_parenthesis(tokens, open) } else { None };
+    let end = close.map_or(open, |close| close + 1);
+    let rest: Vec<Keyword> = tokens[end..].iter().map(|t| keyword(Some(t))).collect();
+    let is_whole = matches!(rest.as_slice(), [] | [Keyword::WITH, Keyword::DATA] | [Keyword::WITH, Keyword::NO, Keyword::DATA]);
+    if keyword(tokens.get(execute)) != Keyword::EXECUTE || !is_whole {
+        return;
+    }
+    let quoted = |text: &str| at(span, Token::make_word(text, Some('"')));
+    let name = quoted(&fold(&name.to_ident(span)));
+    let mut mark = vec![word(span, "VALUES"), at(span, Token::LParen), quoted(EXECUTED), at(span, Token::Comma), name];
+    // The closing parenthesis of the arguments closes the row.
+    mark.push(at(span, if close.is_some() { Token::Comma } else { Token::RParen }));
+    tokens.splice(execute..open + usize::from(close.is_some()), mark);
 }
 
 /// Removes a trailing WITH DATA, or replaces WITH NO DATA by a `LIMIT 0` query with a reserved alias around the defining query.
@@ -88,5 +111,11 @@ mod tests {
     #[test]
     fn without_data_a_query_has_no_rows() {
         check("CREATE TABLE t AS SELECT 1 WITH NO DATA", "CREATE TABLE t AS SELECT * FROM (SELECT 1) AS \"quire:source\" LIMIT 0");
+    }
+
+    #[test]
+    fn execute_becomes_a_row_of_values() {
+        check("CREATE TABLE t AS EXECUTE P", "CREATE TABLE t AS VALUES (\"quire:execute\", \"p\")");
+        check("CREATE TABLE t AS EXECUTE p(1, 2) WITH DATA", "CREATE TABLE t AS VALUES (\"quire:execute\", \"p\", 1, 2)");
     }
 }
