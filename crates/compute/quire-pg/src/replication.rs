@@ -10,7 +10,7 @@ use crate::connection::{Completion, Connection};
 use crate::frame::IncomingMessage;
 use crate::place::RunOn;
 use crate::serve::CLOSE_TIMEOUT;
-use crate::startup::shutting_down;
+use crate::startup::stream_interrupted;
 use crate::wire::{WireError, protocol_violation};
 
 /// Replaces a message of the extended protocol by the error with which a replication connection answers it.
@@ -85,7 +85,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 error = &mut self.is_to_end => return Err(WireError::Protocol(error)),
-                () = &mut self.drains => return Err(WireError::Protocol(shutting_down())),
+                () = &mut self.drains => return Err(WireError::Protocol(stream_interrupted("the server is shutting down"))),
                 () = self.cancel.triggered() => return Ok(Err(SqlError::cancelled())),
                 incoming = self.wire.exchange(written) => match incoming? {
                     None => {}

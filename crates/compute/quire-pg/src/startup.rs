@@ -134,6 +134,12 @@ pub(crate) fn shutting_down() -> SqlError {
     SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
 }
 
+/// Builds the error 08006 for a replication stream whose server stops or is lost. A consumer may take 57P01 to mean that another one has
+/// ended its session to take over the slot, and stop for good.
+pub(crate) fn stream_interrupted(reason: &str) -> SqlError {
+    SqlError::new(sqlstate::CONNECTION_FAILURE, format!("terminating replication because {reason}"))
+}
+
 async fn open(
     shared: &Arc<ServerState>,
     wire: &mut Wire,

@@ -22,7 +22,7 @@ use crate::proxy::upstream::{OpenError, Upstream, error_message};
 use crate::relayed::{ANSWERED, CONTROL, ENDED, HANDED, Hello, PIN, PINNED_STATE, STATE, is_counted, state_entry};
 use crate::serve::{CLOSE_TIMEOUT, ServerState};
 use crate::session_state::{LARGE_STATE, STATE_BYTES_MAX, State};
-use crate::startup::shutting_down;
+use crate::startup::{shutting_down, stream_interrupted};
 
 mod moves;
 
@@ -221,7 +221,7 @@ impl Relay<'_> {
                 Event::Handed => unreachable!("only a move awaits a handover, and ends it"),
                 Event::AtRest | Event::NeedsCompute if terminate.is_triggered() => return Err(terminated().into()),
                 Event::AtRest if is_draining => return Err(shutting_down().into()),
-                Event::StreamDrained => return Err(shutting_down().into()),
+                Event::StreamDrained => return Err(stream_interrupted("the proxy is shutting down").into()),
                 Event::AtRest => self.rebalance(stay).await,
                 Event::NeedsCompute => self.wake(stay).await?,
                 Event::NodeGone => self.recover(stay).await?,
@@ -249,6 +249,9 @@ impl Relay<'_> {
         }
         metrics::counter!("quire_proxy_lost_sessions_total").increment(1);
         lost.upstream.seat.iter().for_each(|seat| seat.avoid_node());
+        if lost.is_streaming {
+            return Err(stream_interrupted("its compute node is gone").into());
+        }
         let ended = |reason: String| match is_certain {
             true => SqlError::new(sqlstate::ADMIN_SHUTDOWN, "terminating connection because its compute node is gone").with_detail(reason),
             false => unknown.clone().with_detail(reason),
