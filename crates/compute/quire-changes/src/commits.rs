@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quire_client::View;
-use quire_types::{Actions, CatalogChange, Change, LogicalMessage, RowId, RowSet, StreamPosition, TableDef, TableId, WriteHints};
+use quire_types::{Actions, CatalogChange, Change, LogicalMessage, RowId, RowSet, StreamPosition, TableDef, TableId, WriteHints, Xid};
 
 use crate::chunk::Progress;
 use crate::routes::Route;
@@ -19,11 +19,15 @@ pub(crate) struct Commit {
     /// The position at which the commit begins.
     pub(crate) begin: StreamPosition,
     pub(crate) end: Progress,
+    pub(crate) xid: Xid,
     /// Whether the positions before `end` have room for the lengths of the messages.
     pub(crate) has_room: bool,
     /// The writes in the order in which they are sent.
     pub(crate) writes: Vec<Write>,
     pub(crate) messages: Vec<LogicalMessage>,
+    /// Whether the commit changes definitions. Its messages then come first: event triggers announce the definitions by them, and its rows
+    /// have the new ones.
+    pub(crate) has_definitions: bool,
     /// The views before and after the commit, if a write is not small.
     pub(crate) views: Option<Box<[View; 2]>>,
 }
@@ -163,6 +167,6 @@ pub(crate) fn written_table(change: &Change) -> Option<TableId> {
         | Change::RowLimit { table, .. } => Some(*table),
         Change::SegmentAdded(segment) => Some(segment.table),
         Change::Catalog(_) | Change::DeltaSealed { .. } | Change::SegmentRemoved { .. } | Change::RowsPurged { .. } => None,
-        Change::Streamed(_) | Change::SlotSet(_) | Change::SlotDropped(_) => None,
+        Change::Streamed(_) | Change::SlotSet(_) | Change::SlotDropped(_) | Change::Xid(_) => None,
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quire_client::{FollowError, FollowedEntry, View};
 use quire_kit::clock;
 use quire_operators::errors::storage_error;
-use quire_types::{Actions, CatalogChange, Change, DatabaseId, LogTime, LogicalMessage, Lsn, RowId, SlotLoss, StreamPosition};
+use quire_types::{Actions, CatalogChange, Change, DatabaseId, LogTime, LogicalMessage, Lsn, RowId, SlotLoss, StreamPosition, XidChange};
 use tokio::sync::mpsc;
 
 use crate::chunk::{Chunk, Progress};
@@ -188,7 +188,19 @@ impl<'a> Decoder<'a> {
         if !writes.is_empty() || !messages.is_empty() || self.sends_if_empty(&changes, &streamed.messages) {
             self.waiting_rows += 1 + writes.iter().map(|write| write.deleted_weight() + write.logged.end - write.logged.start).sum::<u64>();
             let views = before.filter(|_| !writes.iter().all(Write::is_small)).map(|before| Box::new([before, self.view.clone()]));
-            self.waiting.push(Commit { begin, end, has_room: streamed.has_room, writes, messages, views });
+            let opened =
+                changes.iter().find_map(|change| if let Change::Xid(XidChange::Committed(xid)) = change { Some(*xid) } else { None });
+            let xid = opened.unwrap_or_else(|| self.view.xids.at(lsn));
+            self.waiting.push(Commit {
+                begin,
+                end,
+                xid,
+                has_room: streamed.has_room,
+                has_definitions: changes.iter().any(is_definition),
+                writes,
+                messages,
+                views,
+            });
         }
         Ok(())
     }
@@ -228,6 +240,8 @@ impl<'a> Decoder<'a> {
 
     async fn send(&mut self, commit: &Commit, writer: &mut WindowWriter<'_>) -> Result<(), DecodeError> {
         self.messages.begin(commit);
+        let (before_rows, after_rows) = commit.messages.split_at(if commit.has_definitions { commit.messages.len() } else { 0 });
+        self.write_messages(before_rows)?;
         let large = match commit.views.as_deref() {
             Some(views) => Box::pin(self.begin_large(commit, views)).await?,
             None => vec![],
@@ -239,13 +253,20 @@ impl<'a> Decoder<'a> {
                 Some(large) => Box::pin(large.send(&mut self.stored, &mut self.messages, commit.end.lsn)).await?,
             }
         }
-        let Some(text) = &self.setup.text else {
-            commit.messages.iter().try_for_each(|message| self.messages.logical_message(message))?;
-            return Ok(self.messages.commit()?);
-        };
-        commit.messages.iter().try_for_each(|message| self.messages.write_text_message(text, message))?;
+        self.write_messages(after_rows)?;
+        let Some(text) = &self.setup.text else { return Ok(self.messages.commit()?) };
         if commit.messages.iter().all(|message| message.is_transactional) {
             self.messages.write_text_commit(text)?;
+        }
+        Ok(())
+    }
+
+    fn write_messages(&mut self, messages: &[LogicalMessage]) -> Result<(), DecodeError> {
+        for message in messages {
+            match &self.setup.text {
+                Some(text) => self.messages.write_text_message(text, message)?,
+                None => self.messages.logical_message(message)?,
+            }
         }
         Ok(())
     }

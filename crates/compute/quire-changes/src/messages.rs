@@ -27,8 +27,6 @@ use text::TextState;
 const EPOCH_MICROS: u64 = 946_684_800_000_000;
 /// The lowest oid of a type that a subscriber's own catalog may number differently.
 const DESCRIBED_OID_MIN: u32 = 10_000;
-/// PostgreSQL reserves the transaction ids below this one.
-const XID_MIN: u32 = 3;
 
 /// Returns the position of a commit's record, which lies between that of its last change and its end.
 pub(crate) fn commit_position(end: StreamPosition) -> StreamPosition {
@@ -58,6 +56,8 @@ pub(crate) struct Messages {
     last: StreamPosition,
     has_begun: bool,
     has_room: bool,
+    /// The id of the current transaction.
+    xid: u32,
     /// The overruns of the current chunk.
     overruns: Vec<Overrun>,
     /// The last description that was sent for each table.
@@ -79,6 +79,7 @@ impl Messages {
             last: start.position,
             has_begun: false,
             has_room: false,
+            xid: 0,
             overruns: vec![],
             described,
             text: TextState::new(setup.held_rows.clone()),
@@ -109,6 +110,7 @@ impl Messages {
         self.last = commit.begin;
         self.end = commit.end;
         self.has_room = commit.has_room;
+        self.xid = commit.xid.short();
         self.has_begun = false;
     }
 
@@ -215,7 +217,7 @@ impl Messages {
         }
         let frame = self.open(self.begin_position(), b'B');
         [commit_position(self.end.position).0, self.time()].iter().for_each(|word| self.out.put(word.to_be_bytes()));
-        self.out.put(self.xid().to_be_bytes());
+        self.out.put(self.xid.to_be_bytes());
         self.close(frame)
     }
 
@@ -236,7 +238,7 @@ impl Messages {
     /// Begins a CopyData message with an XLogData message.
     fn open_frame(&mut self, position: StreamPosition) -> usize {
         self.count += 1;
-        self.xids.push(if self.has_begun { self.xid() } else { 0 });
+        self.xids.push(if self.has_begun { self.xid } else { 0 });
         let frame = self.out.begin_message(b'd');
         self.out.put(*b"w");
         [position.0, position.0, self.now].iter().for_each(|word| self.out.put(word.to_be_bytes()));
@@ -246,11 +248,6 @@ impl Messages {
     /// Returns the position of the current transaction's Begin, before any change is written.
     fn begin_position(&self) -> StreamPosition {
         StreamPosition(self.last.0 + StreamPosition::STEP / 2)
-    }
-
-    /// Returns the id of the current transaction.
-    fn xid(&self) -> u32 {
-        (self.end.lsn.0 as u32).max(XID_MIN)
     }
 
     fn time(&self) -> u64 {

@@ -31,6 +31,7 @@ pub use client::promotion::Promotion;
 pub use client::scans::ScanReply;
 pub use client::status::{Hold, MemberStatus, NodeStatus, PageServerStatus, StandbyStatus, StoreOutage};
 pub use client::tables::History;
+pub use client::xids::OpenXid;
 pub use client::{StorageClient, host_name};
 pub use quire_types::PICKED_ROWS_MAX;
 

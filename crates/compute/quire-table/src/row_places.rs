@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder, Int64Array};
+use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryBuilder};
 use arrow::datatypes::{DataType, Field, FieldRef, Int64Type, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{
-    ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, create_udf,
+    ColumnarValue, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, lit};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
@@ -16,16 +16,11 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quire_error::{SqlError, sqlstate};
 use quire_functions::functions::sql_error;
 use quire_scan::{OWN_BATCH_ROWS, OWN_SEGMENT_ROWS};
-use quire_types::{SqlType, TID_BYTES};
+use quire_types::{RowId, SqlType, TID_BYTES, TableId, Xid, Xids};
 use quire_values::{tid_of_place, tid_place};
 
 /// The name of the function that computes `ctid` from a row id.
 pub const ROW_PLACE: &str = "quire_row_place";
-/// The name of the function that computes the system column `xmin` from a row's `ctid`.
-pub(crate) const WRITTEN_BY: &str = "quire_row_xmin";
-pub(crate) const DELETED_BY: &str = "quire_row_xmax";
-/// The first ordinary transaction id in PostgreSQL.
-const FIRST_TRANSACTION: u64 = 3;
 /// The number of rows in one block of `ctid`. Tools that read a table in parts take some thousand blocks at once, which are then several
 /// row groups.
 pub const BLOCK_ROWS: u64 = 1024;
@@ -165,21 +160,12 @@ pub fn udf() -> ScalarUDF {
     ScalarUDF::from(RowPlace(Signature::exact(vec![DataType::Int64], Volatility::Immutable)))
 }
 
-/// Returns the functions for `xmin`, which grows with `ctid`, and `xmax`, which is always 0 since deleted rows are never visible.
-pub fn version_udfs() -> [ScalarUDF; 2] {
-    let udf = |name, of: fn(&[u8]) -> u32| {
-        let body = move |args: &[ColumnarValue]| {
-            let places = ColumnarValue::values_to_arrays(args)?.remove(0);
-            let numbers = places.as_fixed_size_binary().iter().map(|place| place.map(|place| i64::from(of(place))));
-            Ok(ColumnarValue::Array(Arc::new(numbers.collect::<Int64Array>())))
-        };
-        create_udf(name, vec![SqlType::Tid.arrow()], DataType::Int64, Volatility::Immutable, Arc::new(body))
-    };
-    let written_by = |place: &[u8]| {
-        let (block, row) = tid_place(place);
-        (FIRST_TRANSACTION + u64::from(block) * BLOCK_ROWS + u64::from(row)) as u32
-    };
-    [udf(WRITTEN_BY, written_by), udf(DELETED_BY, |_| 0)]
+/// Returns the system column `xmin` of a row. Rows do not record their transactions, so the value grows with the row id. It is at least the
+/// id of the transaction that has committed the row.
+pub fn xmin(xids: &Xids, table: TableId, row: RowId) -> i64 {
+    let first = KINDS.iter().map(|(_, first)| *first).rfind(|first| row.0 >= *first).unwrap_or_default();
+    let offset = if first == 0 { xids.xmin_offset(table, row) } else { 0 };
+    i64::from((Xid::FIRST.0 + 1 + row.0 - first + offset) as u32)
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -817,6 +817,7 @@ impl From<&t::Commit> for p::Commit {
             incarnation: commit.incarnation.unwrap_or_default().0,
             slots: commit.stream.slots.iter().map(Into::into).collect(),
             messages: commit.stream.messages.iter().map(Into::into).collect(),
+            xid: xids::request_to_wire(commit.stream.xid),
         }
     }
 }
@@ -842,7 +843,11 @@ impl TryFrom<p::Commit> for t::Commit {
             notifications: commit.notifications.into_iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
             incarnation: t::Incarnation::from_wire(commit.incarnation),
-            stream: t::StreamRequest { slots: all(commit.slots)?, messages: commit.messages.into_iter().map(Into::into).collect() },
+            stream: t::StreamRequest {
+                slots: all(commit.slots)?,
+                messages: commit.messages.into_iter().map(Into::into).collect(),
+                xid: xids::request_from_wire(commit.xid),
+            },
         })
     }
 }
@@ -977,6 +982,7 @@ impl TryFrom<p::Outcome> for t::Outcome {
 impl From<&t::Change> for p::Change {
     fn from(change: &t::Change) -> Self {
         use p::change::{Change, DeltaAdded, DeltaRange, RowLimit, RowsDeleted, SegmentRemoved};
+        let xid = if let t::Change::Xid(xid) = change { Some((*xid).into()) } else { None };
         let change = match change {
             t::Change::Catalog(change) => Change::Catalog(change.as_ref().into()),
             t::Change::Truncated(table) => Change::Truncated(table.0),
@@ -996,8 +1002,9 @@ impl From<&t::Change> for p::Change {
             t::Change::Streamed(commit) => Change::Streamed(commit.as_ref().into()),
             t::Change::SlotSet(slot) => Change::SlotSet(slot.as_ref().into()),
             t::Change::SlotDropped(name) => Change::SlotDropped(name.clone()),
+            t::Change::Xid(_) => Change::RowsPurged(RowsDeleted { table: 0, rows: encode_rows(&t::RowSet::default()) }),
         };
-        p::Change { change: Some(change) }
+        p::Change { change: Some(change), xid }
     }
 }
 
@@ -1006,6 +1013,9 @@ impl TryFrom<p::Change> for t::Change {
 
     fn try_from(change: p::Change) -> Result<Self> {
         use p::change::Change;
+        if let Some(xid) = change.xid {
+            return Ok(t::Change::Xid(xid.try_into()?));
+        }
         Ok(match required(change.change, "change.change")? {
             Change::Catalog(change) => t::Change::catalog(change.try_into()?),
             Change::Truncated(table) => t::Change::Truncated(t::TableId(table)),
@@ -1036,7 +1046,7 @@ impl TryFrom<p::Change> for t::Change {
             }
             Change::RowLimit(limit) => t::Change::RowLimit { table: t::TableId(limit.table), next: t::RowId(limit.next) },
             Change::Streamed(commit) => t::Change::Streamed(Box::new(commit.try_into()?)),
-            Change::SlotSet(slot) => t::Change::SlotSet(Arc::new(slot.into())),
+            Change::SlotSet(slot) => t::Change::SlotSet(Arc::new(slot.try_into()?)),
             Change::SlotDropped(name) => t::Change::SlotDropped(name),
         })
     }
@@ -1091,6 +1101,7 @@ mod tables;
 mod text_object;
 mod trigger;
 mod user_type;
+mod xids;
 
 #[cfg(test)]
 mod tests;

@@ -65,6 +65,23 @@ pub struct Commit {
 pub const COMMIT_BYTES_MAX: usize = 48 << 20;
 
 impl Commit {
+    /// Returns a commit that changes neither rows nor definitions.
+    pub fn of_stream(txn_id: TxnId, snapshot: Lsn, incarnation: Option<crate::Incarnation>, stream: StreamRequest) -> Commit {
+        Commit {
+            txn_id,
+            snapshot,
+            isolation: Isolation::ReadCommitted,
+            catalog: vec![],
+            writes: vec![],
+            reads: vec![],
+            needs: vec![],
+            notifications: vec![],
+            lacks_locks: false,
+            incarnation,
+            stream,
+        }
+    }
+
     /// Returns the bytes that the commit adds to the log and to memory: rows, row ids, key hashes, regions and notifications. Segments are not
     /// counted.
     pub fn bytes(&self) -> usize {

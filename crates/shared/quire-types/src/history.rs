@@ -92,7 +92,7 @@ impl Event {
                     _ => continue,
                 },
                 Change::RowLimit { .. } | Change::SegmentShared { .. } | Change::SegmentAdopted { .. } => continue,
-                Change::Streamed(_) | Change::SlotSet(_) | Change::SlotDropped(_) => continue,
+                Change::Streamed(_) | Change::SlotSet(_) | Change::SlotDropped(_) | Change::Xid(_) => continue,
             };
             let event = events.entry(table).or_insert(Event { lsn, at, table, ..Event::default() });
             event.kind = event.kind.max(kind);

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use crate::{
     Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, LogTime, Lsn, PublicationChange, RowId, RowSet, SegmentId,
-    SegmentMeta, Slot, Stream, StreamPosition, StreamedCommit, TableId, TriggerChange, TypeChange,
+    SegmentMeta, Slot, Stream, StreamPosition, StreamedCommit, TableId, TriggerChange, TypeChange, XidChange, Xids,
 };
 
 /// One effect of a log entry, which the state machine persists and sends to compute nodes. Applying the same changes in order to the same
@@ -63,6 +63,8 @@ pub enum Change {
     SlotSet(Arc<Slot>),
     /// The replication slot with this name was dropped.
     SlotDropped(String),
+    /// A transaction id was opened or ended, or a table's `xmin` was raised.
+    Xid(XidChange),
 }
 
 impl Change {
@@ -136,6 +138,8 @@ pub struct View<M = Segments> {
     pub tables: OrdMap<TableId, Arc<TableView<M>>>,
     /// The replication slots, and the position of the stream of changes.
     pub stream: Stream,
+    /// The transaction ids that clients see.
+    pub xids: Arc<Xids>,
     /// In a compute node's snapshot of a standby or a demoted database, which takes no commits: the time of its last commit.
     pub standby_at: Option<LogTime>,
 }
@@ -156,7 +160,14 @@ pub struct TableView<M = Segments> {
 
 impl<M> Default for View<M> {
     fn default() -> Self {
-        View { lsn: Lsn(0), catalog: Arc::new(Catalog::initial()), tables: OrdMap::new(), stream: Stream::default(), standby_at: None }
+        View {
+            lsn: Lsn(0),
+            catalog: Arc::new(Catalog::initial()),
+            tables: OrdMap::new(),
+            stream: Stream::default(),
+            xids: Arc::default(),
+            standby_at: None,
+        }
     }
 }
 
@@ -164,7 +175,14 @@ impl<M> View<M> {
     /// Returns this snapshot with another catalog.
     #[inline]
     pub fn with_catalog(&self, catalog: Arc<Catalog>) -> View<M> {
-        View { lsn: self.lsn, catalog, tables: self.tables.clone(), stream: self.stream.clone(), standby_at: self.standby_at }
+        View {
+            lsn: self.lsn,
+            catalog,
+            tables: self.tables.clone(),
+            stream: self.stream.clone(),
+            xids: self.xids.clone(),
+            standby_at: self.standby_at,
+        }
     }
 }
 
@@ -205,6 +223,7 @@ impl<M: Manifest> View<M> {
                     }
                     CatalogChange::DropTable { id, .. } => {
                         self.tables.remove(id);
+                        Arc::make_mut(&mut self.xids).drop_table(*id);
                     }
                     _ => {}
                 }
@@ -230,6 +249,7 @@ impl<M: Manifest> View<M> {
             Change::Streamed(commit) => self.stream.position = commit.position,
             Change::SlotSet(slot) => drop(self.stream.slots.insert(slot.name.clone(), slot.clone())),
             Change::SlotDropped(name) => drop(self.stream.slots.remove(name)),
+            Change::Xid(change) => Arc::make_mut(&mut self.xids).apply(*change),
         }
     }
 
@@ -303,6 +323,7 @@ impl<M: Manifest> View<M> {
         publications.for_each(|now| catalog(CatalogChange::Publication(PublicationChange { was: None, now: Some(now) })));
         self.catalog.event_triggers.values().for_each(|trigger| catalog(trigger.creation()));
         changes.extend(self.stream.dump());
+        changes.extend(self.xids.dump().into_iter().map(Change::Xid));
         for (&table, rows) in &self.tables {
             changes.push(Change::RowLimit { table, next: rows.next_row_id });
             changes.extend(rows.delta.iter().map(|&delta| Change::DeltaAdded { table, delta }));

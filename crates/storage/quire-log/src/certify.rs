@@ -25,6 +25,9 @@ impl State {
         if commit.incarnation.is_some_and(|incarnation| !self.incarnations.contains(&incarnation)) {
             return Some(Outcome::Expelled);
         }
+        if let Some(outcome) = self.certify_xid(commit) {
+            return Some(outcome);
+        }
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
         }

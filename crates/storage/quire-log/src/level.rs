@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quire_types::{
     AccessChange, AttributeDef, BuiltinLocale, CatalogChange, Collation, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind,
     DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, FunctionType, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry,
-    MAINTAINER, RangeOver, Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SqlType, TableWrite, TypeDef, TypeId,
-    TypeKind, ViewOptions, WriteHints, is_system_domain,
+    MAINTAINER, Plugin, RangeOver, Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SlotChange, SqlType, TableWrite,
+    TypeDef, TypeId, TypeKind, ViewOptions, WriteHints, is_system_domain,
 };
 
 /// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
@@ -56,6 +56,7 @@ impl Level {
     /// Adds the type `bpchar`, owners of extensions, privileges on built-in functions, and the settings that a materialized view keeps. A
     /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
     /// Adds foreign servers, foreign tables, event triggers, and definitions that use a domain of `information_schema`.
+    /// A slot may have another plugin than `pgoutput`. The log keeps the transaction ids that clients see.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -77,8 +78,13 @@ impl Level {
                 let maintains = commit.needs.iter().any(|need| need.any_of == Rights::MAINTAIN || need.role == MAINTAINER);
                 let is_newest = has_regions || maintains || is_for_replication(commit);
                 let needed = commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max);
+                let needed = if has_later_plugin(commit) { Level::ELEVENTH } else { needed };
                 let needs_server = commit.needs.iter().any(|need| matches!(need.on, RightsTarget::Server(..)));
-                if commit.incarnation.is_some() || needs_server { needed.max(Level::ELEVENTH) } else { needed }
+                if commit.incarnation.is_some() || commit.stream.xid != quire_types::XidRequest::None || needs_server {
+                    needed.max(Level::ELEVENTH)
+                } else {
+                    needed
+                }
             }
             LogEntry::Seal(_) | LogEntry::Compact(_) => Level::FIRST,
             LogEntry::Abandon(_) => Level::ELEVENTH,
@@ -321,6 +327,10 @@ fn has_newer_access(change: &CatalogChange) -> bool {
         CatalogChange::SetComment { target: CommentTarget::Role(role), .. } => *role == MAINTAINER,
         _ => false,
     }
+}
+
+fn has_later_plugin(commit: &Commit) -> bool {
+    commit.stream.slots.iter().any(|change| matches!(change, SlotChange::Create { plugin, .. } if *plugin != Plugin::Pgoutput))
 }
 
 fn is_for_replication(commit: &Commit) -> bool {

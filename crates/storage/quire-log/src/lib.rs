@@ -42,6 +42,8 @@ mod event_triggers;
 
 mod stream;
 
+mod xids;
+
 mod purged;
 
 mod outcomes;

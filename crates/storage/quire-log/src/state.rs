@@ -227,7 +227,8 @@ impl State {
         // Each write has its table's LSNs and a footprint. The commit has keys, an eviction of keys, an outcome and a position.
         let records = Vec::with_capacity(2 * commit.writes.len() + 4);
         let mut out = ApplyResult { outcome: Outcome::Committed(lsn), changes, records, delta: vec![] };
-        let of_stream = self.stream_changes(lsn, &mut commit);
+        let mut of_stream = self.stream_changes(lsn, &mut commit);
+        of_stream.extend(self.xid_changes(lsn, &commit));
         for change in &commit.catalog {
             out.changes.push(Change::catalog(change.clone()));
             if let CatalogChange::DropTable { id, .. } = change
@@ -284,6 +285,7 @@ impl State {
     fn write(&mut self, lsn: Lsn, write: TableWrite, out: &mut ApplyResult) {
         let table = write.table;
         let mut next = self.view.tables.get(&table).map_or(RowId(0), |rows| rows.next_row_id);
+        let first_gained = next;
         if let Some(share) = write.share {
             next = share.next_row_id;
             out.changes.extend(share::changes(table, *share));
@@ -328,6 +330,9 @@ impl State {
         let deletes = !deleted.is_empty();
         if deletes {
             out.changes.push(Change::RowsDeleted { table, rows: deleted });
+        }
+        if next > first_gained {
+            out.changes.extend(self.raise_xmin(lsn, table, first_gained));
         }
         let changes_rows = write.truncate || inserts || deletes;
         let lsns = self.lsns.entry(table).or_default();

@@ -138,12 +138,12 @@ impl State {
     fn change_slot(&self, lsn: Lsn, change: &SlotChange, stream: &mut Stream, changes: &mut Vec<Change>) {
         let find = |name: &String, id: &u64| stream.slots.get(name).filter(|slot| slot.id == *id).map(|slot| Slot::clone(slot));
         let changed = match change {
-            SlotChange::Create { name, id, database, is_temporary, has_failover, copy_of } => {
+            SlotChange::Create { name, id, database, plugin, is_temporary, has_failover, copy_of } => {
                 let source = copy_of.as_ref().and_then(|source| stream.slots.get(source));
                 let (confirmed, restart, restart_at) =
                     source.map_or((stream.position, lsn, self.at), |source| (source.confirmed, source.restart, source.restart_at));
                 let (name, id, database, is_temporary, has_failover) = (name.clone(), *id, *database, *is_temporary, *has_failover);
-                Some(Slot { name, id, database, is_temporary, has_failover, confirmed, restart, restart_at, loss: None })
+                Some(Slot { name, id, database, plugin: *plugin, is_temporary, has_failover, confirmed, restart, restart_at, loss: None })
             }
             SlotChange::Confirm { name, id, confirmed, restart, restart_at } => {
                 find(name, id).filter(|slot| slot.loss.is_none()).map(|slot| {

@@ -19,6 +19,7 @@ mod foreign;
 mod regions;
 mod shares;
 mod stream;
+mod xids;
 
 const T: TableId = TableId(16_400);
 

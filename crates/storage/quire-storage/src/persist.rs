@@ -13,6 +13,7 @@
 //! - Certification: `p` position, `q` number → outcome, `r` LSN → keys, `s` table → LSNs of its last writes, `t` LSN → purged rows, `u` LSN
 //!   → locked rows, `F` LSN and first table → footprints.
 //! - Replication: `U` database and oid → publication, `P` the stream's position, `Q` name → slot.
+//! - Transaction ids: `I` id → open or aborted, `J` where the ids begin, and the last forgotten one; `d` table and row → offset of `xmin`.
 //! - History: `R` LSN, table and segment → a retired segment, `L` LSN and table → a drop or a large delete.
 //! - A standby: `Z` number → a record of the primary's checkpoint.
 //!
@@ -41,6 +42,7 @@ use crate::store::{Family, OrderedStore, SmallBytes, StoreFailure, Write};
 mod access;
 mod footprints;
 mod latest;
+mod xids;
 
 pub(crate) mod losses;
 pub(crate) mod manifest;
@@ -264,6 +266,7 @@ impl StoreIndex {
             }
             Change::RowLimit { table, next } => out.push(row_limit_write(*table, *next)),
             Change::Streamed(commit) => out.push(stream_position_write(commit.position)),
+            Change::Xid(change) => xids::writes(*change, view, out),
             Change::SlotSet(slot) => out.push(put(key(b'Q', &[]).joined(slot.name.as_bytes()), value(change))),
             Change::SlotDropped(name) => out.push(Write::Delete(Family::State, key(b'Q', &[]).joined(name.as_bytes()))),
         }

@@ -87,7 +87,7 @@ impl Messages {
         write_timestamp_in(self.end.at.0 as i64, &setup.time_zone, &mut time);
         let time = String::from_utf8_lossy(&time).into_owned();
         let end = self.end.position;
-        self.text.transaction = Transaction { xid: self.xid(), time, commit: commit_position(end), end, has_changes: false };
+        self.text.transaction = Transaction { xid: self.xid, time, commit: commit_position(end), end, has_changes: false };
         if setup.format.joins_transactions() {
             self.text.joined = Some(self.open_frame(end));
         }

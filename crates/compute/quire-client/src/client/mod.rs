@@ -23,6 +23,7 @@ pub(crate) mod tables;
 #[cfg(test)]
 mod tests;
 mod upload;
+pub(crate) mod xids;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};

@@ -6,10 +6,17 @@ use crate::SqlError;
 use crate::transaction::access::restricted_settings::needs_superuser;
 use crate::transaction::scope::ScopeCell;
 
-/// Implements `txid_current()`: a number that is constant within a transaction, higher in a later one, and differs between sessions.
-pub(crate) fn transaction_number(cell: &ScopeCell) -> i64 {
+/// Implements `txid_current()`. Below feature level 11 the log has no ids, and the result is a number from the clock that is constant within
+/// a transaction, higher in a later one, and differs between sessions.
+pub(crate) fn transaction_number(cell: &ScopeCell) -> Result<i64, SqlError> {
     const SESSIONS: i64 = 1 << 10;
-    cell.with(|scope| scope.began) * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS)
+    let locks = cell.with(|scope| scope.locks.clone());
+    let xid = match locks.own_xid().and_then(|own| own.get()) {
+        None => quire_kit::task::wait(Box::pin(locks.take_xid()))?,
+        known => known,
+    };
+    let by_clock = || cell.with(|scope| scope.began) * SESSIONS + i64::from(cell.backend_pid()).rem_euclid(SESSIONS);
+    Ok(xid.map_or_else(by_clock, |xid| xid.0.cast_signed()))
 }
 
 /// Implements `current_setting(name, may_be_missing)`.

@@ -501,7 +501,18 @@ fn slots_and_the_stream_round_trip() {
     let loss = SlotLoss { is_removed: true, detail: "why".into() };
     let hints = WriteHints { actions: Actions::UPDATE, is_rewrite: true, is_unfit: true };
     let messages = vec![LogicalMessage { database, is_transactional: true, prefix: "p".into(), content: Bytes::from_static(b"c") }];
-    let slot = Slot { name: name(), id, database, is_temporary: true, has_failover: false, confirmed, restart, restart_at, loss: None };
+    let slot = Slot {
+        name: name(),
+        id,
+        database,
+        plugin: quire_types::Plugin::Wal2json,
+        is_temporary: true,
+        has_failover: false,
+        confirmed,
+        restart,
+        restart_at,
+        loss: None,
+    };
     let changes = [
         Change::Streamed(Box::new(StreamedCommit {
             position: confirmed,
@@ -512,12 +523,22 @@ fn slots_and_the_stream_round_trip() {
         Change::SlotSet(Arc::new(Slot { loss: Some(loss.clone()), ..slot.clone() })),
         Change::SlotSet(Arc::new(slot)),
         Change::SlotDropped(name()),
+        Change::Xid(quire_types::XidChange::Opened(quire_types::Xid(5), quire_types::Incarnation(6))),
+        Change::Xid(quire_types::XidChange::XminRaised { table: TableId(1), first: RowId(2), offset: 3 }),
     ];
     for change in changes {
         assert_eq!(Change::try_from(v1::Change::from(&change)), Ok(change));
     }
     let slots = vec![
-        SlotChange::Create { name: name(), id, database, is_temporary: false, has_failover: true, copy_of: Some("t".into()) },
+        SlotChange::Create {
+            name: name(),
+            id,
+            database,
+            plugin: quire_types::Plugin::TestDecoding,
+            is_temporary: false,
+            has_failover: true,
+            copy_of: Some("t".into()),
+        },
         SlotChange::Confirm { name: name(), id, confirmed, restart, restart_at },
         SlotChange::Lose { name: name(), id, if_needs: Some(restart), loss: loss.clone() },
         SlotChange::Lose { name: name(), id, if_needs: None, loss },
@@ -534,7 +555,7 @@ fn slots_and_the_stream_round_trip() {
         notifications: vec![],
         lacks_locks: false,
         incarnation: None,
-        stream: StreamRequest { slots, messages },
+        stream: StreamRequest { slots, messages, xid: quire_types::XidRequest::Commit(quire_types::Xid(5)) },
     });
     assert_eq!(decode_entry(encode_entry(&entry)), Ok(entry));
 }

@@ -5,9 +5,11 @@ mod identity;
 mod publications;
 mod slots;
 mod stream;
+mod xids;
 
 pub use actions::Actions;
 pub use identity::ReplicaIdentity;
 pub use publications::{Coverage, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, RowCondition};
-pub use slots::{SLOTS_MAX, Slot, SlotChange, SlotLoss};
+pub use slots::{Plugin, SLOTS_MAX, Slot, SlotChange, SlotLoss};
 pub use stream::{LogicalMessage, Stream, StreamPosition, StreamRequest, StreamedCommit, WriteHints};
+pub use xids::{Xid, XidChange, XidRequest, XidStatus, Xids};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use crate::{Actions, Change, DatabaseId, Lsn, Slot, SlotChange, TableId};
+use crate::{Actions, Change, DatabaseId, Lsn, Slot, SlotChange, TableId, XidRequest};
 
 /// A position in the stream of changes, which clients see as a `pg_lsn`. Each message of a commit has a position of its own, since a
 /// consumer that stops inside a transaction resumes by position.
@@ -64,6 +64,7 @@ impl Stream {
 pub struct StreamRequest {
     pub slots: Vec<SlotChange>,
     pub messages: Vec<LogicalMessage>,
+    pub xid: XidRequest,
 }
 
 /// A message of `pg_logical_emit_message`.

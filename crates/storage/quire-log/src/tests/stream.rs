@@ -18,7 +18,7 @@ fn request(state: &mut State, stream: StreamRequest) -> Outcome {
 }
 
 fn change(state: &mut State, change: SlotChange) -> Outcome {
-    request(state, StreamRequest { slots: vec![change], messages: vec![] })
+    request(state, StreamRequest { slots: vec![change], ..StreamRequest::default() })
 }
 
 fn creation(name: &str, copy_of: Option<&str>) -> SlotChange {
@@ -63,7 +63,7 @@ fn only_rows_and_messages_move_the_position_and_only_while_a_slot_exists() {
     add_row(&mut state);
     assert_eq!(steps(&state), 3);
     let message = LogicalMessage { database: FIRST_DATABASE.0, is_transactional: true, prefix: "p".into(), content: Bytes::new() };
-    request(&mut state, StreamRequest { slots: vec![], messages: vec![message.clone(), message] });
+    request(&mut state, StreamRequest { messages: vec![message.clone(), message], ..StreamRequest::default() });
     assert_eq!(steps(&state), 7);
     confirm(&mut state, 7, StreamPosition(u64::MAX), 4);
     change(&mut state, SlotChange::Drop { name: "s".into(), id: 7 });
@@ -79,7 +79,7 @@ fn from_the_eleventh_level_on_a_commit_leaves_room_for_its_messages() {
         state.raise(level);
         let content = Bytes::from(vec![0; 6400]);
         let message = LogicalMessage { database: FIRST_DATABASE.0, is_transactional: true, prefix: String::new(), content };
-        request(&mut state, StreamRequest { slots: vec![], messages: vec![message] });
+        request(&mut state, StreamRequest { messages: vec![message], ..StreamRequest::default() });
         assert_eq!(state.view.stream.position.0 - StreamPosition::FIRST.0, steps * StreamPosition::STEP, "at level {level}");
     }
 }

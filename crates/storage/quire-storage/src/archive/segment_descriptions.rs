@@ -67,6 +67,6 @@ impl Descriptions {
                 _ => Kind::SegmentAdopted(v1::change::SegmentAdopted { table, segment: Some(self.0.remove(&id)?) }),
             })
         };
-        done.segments.iter().enumerate().map(|(at, id)| Some(v1::Change { change: Some(change(at, *id)?) })).collect()
+        done.segments.iter().enumerate().map(|(at, id)| Some(v1::Change { change: Some(change(at, *id)?), xid: None })).collect()
     }
 }

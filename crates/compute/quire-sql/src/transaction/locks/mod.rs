@@ -7,6 +7,7 @@ pub(super) mod drawn_keys;
 pub(super) mod folded_locks;
 pub(crate) mod key_locks;
 pub(super) mod locked_rows;
+mod own_xid;
 pub(crate) mod postponed_locks;
 pub(crate) mod row_handles;
 pub(crate) mod row_locks;

@@ -21,12 +21,14 @@ use quire_node::open_sessions::{OpenSession, Wait, WaitGuard};
 use quire_node::outcomes::OpenTransaction;
 use quire_settings::settings::SharedSettings;
 use quire_types::counters::Sum;
-use quire_types::{Incarnation, LockMode, LockName, Lsn, RowSet, TableId};
+use quire_types::{Incarnation, LockMode, LockName, Lsn, RowSet, TableId, Xid};
+use tokio::task::JoinHandle;
 
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::transaction::locks::drawn_keys::DrawnKeys;
 use crate::transaction::locks::locked_rows::LockedRows;
+use crate::transaction::locks::own_xid::OwnXid;
 use crate::transaction::locks::postponed_locks::{BackOff, PostponedLocks, PostponedRequest, rerun_error};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
@@ -44,6 +46,8 @@ pub(crate) struct Locker {
     listed: Arc<OpenSession>,
     /// Whether a lock release has been sent to the leader and not yet awaited.
     is_releasing: AtomicBool,
+    /// The task that ends the last transaction's id in the log.
+    ending_xid: Mutex<Option<JoinHandle<()>>>,
     back_off: BackOff,
     /// The number of the session's COPY statements that have written files. No statement runs again across a change of this number,
     /// since a rollback leaves the files.
@@ -64,6 +68,7 @@ impl Locker {
             settings,
             listed,
             is_releasing: AtomicBool::new(false),
+            ending_xid: Mutex::default(),
             back_off: BackOff::default(),
             file_writes: AtomicU64::new(0),
         })
@@ -77,7 +82,8 @@ impl Locker {
     /// Creates the empty lock set of a new transaction.
     pub(crate) fn begin(self: &Arc<Self>) -> Arc<OwnedLocks> {
         let owner = self.client.transaction_locks(self.session);
-        let held = LockSet { locker: self.clone(), owner, incarnation: self.incarnation(), state: Mutex::default() };
+        let held =
+            LockSet { locker: self.clone(), owner, incarnation: self.incarnation(), xid: OwnXid::default(), state: Mutex::default() };
         Arc::new(OwnedLocks(Locks(Some(Arc::new(held)))))
     }
 
@@ -104,6 +110,11 @@ impl Locker {
     /// Waits until the leader has processed the session's lock releases, because the client may rely on them on another node at once.
     pub(crate) async fn await_release(&self) {
         self.is_releasing.store(false, Ordering::Relaxed);
+        let ending_xid = self.ending_xid.lock().take();
+        if let Some(ending) = ending_xid {
+            // The task goes on without the session.
+            let _late = clock::timeout(RELEASE_MAX, ending).await;
+        }
         // A leader that does not answer loses all locks.
         let _late = clock::timeout(RELEASE_MAX, self.client.ask_leader()).await;
     }
@@ -128,6 +139,7 @@ struct LockSet {
     owner: TransactionLocks,
     /// The incarnation of the node in which the transaction began.
     incarnation: Option<Incarnation>,
+    xid: OwnXid,
     state: Mutex<State>,
 }
 
@@ -267,6 +279,16 @@ impl Locks {
 
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.0.as_ref()?.incarnation
+    }
+
+    pub(crate) fn own_xid(&self) -> Option<&OwnXid> {
+        self.0.as_ref().map(|held| &held.xid)
+    }
+
+    /// Returns the transaction's id, which the first call opens in the log. Returns `None` if the log does not list the node.
+    pub(crate) async fn take_xid(&self) -> Result<Option<Xid>, SqlError> {
+        let (Some(held), Some(incarnation)) = (&self.0, self.incarnation()) else { return Ok(None) };
+        held.xid.take(&held.locker.client, incarnation).await.map(Some)
     }
 
     pub(crate) fn client(&self) -> Option<&StorageClient> {
@@ -479,6 +501,10 @@ impl Locks {
     pub(crate) fn end(&self) {
         if let Some(held) = &self.0 {
             held.note_release(held.owner.end());
+            if let Some(ending) = held.xid.end() {
+                *held.locker.ending_xid.lock() = Some(ending);
+                held.note_release(true);
+            }
             let mut state = held.state.lock();
             *state = State { has_ended: true, postponed: state.postponed.after_end(), ..State::default() };
         }

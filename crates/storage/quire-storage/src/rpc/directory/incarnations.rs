@@ -11,7 +11,7 @@ use parking_lot::MutexGuard;
 use quire_kit::{Shutdown, clock, random};
 use quire_log::Level;
 use quire_proto::v1;
-use quire_types::{Incarnation, Lsn};
+use quire_types::{Commit, Incarnation, LogEntry, Lsn, StreamRequest, TxnId, XidRequest};
 
 use super::{DirectoryService, NODES_MAX, WAIT};
 use crate::raft::Leadership;
@@ -139,7 +139,26 @@ impl DirectoryService {
             {
                 tracing::debug!(%error, "the log has not expelled silent compute nodes yet");
             }
+            if let Err(error) = Box::pin(self.abort_lost_xids()).await {
+                tracing::debug!(%error, "the transaction ids of a lost compute node have not ended yet");
+            }
         }
+    }
+
+    /// Aborts the transaction ids whose nodes the log no longer lists, also after a restore or a promotion.
+    async fn abort_lost_xids(&self) -> Result<(), ProposeError> {
+        let view = self.replica.view();
+        if view.xids.open.is_empty() || !self.replica.leads_primary() {
+            return Ok(());
+        }
+        // The list is read after the view, so it has every node that has opened one of these ids and is not expelled.
+        let listed = self.replica.published().incarnations();
+        let lost: Vec<_> = view.xids.open.iter().filter(|(_, node)| !listed.contains(node)).map(|(xid, _)| *xid).collect();
+        for xid in lost {
+            let stream = StreamRequest { xid: XidRequest::Abort(xid), ..StreamRequest::default() };
+            self.replica.propose(LogEntry::Commit(Commit::of_stream(TxnId(random::u128()), view.lsn, None, stream))).await?;
+        }
+        Ok(())
     }
 
     fn look(&self) -> Vec<Incarnation> {
