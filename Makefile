@@ -306,7 +306,7 @@ replication: setup-tests release #: stream changes to PostgreSQL, Debezium and a
 	@$(SUITE) replication
 
 replication-slice:
-	@$(TIMED) stream $(SUITE) replication --only subscribers way_back --subscribers 15 --kills 4 --failovers 1 --pause 0.2 --rate 50 --batch 2000 --timeout 120
+	@$(TIMED) stream $(SUITE) replication --only subscribers way_back first_copy --copied 100000 --subscribers 15 --kills 4 --failovers 1 --pause 0.2 --rate 50 --batch 2000 --timeout 120
 
 upgrade: setup build #: do a rolling upgrade under load, from the program FROM=path
 	@QUIRE_BEFORE=$(abspath $(FROM)) cargo test $(BUILD) --test e2e upgrades -- --nocapture

@@ -65,7 +65,7 @@ SUITES = (
     Suite("pagila", 5, "compatibility ONLY=pagila PAGILA={PAGILA}"),
     Suite("adventureworks", 10, "compatibility ONLY=adventureworks ADVENTUREWORKS={ADVENTUREWORKS}"),
     Suite("clients", 40),
-    Suite("applications", 20),
+    Suite("applications", 25),
     Suite("upgrade", 5, "upgrade FROM={FROM}"),
     Suite("kubernetes", 15, "kubernetes FROM={FROM_IF_SET}", needs_root=True),
     Suite("races", 30, "tests", busy_processes=2),

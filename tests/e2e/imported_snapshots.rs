@@ -68,7 +68,7 @@ async fn an_importer_writes_with_the_conflicts_of_its_snapshot() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_importer_has_the_current_privileges_and_no_write_rests_on_history() -> Result<()> {
-    let quire = Quire::dev().await?;
+    let mut quire = Quire::dev().await?;
     let admin = quire.connect().await?;
     let exporter = quire.connect().await?;
     let clerk = quire.connect().await?;
@@ -111,7 +111,7 @@ async fn an_importer_has_the_current_privileges_and_no_write_rests_on_history() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_range_of_ctid_reads_only_its_row_groups() -> Result<()> {
     const ROW_GROUP: usize = 131_072;
-    let quire = Quire::dev().await?;
+    let mut quire = Quire::dev().await?;
     let client = quire.connect().await?;
     client.batch_execute(&format!("CREATE TABLE t AS SELECT n FROM generate_series(1, 4 * {ROW_GROUP}) n")).await?;
     client.batch_execute("PREPARE part(tid, text) AS SELECT n FROM t WHERE ctid >= $1 AND ctid < $2::tid").await?;

@@ -82,7 +82,7 @@ async fn a_session_keeps_its_version_when_it_moves() -> Result<()> {
     cluster.compute(node).stop().await?;
     assert_eq!(node_of(&client).await?, 1 - node);
     assert_eq!(lines(&client, VERSION).await?, AT_18);
-    assert_eq!(lines(&client, "SELECT count(conenforced) FROM pg_constraint").await?, ["0"]);
+    assert_eq!(lines(&client, "SELECT count(conenforced) FROM pg_constraint WHERE conrelid <> 0").await?, ["0"]);
     cluster.compute(node).restart().await?;
     cluster.stop().await
 }

@@ -233,7 +233,7 @@ async fn a_stream_passes_the_proxy_and_ends_with_its_node() -> Result<()> {
     let confirmed = format!("{:X}/{:X}", end >> 32, end as u32);
     until_lines(&client, "SELECT confirmed_flush_lsn FROM pg_replication_slots", &[&confirmed]).await?;
     cluster.compute(usize::from(session[0] == "c2")).stop().await?;
-    ensure!(failure(&mut raw).await? == "57P01");
+    ensure!(failure(&mut raw).await? == "08006");
     cluster.stop().await
 }
 

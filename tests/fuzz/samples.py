@@ -66,6 +66,7 @@ COPY_BINARY = (
 )  # fmt: skip
 
 STATEMENTS = [
+    "CREATE EVENT TRIGGER e ON sql_drop WHEN TAG IN ('DROP TABLE', 'drop view') AND tag IN ('x') EXECUTE FUNCTION s.f()",
     "CREATE SERVER IF NOT EXISTS s TYPE 't' VERSION '1' FOREIGN DATA WRAPPER lake OPTIONS (location 'l')",
     "CREATE FOREIGN TABLE f (a int OPTIONS (column_name 'A') NOT NULL, b text) SERVER s OPTIONS (path 'p/*')",
     "ALTER FOREIGN TABLE f ADD c int OPTIONS (field_id '3'), ALTER a OPTIONS (DROP x), OPTIONS (SET path 'q')",

@@ -16,7 +16,7 @@ pub struct Freshness {
     pub at: Option<i64>,
     /// How the last refresh computed the rows: `changes`, `groups` or `full`.
     pub way: Option<String>,
-    /// Why the last refresh ran the whole query.
+    /// Why the last refresh recomputed groups or the whole query.
     pub reason: Option<String>,
     pub milliseconds: Option<f64>,
     /// The error of the last attempt, if it has failed.

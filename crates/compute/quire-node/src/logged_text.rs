@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quire_error::sqlstate::class;
 use quire_error::{SqlError, sqlstate};
 use quire_syntax::parse::summary;
-use quire_syntax::source_text::SourceText;
+use quire_syntax::source_text::{SourceText, WeakSourceText};
 
 use crate::secrets::{begins_with, mentions_secret};
 use crate::statement_shape::{Shape, without_assigned_words, without_constants};
@@ -109,6 +109,24 @@ impl LoggedText {
             _ => None,
         };
         Some(end.map_or_else(|| text.to_string(), |end| format!("{}…", &text[..end])))
+    }
+}
+
+/// What the log has last shown of a text that may have a secret. All statements of a query string have the same text, and removing its
+/// constants takes longer than many a statement.
+#[derive(Default)]
+pub(crate) struct LastMasked {
+    source: WeakSourceText,
+    sql: String,
+}
+
+impl LastMasked {
+    /// Returns what the log shows of a statement that has succeeded and may have a secret.
+    pub(crate) fn for_log(&mut self, text: &LoggedText) -> Shown<'static> {
+        if !self.source.is(&text.start) {
+            *self = LastMasked { source: text.start.downgrade(), sql: text.for_log(true, None).sql };
+        }
+        Shown { sql: self.sql.clone(), error: None }
     }
 }
 

@@ -10,7 +10,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::random;
 use quire_operators::phases::{Phase, Phases};
 
-use crate::logged_text::{LoggedText, Shown};
+use crate::logged_text::{LastMasked, LoggedText, Shown};
 use crate::open_sessions::OpenSession;
 use crate::secrets::FunctionSecrets;
 pub use crate::trace_queue::{SampleReason, TraceQueue, TracedStatement, span_count};
@@ -100,13 +100,14 @@ pub struct StatementEvents {
     pub parent: Option<TraceParent>,
     /// The number of ordinary statements to leave out before the next one in the sample.
     left_out: u64,
+    last_masked: LastMasked,
 }
 
 impl StatementEvents {
     pub fn new(reporter: Arc<Reporter>) -> StatementEvents {
         // A random start gives the statements of short connections the same chance as any.
         let left_out = random::below(reporter.sampling.one_in.max(1));
-        StatementEvents { reporter, phases: Phases::default(), parent: None, left_out }
+        StatementEvents { reporter, phases: Phases::default(), parent: None, left_out, last_masked: LastMasked::default() }
     }
 
     /// Makes a session show the page reads and uploads of these statements as its wait events.
@@ -185,7 +186,8 @@ impl StatementEvents {
         if !is_logged {
             return;
         }
-        let Shown { sql, error } = text.for_log(has_secret, outcome.err());
+        let Shown { sql, error } =
+            if has_secret && outcome.is_ok() { self.last_masked.for_log(&text) } else { text.for_log(has_secret, outcome.err()) };
         let spent = |phase: Phase| times.of(phase).map(|_| times.milliseconds(phase));
         tracing::info!(
             target: "quire::statement",

@@ -147,6 +147,14 @@ pub trait Host: Send {
     /// Starts a query whose rows are read in batches. The query sees the data as of this call.
     fn rows<'a>(&'a mut self, query: Query<'a>) -> BoxFuture<'a, Result<Box<dyn RowSource>, Error>>;
 
+    /// Starts the statement at `place` of dynamic SQL, which may have several, like [`Host::rows`]. Also returns whether it is the last.
+    fn rows_of_statement<'a>(
+        &'a mut self,
+        sql: &'a str,
+        values: &'a [Value],
+        place: usize,
+    ) -> BoxFuture<'a, Result<(Box<dyn RowSource>, bool), Error>>;
+
     /// Applies an assignment cast to a value. Fails with 22001, 22003, 42804 or the like if the value does not fit. `declared` is
     /// [`crate::Scalar::declared`] of the target.
     fn cast(&mut self, value: Value, to: SqlType, declared: Option<(u32, i32)>) -> Result<Value, Error>;

@@ -54,6 +54,7 @@ pub use quire_node::logged_text::LoggedText;
 pub use quire_node::notifications::Inbox;
 pub use quire_node::open_sessions::terminated;
 pub use quire_node::statement_events;
+pub use quire_node::statistics::session_counts::DatabaseCounter;
 pub use quire_node::work::Work;
 pub use quire_operators::phases::{Phase, PhaseTimes, Phases};
 pub use quire_settings::keepalive::Keepalive;

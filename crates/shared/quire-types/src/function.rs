@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, Collation, FunctionId, GroupedMap, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
+use crate::{Catalog, Collation, FunctionId, GroupedMap, Lookup, RightsTarget, SchemaId, SqlType, TableId, TypeId, ViewRead};
 
 /// The definition of a user-defined function, procedure or aggregate.
 #[derive(Clone, Debug, PartialEq)]
@@ -339,13 +339,15 @@ impl UserFunctions {
     }
 
     /// Returns the user-defined functions with this name in this schema.
-    pub fn named<'a>(&'a self, schema: SchemaId, name: &'a str) -> impl Iterator<Item = &'a Arc<FunctionDef>> {
-        self.0.values_of(schema).filter(move |function| function.name == name)
+    pub fn named(&self, schema: SchemaId, name: &str) -> std::vec::IntoIter<&Arc<FunctionDef>> {
+        let mut found = self.0.candidates([Lookup::Name(schema, name.into())]);
+        found.retain(|function| function.schema == schema && function.name == name);
+        found.into_iter()
     }
 
     /// Looks up a user-defined function by schema, name and input parameter types.
     pub fn with_signature(&self, schema: SchemaId, name: &str, signature: &[FunctionType]) -> Option<&Arc<FunctionDef>> {
-        self.0.values_of(schema).find(|function| function.name == name && function.signature() == signature)
+        self.named(schema, name).find(|function| function.signature() == signature)
     }
 }
 

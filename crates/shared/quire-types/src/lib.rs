@@ -144,8 +144,9 @@ pub use notification::Notification;
 
 mod replication;
 pub use replication::{
-    Actions, Coverage, LogicalMessage, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, ReplicaIdentity, RowCondition,
-    SLOTS_MAX, Slot, SlotChange, SlotLoss, Stream, StreamPosition, StreamRequest, StreamedCommit, WriteHints,
+    Actions, Coverage, LogicalMessage, Plugin, PublicationChange, PublicationDef, PublishedSchema, PublishedTable, ReplicaIdentity,
+    RowCondition, SLOTS_MAX, Slot, SlotChange, SlotLoss, Stream, StreamPosition, StreamRequest, StreamedCommit, WriteHints, Xid, XidChange,
+    XidRequest, XidStatus, Xids,
 };
 
 mod row_bitmaps;
@@ -171,6 +172,8 @@ pub use publication::Publication;
 
 mod files;
 pub use files::{CatalogQuestion, FILE_PART_BYTES_MAX, FileError, FileInfo, LISTED_FILES_MAX, LocationInfo};
+
+pub mod counters;
 
 mod page_source;
 pub use page_source::{PageError, PageRead, PageSource, PendingPage, ScanExtent};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quire_kit::random;
-use quire_types::{Change, Commit, Isolation, LogEntry, Lsn, Slot, SlotChange, SlotLoss, StreamRequest, TxnId, View};
+use quire_types::{Change, Commit, LogEntry, Lsn, Slot, SlotChange, SlotLoss, StreamRequest, TxnId, View};
 
 use crate::replica::Replica;
 
@@ -54,19 +54,8 @@ pub(crate) async fn invalidate_overdue(replica: &Replica, age_max: Duration) {
 }
 
 fn entry(snapshot: Lsn, change: SlotChange) -> LogEntry {
-    LogEntry::Commit(Commit {
-        txn_id: TxnId(random::u128()),
-        snapshot,
-        isolation: Isolation::ReadCommitted,
-        catalog: vec![],
-        writes: vec![],
-        reads: vec![],
-        needs: vec![],
-        notifications: vec![],
-        lacks_locks: false,
-        incarnation: None,
-        stream: StreamRequest { slots: vec![change], messages: vec![] },
-    })
+    let stream = StreamRequest { slots: vec![change], ..StreamRequest::default() };
+    LogEntry::Commit(Commit::of_stream(TxnId(random::u128()), snapshot, None, stream))
 }
 
 /// Returns the changes that end the slots of a restored database. A consumer may have received commits that the database now lacks.

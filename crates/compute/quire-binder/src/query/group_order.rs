@@ -26,6 +26,14 @@ impl Binder<'_> {
         if !shows_input_order(select) {
             return;
         }
+        // Without FROM, only subqueries read the WITH queries, usually to gather their rows in a document.
+        if select.from.is_empty() {
+            for cte in &mut query.with {
+                if let Statement::Query(inner) = &mut cte.statement {
+                    self.order_groups(inner);
+                }
+            }
+        }
         let [FromItem::Relation(relation)] = &mut select.from[..] else { return };
         match &mut relation.source {
             Source::Subquery(inner) | Source::View(_, Some(inner)) => self.order_groups(inner),

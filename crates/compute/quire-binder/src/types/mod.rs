@@ -211,11 +211,11 @@ impl Type {
         if self.is_builtin() { None } else { catalog.types.get(TypeId(self.oid)) }
     }
 
-    /// Whether PostgreSQL or one of its extensions defines the type.
+    /// Whether PostgreSQL or one of its extensions defines the type. The domains of `information_schema` count as user-defined.
     pub fn is_builtin(self) -> bool {
         /// The lowest oid of a user-defined object.
         const USER_OID_MIN: u32 = 16_384;
-        self.oid < USER_OID_MIN
+        self.oid < USER_OID_MIN && !quire_types::is_system_domain(self.oid)
     }
 
     pub fn is_domain(self, catalog: &Catalog) -> bool {

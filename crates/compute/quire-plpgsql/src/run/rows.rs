@@ -6,7 +6,7 @@ use quire_types::SqlType;
 use super::evaluate::{with_dynamic_sql_context, with_sql_context};
 use super::{Flow, Frame};
 use crate::error::Error;
-use crate::host::Outcome;
+use crate::host::{Outcome, RowSource};
 use crate::query::{Query, unassigned};
 use crate::scope::{Reference, VariableId};
 use crate::tree::{Expression, Into, Place, Source};
@@ -167,20 +167,34 @@ impl<'f> Frame<'f, '_> {
     }
 
     pub(super) async fn return_query(&mut self, source: &'f Source) -> Result<Flow, Error> {
-        let mut rows = match source {
+        let mut count = 0;
+        match source {
             Source::Text { text, using } => {
                 let (text, values) = self.dynamic_sql(text, using).await?;
-                let rows = self.host.rows(Query::Text(&text, &values)).await;
-                rows.map_err(|error| with_dynamic_sql_context(error, &text))?
+                for place in 0.. {
+                    let started = self.host.rows_of_statement(&text, &values, place).await;
+                    let (rows, is_last) = started.map_err(|error| with_dynamic_sql_context(error, &text))?;
+                    count += self.return_rows(rows).await?;
+                    if is_last {
+                        break;
+                    }
+                }
             }
             Source::Query(query) => {
                 let prepared = self.prepared(query)?;
                 let (host, sql) = self.with_arguments(prepared);
-                let rows = host.rows(sql).await;
-                rows.map_err(|error| with_sql_context(error, query))?
+                let rows = host.rows(sql).await.map_err(|error| with_sql_context(error, query))?;
+                count = self.return_rows(rows).await?;
             }
             Source::Cursor { .. } => return Err(Error::new(sqlstate::INTERNAL_ERROR, "RETURN QUERY has no cursor")),
-        };
+        }
+        self.row_count = count;
+        self.set_found(count > 0);
+        Ok(Flow::Next)
+    }
+
+    /// Adds the rows of a query to the function's result, and returns their number.
+    async fn return_rows(&mut self, mut rows: Box<dyn RowSource>) -> Result<u64, Error> {
         let columns = rows.columns();
         let mut count = 0;
         loop {
@@ -201,9 +215,7 @@ impl<'f> Frame<'f, '_> {
                 self.add(value)?;
             }
         }
-        self.row_count = count;
-        self.set_found(count > 0);
-        Ok(Flow::Next)
+        Ok(count)
     }
 }
 

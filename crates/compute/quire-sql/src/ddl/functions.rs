@@ -91,7 +91,9 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
         ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
     };
     check_result(&function)?;
-    check_event_trigger_function(&function)?;
+    if function.returns == FunctionType::EVENT_TRIGGER && function.language == "sql" {
+        return Err(invalid("SQL functions cannot return type event_trigger"));
+    }
     create.options.iter().try_for_each(|option| set_option(cx, &mut function, option))?;
     if function.rows.is_some() && !function.returns_set {
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ROWS is not applicable when function does not return a set"));
@@ -102,17 +104,6 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
     bind_routine(cx, &mut function).map_err(SqlError::without_place)?;
     put_routine(cx, what, function, create.or_replace, transaction)?;
     Ok(Response::Complete(what.into()))
-}
-
-/// Fails with 42P13 if a function returns `event_trigger`, and no event trigger could call it.
-fn check_event_trigger_function(function: &FunctionDef) -> Result<(), SqlError> {
-    if function.returns != FunctionType::EVENT_TRIGGER {
-        return Ok(());
-    }
-    if function.language == "sql" {
-        return Err(invalid("SQL functions cannot return type event_trigger"));
-    }
-    if function.given().next().is_some() { Err(invalid("event trigger functions cannot have declared arguments")) } else { Ok(()) }
 }
 
 /// Gives a function `text[]` for `bpchar[]` if it replaces one that an earlier release has stored with those types.

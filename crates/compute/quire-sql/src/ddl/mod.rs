@@ -9,6 +9,7 @@ pub(crate) mod databases;
 pub(crate) mod dropping;
 mod event_triggers;
 pub(crate) mod extensions;
+pub(crate) mod fired_events;
 mod foreign;
 pub(crate) mod functions;
 pub(crate) mod indexes;

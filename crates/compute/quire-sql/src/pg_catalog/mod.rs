@@ -66,6 +66,7 @@ pub(crate) fn register(database: &Arc<Database>, cell: &Arc<ScopeCell>, context:
     session_functions::register(context, cell);
     catalog_functions::register(context, cell);
     object_names::register(context, cell);
+    functions::event_functions::register(context, cell);
     type_functions::register(context, cell);
     access::register(context, cell);
     sequence_functions::register(context, cell);
@@ -242,12 +243,12 @@ impl SystemSchema {
             "pg_stat_all_indexes" | "pg_stat_user_indexes" | "pg_statio_all_indexes" | "pg_statio_user_indexes" => {
                 usage::indexes(seen.catalog, &self.cell)
             }
-            "pg_stat_database" => usage::databases(seen.catalog, &self.cell),
             "pg_stat_progress_copy" => server::progress(&self.cell, true),
             "pg_stat_progress_create_index" => server::progress(&self.cell, false),
             "pg_tables" => server::tables(seen),
             "pg_inherits" => partitions::inherits(seen.catalog),
             "pg_partitioned_table" => partitions::partitioned(seen.catalog),
+            "pg_event_trigger" => objects::event_triggers::rows(seen.catalog),
             "pg_publication" => objects::publications::publications(seen.catalog),
             "pg_publication_rel" => objects::publications::listed_tables(seen.catalog),
             "pg_publication_namespace" => objects::publications::listed_schemas(seen.catalog),

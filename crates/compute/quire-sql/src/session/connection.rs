@@ -77,6 +77,8 @@ pub struct Session {
     /// The snapshot taken for the last Parse message. The next statement reuses it if the client sent that statement before the snapshot
     /// was taken.
     pub(super) parse_snapshot: Option<Arc<View>>,
+    /// The snapshot of the last statement, if that created a routine and is one of several in a query string that has not ended.
+    pub(super) routine_snapshot: Option<Arc<View>>,
     pub(super) sql_bodies: SqlBodies,
     /// Whether the current statement does not count as activity that keeps compute nodes running.
     pub(crate) is_lightweight: bool,
@@ -108,7 +110,7 @@ impl Session {
         let settings: SharedSettings = Arc::new(Mutex::new(settings.with_standby_flag(engine.client.standby_flag())));
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&options, settings.clone(), cancel.clone());
-        let listed = engine.open_sessions.clone().enter(listed);
+        let listed = engine.open_sessions.clone().enter(listed.counted_in(&engine.open_sessions, database.id));
         let mobility = options.proxy.is_some().then(Box::default);
         // A planner takes milliseconds to build. On the serving threads, hundreds of new sessions would delay the node's heartbeats.
         let statement = threads::spawn_on_workers("open a session", async move { session_context(engine, options, settings) }).await?;
@@ -127,6 +129,7 @@ impl Session {
     pub(crate) fn of(statement: StatementContext) -> Session {
         let cancel = CancelHandle::default();
         let listed = OpenSession::new(&statement.options, statement.settings.clone(), cancel.clone());
+        let listed = listed.counted_in(&statement.engine.open_sessions, statement.cell.database());
         let listed = statement.engine.open_sessions.beside(listed);
         Session::with(statement, cancel, listed)
     }
@@ -154,6 +157,7 @@ impl Session {
             texts: StatementCaches::default(),
             likely_catalogs: None,
             parse_snapshot: None,
+            routine_snapshot: None,
             sql_bodies: SqlBodies::default(),
             is_lightweight: false,
             reported_superuser: false,
@@ -345,6 +349,7 @@ impl Session {
     /// Runs a client's statement under its timeout, and shows the statement in the list of open sessions.
     async fn run_request(&mut self, Request { statement, values, source, expected }: Request) -> Result<Response, SqlError> {
         (self.statement.work, self.source, self.is_lightweight) = (StatementStats::default(), source, statement.is_lightweight);
+        *self.statement.cell.client_text.lock() = self.source.downgrade();
         self.parse_snapshot.take_if(|_| !statement.is_of_rows);
         self.begin_statement();
         self.listed.runs(&self.source, self.statement.cell.moments.statement(), !matches!(self.block, Block::None));

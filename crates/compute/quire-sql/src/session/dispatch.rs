@@ -262,6 +262,10 @@ impl Session {
         match statement {
             Statement::Declare { stmts, .. } => Box::pin(self.declare(stmts.clone(), transaction)).await,
             Statement::Explain { .. } | Statement::Execute { .. } => Box::pin(self.run_indirectly(statement.clone(), transaction)).await,
+            Statement::CreateTable(create) => {
+                let create = Box::pin(self.with_prepared_query(create, transaction)).await?;
+                Box::pin(self.run_utility(create, transaction)).await
+            }
             _ => Box::pin(self.run_utility(statement.clone(), transaction)).await,
         }
     }

@@ -49,7 +49,7 @@ impl Transaction {
             txn_id: self.id,
             snapshot: checked_at.fold(self.write_snapshot.unwrap_or(self.view().lsn), Ord::min),
             isolation: self.isolation,
-            catalog: super::publications::with_publications_settled(&self.changes, self.catalog()),
+            catalog: super::publications::with_publications_settled(self.changes.iter().cloned().collect(), self.catalog()),
             writes,
             reads: reads.into_values().filter(|read| !read.is_empty()).collect(),
             needs: self.needs.clone(),
@@ -58,6 +58,7 @@ impl Transaction {
             incarnation: self.locks().incarnation(),
             stream: self.stream.clone(),
         };
+        commit.stream.xid = self.locks().own_xid().map(|own| own.request()).unwrap_or_default();
         commit.stream.messages.extend(self.messages.iter().cloned());
         for write in &mut commit.writes {
             if !has_locks || write.checked_at.lsns().all(|lsn| lsn == commit.snapshot) {

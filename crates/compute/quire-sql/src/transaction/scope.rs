@@ -12,7 +12,8 @@ use futures::FutureExt;
 use futures::future::try_join_all;
 use parking_lot::{Mutex, RwLock};
 use quire_client::{PastPoint, StorageClient, View};
-use quire_functions::functions::{SessionTypes, StartTimes, sql_error};
+use quire_events::EventState;
+use quire_functions::functions::{SessionRandom, SessionTypes, StartTimes, sql_error};
 use quire_lake::{Lake, ListedTables, PresumedFiles};
 use quire_node::cluster::{ClusterReply, ClusterRequest};
 use quire_node::notifications::Inbox;
@@ -22,6 +23,7 @@ use quire_settings::definer::Acting;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::SharedSettings;
 use quire_settings::settings::definitions::SavedPath;
+use quire_syntax::source_text::WeakSourceText;
 use quire_table::page_reader::{PageColumns, widen};
 use quire_table::permits::{Permits, Purpose};
 use quire_table::provider::QuireTable;
@@ -57,6 +59,8 @@ pub(crate) struct Scope {
     pub(crate) reads: Option<Arc<Reads>>,
     /// The point in the database's history that the statement reads; `None` if it reads the present.
     pub(crate) as_of: Option<PastPoint>,
+    /// Whether `quire.as_of` names that point, so that the statement takes no locks.
+    pub(crate) reads_history: bool,
     /// The transaction's locks.
     pub(crate) locks: Locks,
     /// Whether the transaction uses one snapshot for all its statements.
@@ -100,6 +104,8 @@ pub(crate) struct ScopeCell {
     scope: RwLock<Scope>,
     /// The start times of the current statement and transaction.
     pub(crate) moments: StartTimes,
+    /// The random numbers of the client's session, also inside functions.
+    pub(crate) random: SessionRandom,
     /// The user-defined types that the current statement sees.
     pub(crate) types: SessionTypes,
     source: Arc<PageColumns>,
@@ -142,6 +148,10 @@ pub(crate) struct ScopeCell {
     pub(crate) imported: Arc<Mutex<Option<PastPoint>>>,
     /// The nesting depth of the running triggers.
     pub(crate) trigger_depth: Arc<AtomicI32>,
+    /// The running DDL statement and the events whose triggers are running.
+    pub(crate) events: EventState,
+    /// The query string of the client's current statement, also inside functions.
+    pub(crate) client_text: Arc<Mutex<WeakSourceText>>,
     /// The executor of the user-defined functions that expressions call.
     pub(crate) calls: Arc<Calls>,
 }
@@ -160,6 +170,7 @@ impl ScopeCell {
             began,
             reads: None,
             as_of: None,
+            reads_history: false,
             locks: Locks::default(),
             is_repeatable: false,
             may_restart: false,
@@ -167,6 +178,7 @@ impl ScopeCell {
         };
         ScopeCell {
             moments,
+            random: SessionRandom::default(),
             types: SessionTypes::default(),
             scope: RwLock::new(scope),
             source,
@@ -192,6 +204,8 @@ impl ScopeCell {
             permits: Permits::default(),
             imported: Arc::default(),
             trigger_depth: Arc::default(),
+            events: EventState::default(),
+            client_text: Arc::default(),
             calls: Arc::default(),
         }
     }
@@ -290,6 +304,7 @@ impl ScopeCell {
         let statements_of_client = Some(if begins_restricted { Arc::default() } else { of_client.clone() });
         ScopeCell {
             moments: caller.moments.clone(),
+            random: caller.random.clone(),
             own_sequences: caller.own_sequences.clone(),
             advisory_locks: caller.advisory_locks.for_callee(),
             inbox: caller.inbox.clone(),
@@ -297,6 +312,8 @@ impl ScopeCell {
             imported: caller.imported.clone(),
             foreign_tables: caller.foreign_tables.clone(),
             trigger_depth: caller.trigger_depth.clone(),
+            events: caller.events.for_callee(),
+            client_text: caller.client_text.clone(),
             ..self
         }
     }

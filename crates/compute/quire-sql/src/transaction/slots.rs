@@ -11,7 +11,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use parking_lot::Mutex;
 use quire_client::{AdvisoryLock, ClientError, LockOutcome, LockSession, LocksLost, SessionLocks, StorageClient};
 use quire_kit::{Shutdown, clock, task};
-use quire_types::{Commit, DatabaseId, Incarnation, Isolation, Lsn, Outcome, Slot, SlotChange, StreamRequest, TxnId};
+use quire_types::{Commit, DatabaseId, Incarnation, Lsn, Outcome, Slot, SlotChange, StreamRequest, TxnId};
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
@@ -36,19 +36,9 @@ pub(crate) async fn commit_slot_change(
     incarnation: Option<Incarnation>,
     change: SlotChange,
 ) -> Result<Outcome, SqlError> {
-    let commit = Commit {
-        txn_id: TxnId(quire_kit::random::u128()),
-        snapshot: client.known_view().map_or(Lsn(0), |view| view.lsn),
-        isolation: Isolation::ReadCommitted,
-        catalog: vec![],
-        writes: vec![],
-        reads: vec![],
-        needs: vec![],
-        notifications: vec![],
-        lacks_locks: false,
-        incarnation,
-        stream: StreamRequest { slots: vec![change], messages: vec![] },
-    };
+    let snapshot = client.known_view().map_or(Lsn(0), |view| view.lsn);
+    let stream = StreamRequest { slots: vec![change], ..StreamRequest::default() };
+    let commit = Commit::of_stream(TxnId(quire_kit::random::u128()), snapshot, incarnation, stream);
     Box::pin(client.commit(commit)).await.map_err(client_error)
 }
 

@@ -34,6 +34,7 @@ use crate::transaction::access::default_privileges::initial_privileges;
 use crate::transaction::deferred_checks::{DeferredChecks, Key, PendingKeys};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
 use crate::transaction::logical_messages::LogicalMessages;
+use crate::transaction::own_changes::OwnChanges;
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
 use crate::transaction::pinned_ids::IdPin;
@@ -49,8 +50,10 @@ pub(crate) struct Transaction {
     pub(crate) id: TxnId,
     pub(crate) isolation: Isolation,
     pub(crate) read_only: bool,
-    /// The point in the database's history that the transaction reads, if not the present. Such a transaction is read-only.
+    /// The point in the database's history that the transaction reads, if not the present.
     pub(crate) as_of: Option<PastPoint>,
+    /// Whether `quire.as_of` names that point. The transaction then takes no locks and is read-only, unlike one with an imported snapshot.
+    pub(crate) reads_history: bool,
     /// Whether the transaction runs in the template database, where only roles can be changed.
     pub(crate) roles_only: bool,
     /// Whether the isolation level was requested as READ UNCOMMITTED, which behaves as READ COMMITTED.
@@ -70,7 +73,7 @@ pub(crate) struct Transaction {
     catalog: Arc<Catalog>,
     /// A number that grows whenever the catalog's tables or publications may have changed. No pending write starts with the first value.
     pub(super) catalog_epoch: u64,
-    pub(super) changes: Arc<Vec<CatalogChange>>,
+    pub(super) changes: OwnChanges,
     pub(super) writes: Writes,
     /// Counts the buffered rows and the events of deferred triggers against the memory limit.
     row_memory: Tally,
@@ -157,6 +160,7 @@ impl Transaction {
             isolation,
             read_only,
             as_of: None,
+            reads_history: false,
             roles_only: false,
             uncommitted: false,
             deferrable: false,
@@ -167,7 +171,7 @@ impl Transaction {
             catalog: view.catalog.clone(),
             catalog_epoch: 1,
             view,
-            changes: Arc::default(),
+            changes: OwnChanges::default(),
             writes: Writes::default(),
             row_memory: Tally::default(),
             write_snapshot: None,
@@ -253,6 +257,7 @@ impl Transaction {
         transaction.catalog = scope.catalog.clone();
         transaction.queried = true;
         transaction.as_of = scope.as_of;
+        transaction.reads_history = scope.reads_history;
         transaction.locks = scope.locks.clone();
         transaction
     }
@@ -385,7 +390,13 @@ impl Transaction {
 
     /// Moves the transaction to a newer read view, as READ COMMITTED does for each statement. Fails with 40001 if a table that the
     /// transaction has written was altered, because its rows were built for the old definition.
-    pub(crate) fn refresh(&mut self, view: Arc<View>) -> Result<(), SqlError> {
+    pub(crate) fn refresh(&mut self, mut view: Arc<View>) -> Result<(), SqlError> {
+        // The log does not have the rows of a new clone yet.
+        for (id, _) in self.writes.iter().filter(|(_, write)| write.share.is_some()) {
+            if let Some(rows) = self.view.tables.get(id) {
+                Arc::make_mut(&mut view).tables.insert(*id, rows.clone());
+            }
+        }
         if !Arc::ptr_eq(&view.catalog, &self.view.catalog) {
             self.catalog = self.apply_own_changes(view.catalog.clone())?;
             self.catalog_epoch += 1;
@@ -393,6 +404,10 @@ impl Transaction {
             self.writes
                 .iter_mut()
                 .for_each(|(id, write)| write.version = self.catalog.tables.get(id).map_or(write.version, |table| table.version));
+        }
+        // A slot that sends all tables changes what writes must keep, as a publication does.
+        if view.stream.sends_all_tables(self.catalog.database) != self.view.stream.sends_all_tables(self.catalog.database) {
+            self.catalog_epoch += 1;
         }
         self.view = view;
         self.at_hand = false;
@@ -454,6 +469,7 @@ impl Transaction {
             began: self.began,
             reads: self.certified_reads().or_else(|| self.caller_reads.clone()),
             as_of: self.as_of,
+            reads_history: self.reads_history,
             locks: self.locks.clone(),
             is_repeatable: self.is_repeatable(),
             may_restart: self.may_restart,
@@ -487,7 +503,7 @@ impl Transaction {
     }
 
     pub(crate) fn check_writable(&self, what: &str) -> Result<(), SqlError> {
-        if self.only_reads() || self.roles_only || self.as_of.is_some() {
+        if self.only_reads() || self.roles_only || self.reads_history {
             return Err(SqlError::new(sqlstate::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {what} in a read-only transaction")));
         }
         Ok(())
@@ -543,7 +559,7 @@ impl Transaction {
             self.writes.retain(|table| table != id);
             if self.changes.iter().any(|c| matches!(c, CatalogChange::CreateTable(def) if def.id == *id)) {
                 // Created and dropped by the same transaction: nothing goes to the log.
-                Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
+                self.changes.retain(|c| c.relation() != Some(*id));
                 Arc::make_mut(&mut self.catalog).apply(&change);
                 return Ok(());
             }
@@ -551,7 +567,7 @@ impl Transaction {
         if let CatalogChange::DropSequence(id) = &change
             && self.changes.iter().any(|c| matches!(c, CatalogChange::CreateSequence(def) if def.id == *id))
         {
-            Arc::make_mut(&mut self.changes).retain(|c| c.relation() != Some(*id));
+            self.changes.retain(|c| c.relation() != Some(*id));
             Arc::make_mut(&mut self.catalog).apply(&change);
             return Ok(());
         }
@@ -559,7 +575,7 @@ impl Transaction {
         let earlier = self.catalog_if_coverage_matters(&change);
         for change in std::iter::once(change).chain(rights) {
             Arc::make_mut(&mut self.catalog).apply(&change);
-            Arc::make_mut(&mut self.changes).push(change);
+            self.changes.push(change);
         }
         if let Some(earlier) = earlier {
             self.warn_of_lost_coverage(&earlier);
@@ -573,7 +589,7 @@ impl Transaction {
         self.write_snapshot.get_or_insert(self.view.lsn);
         self.catalog_epoch += 1;
         changes.iter().for_each(|change| Arc::make_mut(&mut self.catalog).apply(change));
-        Arc::make_mut(&mut self.changes).extend(changes);
+        changes.into_iter().for_each(|change| self.changes.push(change));
         Ok(())
     }
 
@@ -582,8 +598,8 @@ impl Transaction {
         self.changes.iter().filter(|change| matches!(change, CatalogChange::DropTable { .. })).filter_map(CatalogChange::relation).collect()
     }
 
-    /// Makes a new table a clone that shares the segments of a table in `source`. Only the current statement sees their rows, so it must be
-    /// the transaction's last.
+    /// Makes a new table a clone that shares the segments of a table in `source`. The log checks no other changes of its rows, so the
+    /// statement must be the transaction's last.
     pub(crate) fn share(&mut self, what: &str, table: &TableDef, share: Share, source: &View) -> Result<(), SqlError> {
         let segments = source.tables.get(&share.from).map(|rows| rows.segments.clone()).unwrap_or_default();
         let rows = TableView { next_row_id: share.next_row_id, segments, deleted: share.deleted.clone(), ..TableView::default() };
@@ -618,7 +634,8 @@ impl Transaction {
         if write.streaming.epoch != self.catalog_epoch
             && let Some(def) = def
         {
-            write.set_published(!is_temporary && !self.catalog.published_actions(table).is_empty(), def);
+            let is_listed = !is_temporary && !self.catalog.published_actions(table).is_empty();
+            write.set_streamed(is_listed, !is_temporary && self.view.stream.sends_table(&self.catalog, table), def);
             (write.streaming.epoch, write.streaming.checked) = (self.catalog_epoch, Actions::NONE);
         }
         Ok(write)
@@ -714,7 +731,7 @@ impl Transaction {
     /// state.
     pub(crate) fn redefine_sequence(&mut self, old: &SequenceDef, new: SequenceDef) -> Result<(), SqlError> {
         self.check_writable("ALTER SEQUENCE")?;
-        let own = Arc::make_mut(&mut self.changes).iter_mut().find_map(|change| match change {
+        let own = self.changes.iter_mut().find_map(|change| match change {
             CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } if sequence.id == new.id => {
                 Some(sequence)
             }
@@ -736,7 +753,7 @@ impl Transaction {
         if self.changes.is_empty() {
             return;
         }
-        for change in Arc::make_mut(&mut self.changes) {
+        for change in self.changes.iter_mut() {
             if let CatalogChange::CreateSequence(sequence) | CatalogChange::ReplaceSequence { sequence, .. } = change
                 && let Some(position) = own.uncommitted(sequence.id)
             {

@@ -1,6 +1,6 @@
 //! Replication slots, which are state of the log.
 
-use crate::{DatabaseId, LogTime, Lsn, StreamPosition};
+use crate::{Catalog, DatabaseId, LogTime, Lsn, Stream, StreamPosition, TableId, ViewDef};
 
 /// The most replication slots of a cluster. Every commit that changes rows looks at each.
 pub const SLOTS_MAX: usize = 100;
@@ -13,6 +13,7 @@ pub struct Slot {
     /// A random number that tells the slot from an earlier one of the same name.
     pub id: u64,
     pub database: DatabaseId,
+    pub plugin: Plugin,
     /// Whether the slot ends with the session that created it.
     pub is_temporary: bool,
     /// The option `failover`, for the catalogs. Every slot survives a failover.
@@ -26,6 +27,44 @@ pub struct Slot {
     pub restart_at: LogTime,
     /// Set once the slot can no longer be read.
     pub loss: Option<SlotLoss>,
+}
+
+/// The output plugin of a slot, which decides the format of its messages. The numbers are stored. All but the first need feature level 11.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Plugin {
+    #[default]
+    Pgoutput = 0,
+    Wal2json = 1,
+    TestDecoding = 2,
+}
+
+impl Plugin {
+    pub const ALL: [Plugin; 3] = [Plugin::Pgoutput, Plugin::Wal2json, Plugin::TestDecoding];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Plugin::Pgoutput => "pgoutput",
+            Plugin::Wal2json => "wal2json",
+            Plugin::TestDecoding => "test_decoding",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Plugin> {
+        Plugin::ALL.into_iter().find(|plugin| plugin.name() == name)
+    }
+}
+
+impl Stream {
+    /// Whether a database has a valid slot whose plugin needs no publication.
+    pub fn sends_all_tables(&self, database: DatabaseId) -> bool {
+        self.slots.values().any(|slot| slot.database == database && slot.plugin != Plugin::Pgoutput && slot.loss.is_none())
+    }
+
+    /// Whether a slot sends a table of the catalog's database without a publication. The caller excludes temporary tables.
+    pub fn sends_table(&self, catalog: &Catalog, table: TableId) -> bool {
+        self.sends_all_tables(catalog.database)
+            && catalog.tables.get(&table).is_some_and(|def| catalog.view_by_name(def.schema, &ViewDef::name_of_query(table)).is_none())
+    }
 }
 
 /// The reason why a slot can no longer be read.
@@ -45,6 +84,7 @@ pub enum SlotChange {
         name: String,
         id: u64,
         database: DatabaseId,
+        plugin: Plugin,
         is_temporary: bool,
         has_failover: bool,
         copy_of: Option<String>,

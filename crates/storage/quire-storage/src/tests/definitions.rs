@@ -261,12 +261,20 @@ fn slots_publications_and_the_streams_position_are_read_again() {
         comment: None,
     }));
     let publish = |was, now| (vec![CatalogChange::Publication(PublicationChange { was, now })], StreamRequest::default());
-    let slot = |change| (vec![], StreamRequest { slots: vec![change], messages: vec![] });
+    let slot = |change| (vec![], StreamRequest { slots: vec![change], ..StreamRequest::default() });
     let message = LogicalMessage { database, is_transactional: true, prefix: "p".into(), content: "c".into() };
     let views = views_read_again([
         publish(None, publication.clone()),
-        slot(SlotChange::Create { name: "s".into(), id: 1, database, is_temporary: false, has_failover: true, copy_of: None }),
-        (vec![], StreamRequest { slots: vec![], messages: vec![message] }),
+        slot(SlotChange::Create {
+            name: "s".into(),
+            id: 1,
+            database,
+            plugin: Default::default(),
+            is_temporary: false,
+            has_failover: true,
+            copy_of: None,
+        }),
+        (vec![], StreamRequest { messages: vec![message], ..StreamRequest::default() }),
         slot(SlotChange::Lose { name: "s".into(), id: 1, if_needs: None, loss: SlotLoss { is_removed: true, detail: "why".into() } }),
         slot(SlotChange::Drop { name: "s".into(), id: 1 }),
         publish(publication, None),

@@ -101,7 +101,7 @@ async fn create_slot(client: &StorageClient, name: &str) -> Lsn {
         has_failover: false,
         copy_of: None,
     };
-    let stream = StreamRequest { slots: vec![create], messages: vec![] };
+    let stream = StreamRequest { slots: vec![create], ..StreamRequest::default() };
     client.commit(Commit { writes: vec![], stream, ..ledger::one_row() }).await.unwrap().committed().unwrap()
 }
 

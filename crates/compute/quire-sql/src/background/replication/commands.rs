@@ -103,7 +103,7 @@ async fn create_replication_slot(session: &mut Session, slot: CreateSlot) -> Res
         SlotSnapshot::Export => Some(Box::new(session.lock_snapshot(view.lsn).await?)),
         SlotSnapshot::Use => {
             *session.statement.cell.imported.lock() = Some(PastPoint::Lsn(view.lsn));
-            session.import_snapshot(&exported(view.lsn))?;
+            Box::pin(session.adopt_snapshot(view.lsn)).await?;
             None
         }
         SlotSnapshot::Nothing => None,

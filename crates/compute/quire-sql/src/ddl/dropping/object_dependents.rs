@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quire_types::{
-    Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, KeyPart,
-    Lookup, TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
+    Catalog, CatalogChange, ColumnDef, ColumnId, ConstraintDef, EventTrigger, FunctionDef, FunctionId, FunctionType, Generated, IndexKey,
+    KeyPart, Lookup, TableDef, TableId, TriggerChange, TriggerDef, TypeChange, TypeDef, TypeId, TypeKind, ViewDef,
 };
 use sqlparser::ast::Ident;
 
@@ -44,6 +44,7 @@ struct Dependents {
     /// The descriptions of the defaults that the remaining views lose.
     defaults: Vec<String>,
     triggers: Vec<Arc<TriggerDef>>,
+    event_triggers: Vec<EventTrigger>,
     policies: Vec<PolicyOf>,
     types: Vec<Arc<TypeDef>>,
     /// The types that survive a DROP … CASCADE, each with the names of its attributes or CHECKs that must be dropped.
@@ -62,6 +63,7 @@ impl Dependents {
         let fires_with_it = |trigger: &&Arc<TriggerDef>| {
             used == UsedObject::Function(trigger.function) || trigger.condition.as_ref().is_some_and(|sql| used.is_in(sql))
         };
+        let calls_it = |trigger: &&EventTrigger| used == UsedObject::Function(trigger.function);
         let policies_of = |table: &Arc<TableDef>| {
             let using = table.row_security.policies.iter().filter(|policy| policy.exprs().any(|expr| used.is_in(&expr.sql)));
             using.map(|policy| (table.id, policy.name.clone())).collect::<Vec<PolicyOf>>()
@@ -82,6 +84,7 @@ impl Dependents {
             views: catalog.views.values().filter(|view| used.is_in(&view.sql)).cloned().collect(),
             defaults: view_defaults::described(catalog, &|view, sql| used.is_in(sql) && !used.is_in(&view.sql)),
             triggers: catalog.triggers.values().filter(fires_with_it).cloned().collect(),
+            event_triggers: catalog.event_triggers_of(catalog.database).filter(calls_it).cloned().collect(),
             policies: tables.iter().copied().flat_map(policies_of).collect(),
             types,
             parts_of_types: staying.into_iter().filter_map(parts_of).collect(),
@@ -90,9 +93,10 @@ impl Dependents {
     }
 
     fn is_empty(&self) -> bool {
-        let Dependents { tables, views, defaults, triggers, policies, types, parts_of_types, functions } = self;
+        let Dependents { tables, views, defaults, triggers, event_triggers, policies, types, parts_of_types, functions } = self;
         tables.len() + views.len() + defaults.len() + triggers.len() + policies.len() + types.len() + parts_of_types.len() + functions.len()
             == 0
+            && event_triggers.is_empty()
     }
 
     /// Describes each dependent definition for messages.
@@ -104,6 +108,7 @@ impl Dependents {
         all.extend(self.views.iter().map(|view| described(catalog, path, view.id)));
         all.extend(self.defaults.iter().cloned());
         all.extend(self.triggers.iter().map(|trigger| format!("trigger {} on {}", trigger.name, described(catalog, path, trigger.table))));
+        all.extend(self.event_triggers.iter().map(|trigger| format!("event trigger {}", trigger.name)));
         all.extend(self.policies.iter().map(|policy| policies::described(catalog, path, policy)));
         all.extend(self.types.iter().map(|ty| format!("type {}", shown(catalog, path, ty))));
         for (ty, parts) in &self.parts_of_types {
@@ -250,6 +255,7 @@ async fn drop_users(
     if !cascade && !users.is_empty() {
         return Err(dependent_objects_error(what, &users.iter().map(|user| format!("{user} depends on {what}")).collect::<Vec<_>>()));
     }
+    dependents.event_triggers.iter().try_for_each(|trigger| transaction.change(TAG, trigger.removal()))?;
     let Dependents { tables, views, triggers, policies, types, parts_of_types, functions, .. } = dependents;
     drop_policies(transaction, TAG, &path, &policies)?;
     for trigger in triggers {

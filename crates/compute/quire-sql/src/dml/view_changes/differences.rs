@@ -41,7 +41,7 @@ pub(super) async fn difference(refresh: &mut Refresh<'_>, kept: &mut Kept, basis
     };
     let shape = refresh.shape;
     match (&shape.method, &mut kept.sums) {
-        (Method::Groups(reason), _) => Box::pin(recompute_groups(refresh, terms, *reason)).await,
+        (Method::Groups(reason), _) => Box::pin(recompute_groups(refresh, terms, reason)).await,
         (Method::KeptSums(_), None) => Box::pin(recompute_groups(refresh, terms, TOO_MANY_GROUPS)).await,
         _ if terms.is_empty() => Ok(Ok(Difference { way: Way::Changes, outdated: vec![], new_rows: vec![] })),
         (Method::KeptSums(_), Some(sums)) => Box::pin(add_to_kept_sums(refresh, sums, terms)).await,
@@ -62,12 +62,12 @@ async fn run_terms(refresh: &mut Refresh<'_>, kept: &mut Kept, basis: &Basis<'_>
     let shape = refresh.shape;
     let now = refresh.transaction.view().clone();
     let mut changed: Vec<(usize, Vec<RecordBatch>)> = vec![];
-    for at in 0..shape.tables.len() {
-        match Box::pin(table_changes(refresh.cx, &shape.tables[at], basis, &now)).await? {
+    for (at, table) in shape.tables.iter().enumerate() {
+        match Box::pin(table_changes(refresh.cx, table, basis, &now)).await? {
             Err(reason) => return Ok(Err(reason)),
             Ok(rows) if rows.is_empty() => {}
             Ok(_) if changed.len() == CHANGED_TABLES_MAX => return Ok(Err("too many tables have changed")),
-            Ok(rows) if shape.tables[at].is_nullable() => changed.push((at, Box::pin(partner_changes(refresh, kept, at, rows)).await?)),
+            Ok(rows) if table.is_nullable() => changed.push((at, Box::pin(partner_changes(refresh, kept, at, rows)).await?)),
             Ok(rows) => changed.push((at, rows)),
         }
     }

@@ -30,8 +30,8 @@ impl Kept {
     /// Computes what the view keeps. Returns the view's rows if they follow from that, so that its query need not run as well.
     pub(super) async fn load(&mut self, refresh: &mut Refresh<'_>) -> Result<Option<RecordBatch>, SqlError> {
         let shape = refresh.shape;
-        for at in 0..shape.tables.len() {
-            if shape.tables[at].is_nullable()
+        for (at, table) in shape.tables.iter().enumerate() {
+            if table.is_nullable()
                 && let Some(counts) = loaded_rows(refresh, Step::AllPartnerCounts(at)).await?
             {
                 self.partners.insert(at, RowCounts::of_signed(&counts, 0).map_err(arrow_error)?);

@@ -56,7 +56,8 @@ mod tests {
 
     /// The names of the functions that each session registers for itself, so that the shared registry lacks them, and that the table of
     /// kernels does not mark as [`Kernel::Session`].
-    const SESSION_KERNELS: &str = "current_user pg_sleep txid_current quire_ordinals quire_option_name quire_option_value \
+    const SESSION_KERNELS: &str = "current_user pg_sleep txid_current txid_current_if_assigned txid_current_snapshot txid_status quire_xid_age \
+        quire_ordinals quire_option_name quire_option_value \
         quire_acl_grantor quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors \
         quire_partition_tables quire_partition_parents quire_partition_leaves quire_partition_levels";
 

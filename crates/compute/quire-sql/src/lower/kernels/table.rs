@@ -74,7 +74,7 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("booland_statefunc", Sql("($1::int4 & $2::int4)::bool")),
     ("boolor_statefunc", Sql("($1::int4 | $2::int4)::bool")),
     // Numbers
-    ("pi random", Same),
+    ("pi", Same),
     ("random(int4,int4) random(int8,int8) random(numeric,numeric)", Named("quire_random_between")),
     ("abs(numeric) ceil(numeric) ceiling(numeric) floor(numeric) round(numeric) round(numeric,int4) sign(numeric) trunc(numeric) \
       trunc(numeric,int4)", Rust(special::rounding)),
@@ -95,6 +95,20 @@ const KERNELS: &[(&str, Kernel)] = &[
     ("cash_mul_flt4 cash_mul_flt8 cash_mul_int2 cash_mul_int4 cash_mul_int8", Named("quire_money_multiply")),
     ("flt4_mul_cash flt8_mul_cash int2_mul_cash int4_mul_cash int8_mul_cash", Swapped("quire_money_multiply")),
     ("cash_div_cash cash_div_flt4 cash_div_flt8 cash_div_int2 cash_div_int4 cash_div_int8", Named("quire_money_divide")),
+    // Hashes
+    ("hash_array hash_array_extended hash_multirange hash_multirange_extended hash_numeric hash_numeric_extended hash_range \
+      hash_range_extended hash_record hash_record_extended hashbool hashboolextended hashbytea hashbyteaextended hashdate hashdateextended \
+      hashenum hashenumextended hashfloat4 hashfloat4extended hashfloat8 hashfloat8extended hashinet hashinetextended hashint2 \
+      hashint2extended hashint4 hashint4extended hashint8 hashint8extended hashmacaddr hashmacaddrextended hashmacaddr8 \
+      hashmacaddr8extended hashname hashnameextended hashoid hashoidextended hashtid hashtidextended interval_hash interval_hash_extended \
+      jsonb_hash jsonb_hash_extended time_hash time_hash_extended timestamp_hash timestamp_hash_extended timestamptz_hash \
+      timestamptz_hash_extended timetz_hash timetz_hash_extended uuid_hash uuid_hash_extended", Named("quire_hash")),
+    ("hashbpchar", Sql("hashtext($1::text)")),
+    ("hashbpcharextended", Sql("hashtextextended($1::text, $2)")),
+    ("hashchar", Sql("hashint4($1::int4)")),
+    ("hashcharextended", Sql("hashint4extended($1::int4, $2)")),
+    ("citext_hash", Sql("hashtext(lower($1::text))")),
+    ("citext_hash_extended", Sql("hashtextextended(lower($1::text), $2)")),
     // Bits and bytes
     ("bitand int2and int4and int8and macaddr8_and macaddr_and", Named("quire_and_bits")),
     ("bitxor int2xor int4xor int8xor", Named("quire_xor_bits")),
@@ -323,16 +337,25 @@ const KERNELS: &[(&str, Kernel)] = &[
       pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared setval", Session),
     ("inet_client_addr inet_client_port inet_server_addr inet_server_port pg_backend_pid pg_client_encoding pg_conf_load_time \
       pg_is_in_recovery pg_last_xact_replay_timestamp pg_postmaster_start_time", Session),
-    ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot pg_current_xact_id txid_current",
+    ("pg_notify pg_listening_channels pg_notification_queue_usage pg_trigger_depth pg_export_snapshot",
      Session),
     ("pg_blocking_pids pg_cancel_backend pg_isolation_test_session_is_blocked pg_safe_snapshot_blocking_pids pg_terminate_backend",
      Session),
     ("pg_stat_clear_snapshot pg_stat_force_next_flush pg_stat_get_numscans pg_stat_reset pg_stat_statements_reset", Session),
+    ("pg_stat_reset_shared pg_stat_reset_single_function_counters pg_stat_reset_single_table_counters pg_stat_reset_slru \
+      pg_stat_reset_subscription_stats", Session),
     ("pg_logical_emit_message pg_prewarm", Session),
+    ("current_query quire_event_answer", Session),
     ("pg_sleep pg_sleep_for pg_sleep_until", Named("pg_sleep")),
     ("getpgusername", Named("current_user")),
-    // Transaction ids do not wrap around here, so none grows old.
-    ("age(xid) mxid_age", Sql("CASE WHEN $1 IS NOT NULL THEN 0 END")),
+    // Transaction ids
+    ("txid_current txid_current_if_assigned txid_current_snapshot txid_status", Session),
+    ("pg_current_xact_id", Named("txid_current")),
+    ("pg_current_xact_id_if_assigned", Named("txid_current_if_assigned")),
+    ("pg_current_snapshot", Named("txid_current_snapshot")),
+    ("pg_xact_status", Named("txid_status")),
+    ("age(xid) age(int8)", Named("quire_xid_age")),
+    ("mxid_age", Sql("CASE WHEN $1 IS NOT NULL THEN 0 END")),
     // The catalogs
     ("pg_size_pretty(numeric)", Sql("pg_size_pretty($1::int8)")),
     ("pg_database_size pg_indexes_size pg_relation_size pg_table_size pg_total_relation_size pg_size_pretty pg_relation_filepath", Session),

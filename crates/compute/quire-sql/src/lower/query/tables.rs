@@ -143,7 +143,14 @@ impl Lowering<'_> {
         let Rows { plan, mut values } = self.scanned(name, provider, &columns)?;
         let id_and_key: Vec<df::Expr> = values.drain(wanted.columns.len()..).map(|value| value.expr).collect();
         for column in &wanted.hidden {
-            let value = hidden_value(*column, &def, place, || id_and_key[0].clone());
+            let value = match column {
+                HiddenColumn::Xmin => {
+                    let arguments = [lit(i64::from(def.id.0)), id_and_key[0].clone()];
+                    self.kernel("quire_row_xmin", arguments.map(|id| Value::plain(id, Type::INT8, DataType::Int64)).into(), Type::INT8)?
+                        .expr
+                }
+                _ => hidden_value(*column, &def, place, || id_and_key[0].clone()),
+            };
             values.push(self.value(value, column.ty(wanted.relation.row_type))?);
         }
         if wanted.locker.is_some() {
@@ -179,10 +186,8 @@ impl Lowering<'_> {
     }
 }
 
-/// Builds the expression for a system column from the row id. Rows do not record their transactions: `xmin` is computed from the row
-/// version's unique `ctid`.
+/// Builds the expression for a system column from the row id.
 fn hidden_value(column: HiddenColumn, table: &TableDef, place: usize, id: impl Fn() -> df::Expr) -> df::Expr {
-    let ctid = || row_places::udf().call(vec![id()]);
     match column {
         HiddenColumn::RowId if place == 0 => id(),
         // The transaction's own rows keep their ids.
@@ -191,9 +196,8 @@ fn hidden_value(column: HiddenColumn, table: &TableDef, place: usize, id: impl F
             df::Expr::Case(Case::new(None, vec![committed], Some(Box::new(id()))))
         }
         HiddenColumn::TableOid => lit(i64::from(table.id.0)),
-        HiddenColumn::Ctid => ctid(),
-        HiddenColumn::Xmin => row_places::version_udfs()[0].call(vec![ctid()]),
+        HiddenColumn::Ctid => row_places::udf().call(vec![id()]),
         HiddenColumn::Xmax | HiddenColumn::Cmin | HiddenColumn::Cmax => lit(0i64),
-        HiddenColumn::WholeRow => unreachable!("a whole row is made of the columns"),
+        HiddenColumn::WholeRow | HiddenColumn::Xmin => unreachable!("the caller builds a whole row and xmin"),
     }
 }

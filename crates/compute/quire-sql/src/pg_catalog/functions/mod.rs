@@ -3,6 +3,7 @@
 pub(super) mod advisory_functions;
 pub(super) mod catalog_functions;
 pub(super) mod connection;
+pub(super) mod event_functions;
 pub(super) mod exploded;
 pub(super) mod object_names;
 mod prewarm;
@@ -14,3 +15,4 @@ pub(crate) mod transaction_functions;
 pub(super) mod type_functions;
 pub(crate) mod udf;
 pub(super) mod updatable;
+pub(crate) mod xid_functions;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, ListBuilder, StringArray, StringBuilder};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field};
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use crate::base::errors::during_recovery;
 use crate::pg_catalog::functions::udf::{Body, argument, describe, flags, nothing, register_all, repeat, text_of, truths, wrong_argument};
 use crate::pg_catalog::server::role;
 use crate::transaction::scope::ScopeCell;
-use crate::transaction::session_calls::{change_setting, setting, transaction_number};
+use crate::transaction::session_calls::{change_setting, setting};
 
 /// The exclusive upper limit on the length of a NOTIFY payload, as in PostgreSQL. `CHANNEL_BYTES` is the limit for a channel's name.
 const PAYLOAD_BYTES: usize = 8000;
@@ -97,8 +97,6 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
             Ok(Arc::new(Int32Array::from(vec![cell.trigger_depth.load(Ordering::Relaxed); n])))
         }),
         ("pg_is_in_recovery", DataType::Boolean, |cell, _, n| Ok(truths(vec![is_standby(cell); n]))),
-        ("txid_current", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
-        ("pg_current_xact_id", DataType::Int64, |cell, _, n| Ok(Arc::new(Int64Array::from(vec![transaction_number(cell); n])))),
         ("pg_export_snapshot", DataType::Utf8, |cell, _, n| Ok(repeat(Some(&as_of::exported(cell.get().view.lsn)), n))),
         ("pg_size_pretty", DataType::Utf8, |_, args, _| describe(args, |bytes| Some(size_pretty(bytes)))),
     ];

@@ -4,7 +4,7 @@ pub(super) mod classes;
 pub(super) mod comments;
 pub(crate) mod constraints;
 pub(super) mod dependencies;
-pub(super) mod domains;
+pub(crate) mod domains;
 pub(super) mod event_triggers;
 pub(super) mod extensions;
 pub(super) mod foreign;

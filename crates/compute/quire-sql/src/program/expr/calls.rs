@@ -88,6 +88,10 @@ impl Compiler<'_> {
             (RowForm::CurrentSetting, [setting, flag]) if let Some(Constant::Boolean(may_be_missing)) = flag.as_constant() => {
                 Ok(session_values::current_setting(self.node(setting)?, *may_be_missing))
             }
+            (RowForm::Random, []) => {
+                let node = Node::direct(vec![], |_, cell| Ok(RowValue::Float(cell.random.fraction())));
+                Ok(Node { traits: node.traits | Traits::VARIES, ..node })
+            }
             (RowForm::SetConfig, [_, _, _]) => Ok(session_values::set_config(self.nodes(&call.args)?)),
             (RowForm::TypeOf, [value]) if matches!(value.kind, ExprKind::Column(_) | ExprKind::Parameter(_)) => {
                 Ok(Node::constant(RowValue::Int(value.ty.oid.into())))

@@ -62,7 +62,9 @@ fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> SessionContext {
     cell.set_state(context.state_weak_ref());
     crate::pg_catalog::register(&database, cell, &context, &engine.client);
     crate::pg_catalog::functions::transaction_functions::register(&context, cell, &engine.client);
+    crate::pg_catalog::functions::xid_functions::register(&context, cell);
 
     register_time_functions(&context, &cell.moments, &cell.types);
+    cell.random.register(&context);
     context
 }

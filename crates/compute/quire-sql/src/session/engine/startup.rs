@@ -32,7 +32,7 @@ use quire_operators::held_rows::HeldRows;
 use quire_operators::spill_limits::with_node_limit;
 use quire_operators::wide_rows;
 use quire_optimizer::OptimizerOptions;
-use quire_passes::pipeline;
+use quire_passes::{groups_in_one_partition, pipeline};
 use quire_settings::options::{EngineOptions, SessionOptions};
 use quire_table::aggregations::Aggregations;
 use quire_table::document_parts::DocumentParts;
@@ -45,7 +45,7 @@ use quire_types::{RequiredPrivilege, Rights, RightsTarget};
 
 use crate::SqlError;
 use crate::base::builtin::DATABASE;
-use crate::planner::distributed::task_host::{TaskHost, around_cut};
+use crate::planner::distributed::task_host::{Cutting, TaskHost, around_cut};
 use crate::planner::engine::Engine;
 use crate::planner::locks::lock_limits;
 use crate::planner::plan_cache::PlanCache;
@@ -222,7 +222,7 @@ fn physical_plan<'a>(
     session: &'a dyn PlannerSession,
 ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>, DataFusionError>> {
     async move {
-        let narrowed = with_smaller_batches(plan, session)?;
+        let narrowed = narrowed_for(plan, session)?;
         let session = narrowed.as_deref().map_or(session, |state| state as &dyn PlannerSession);
         let plan = pipeline::after_optimizer(lock_limits::apply(plan.clone())?, session.config_options())?;
         DefaultPhysicalPlanner::with_extension_planners(vec![
@@ -236,9 +236,13 @@ fn physical_plan<'a>(
     .boxed()
 }
 
-/// Returns a copy of the session with a lower batch size, if a plan's [wide rows](wide_rows) need one.
-fn with_smaller_batches(plan: &LogicalPlan, session: &dyn PlannerSession) -> Result<Option<Box<SessionState>>, DataFusionError> {
-    let Some(config) = wide_rows::config_for(plan, session)? else { return Ok(None) };
+/// Returns a copy of the session with a lower batch size, if a plan's [wide rows](wide_rows) need one, or with one partition for its groups.
+fn narrowed_for(plan: &LogicalPlan, session: &dyn PlannerSession) -> Result<Option<Box<SessionState>>, DataFusionError> {
+    let mut config = wide_rows::config_for(plan, session)?;
+    if session.config_options().extensions.get::<Cutting>().is_none() && groups_in_one_partition(plan, session.config())? {
+        config = Some(config.unwrap_or_else(|| session.config().clone()).with_target_partitions(1));
+    }
+    let Some(config) = config else { return Ok(None) };
     let mut state = Box::new(session.as_any().downcast_ref::<SessionState>().expect("every query is planned in a SessionState").clone());
     *state.config_mut() = config;
     Ok(Some(state))

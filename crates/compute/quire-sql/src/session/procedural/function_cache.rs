@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use quire_plpgsql::{Error, Function, RowType, Sql};
-use quire_syntax::parse::TextSource;
+use quire_plpgsql::{Error, Function, RowType};
 use quire_types::{Catalog, FunctionDef, FunctionId, TableId, TypeId};
 use tokio::time::Instant;
 
@@ -45,15 +44,15 @@ pub(crate) struct Procedural {
     functions: HashMap<(FunctionId, Option<TableId>), Vec<(Arc<FunctionDef>, Arc<Function>)>>,
     row_types: HashMap<TypeId, Option<Arc<RowType>>>,
     /// The cache of dynamic SQL that PL/pgSQL's EXECUTE has run more than once.
-    dynamic: TextCache<Arc<Text>>,
+    dynamic: TextCache<Arc<[Arc<Text>]>>,
 }
 
 impl Procedural {
-    pub(super) fn dynamic_text(&mut self, sql: &str, catalog: &Catalog) -> Result<Arc<Text>, Error> {
+    pub(super) fn dynamic_text(&mut self, sql: &str, catalog: &Catalog) -> Result<Arc<[Arc<Text>]>, Error> {
         if let Some(known) = self.dynamic.get(sql) {
             return Ok(known.clone());
         }
-        let text = Arc::new(Text::read(sql, Sql::Statement, catalog, TextSource::User)?.allowed()?);
+        let text = Text::read_dynamic(sql, catalog)?;
         if self.dynamic.recurs(sql) {
             self.dynamic.insert(sql, text.clone());
         }

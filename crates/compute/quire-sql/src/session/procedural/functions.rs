@@ -46,9 +46,6 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
         _ if function.returns_set => Kind::SetOf,
         _ => Kind::Function,
     };
-    if kind == Kind::EventTrigger && !function.arguments.is_empty() {
-        return Err(SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, "event trigger functions cannot have declared arguments"));
-    }
     // `function` may have the types of a call in the places of polymorphic ones.
     let declared = catalog.functions.get(function.id).filter(|_| !checks).map_or(function, AsRef::as_ref);
     let signature = Signature {
@@ -58,7 +55,23 @@ pub(crate) fn read(statement: &StatementContext, function: &FunctionDef, checks:
         returns: ty(if kind == Kind::EventTrigger { FunctionType::VOID } else { function.returns })?,
         kind,
     };
-    as_one_text(|| quire_plpgsql::parse(body, &signature, &SessionParseContext { statement, checks, collation })).map_err(outer)
+    let parse = |signature: &Signature| {
+        as_one_text(|| quire_plpgsql::parse(body, signature, &SessionParseContext { statement, checks, collation })).map_err(outer)
+    };
+    if kind != Kind::EventTrigger {
+        return parse(&signature);
+    }
+    let parsed = match function.arguments.is_empty() {
+        true => parse(&signature),
+        false => Err(SqlError::new(sqlstate::INVALID_FUNCTION_DEFINITION, "event trigger functions cannot have declared arguments")),
+    };
+    match parsed {
+        // Lenient SQL accepts arguments and a value after RETURN.
+        Err(error) if !statement.cell.settings().lock().in_force().planning.style.strict_sql => {
+            parse(&Signature { returns: ty(function.returns)?, ..signature }).map_err(|_| error)
+        }
+        parsed => parsed,
+    }
 }
 
 impl Session {

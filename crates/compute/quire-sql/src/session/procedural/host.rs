@@ -221,7 +221,12 @@ impl Host for SessionHost<'_> {
         async move {
             let name = name.map_or_else(|| self.session.unnamed_portal(), str::to_string);
             let (text, variant) = self.load(&query)?;
-            self.respond(&text, &ReusableStatement::new(text.declared_as(&name, scroll)?, variant.parameters.clone()), None).await?;
+            if matches!(text.parsed.command.sql(), Some(sqlparser::ast::Statement::Query(_))) {
+                self.respond(&text, &ReusableStatement::new(text.declared_as(&name, scroll)?, variant.parameters.clone()), None).await?;
+            } else {
+                let response = self.respond(&text, variant.statement(&text.parsed), None).await?;
+                self.session.open_over(&name, response, text.parsed.source.clone(), scroll == Some(true)).await.map_err(inner)?;
+            }
             Ok(name)
         }
         .boxed()

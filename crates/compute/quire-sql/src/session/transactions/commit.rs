@@ -32,6 +32,7 @@ impl Session {
         let committed = match transaction.has_changes() {
             true => Box::pin(self.commit_changes(transaction)).await,
             false => {
+                transaction.locks().own_xid().inspect(|own| own.note_commit(false));
                 self.keep_temporary(transaction.temp());
                 Ok(())
             }
@@ -97,6 +98,7 @@ impl Session {
             drop(turn);
             self.statement.engine.open_sessions.statements.note_commit(clock::since(began));
             if let Outcome::Committed(lsn) = outcome {
+                transaction.locks().own_xid().inspect(|own| own.note_commit(true));
                 self.keep_temporary(temp);
                 if !told.is_empty() {
                     Box::pin(self.await_own_notifications(&told, lsn)).await;

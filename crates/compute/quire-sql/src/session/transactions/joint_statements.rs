@@ -122,7 +122,8 @@ impl Session {
     /// Whether other sessions' autocommit statements can still run in this transaction and share its commit. This is checked after a
     /// statement, since a default, a check or a policy may have called any function.
     fn can_be_joined(&self, transaction: &Transaction) -> bool {
-        transaction.changes_few_rows_only() && !self.advisory_locks.are_held()
+        let has_xid = transaction.locks().own_xid().is_some_and(|own| own.get().is_some());
+        transaction.changes_few_rows_only() && !self.advisory_locks.are_held() && !has_xid
     }
 }
 

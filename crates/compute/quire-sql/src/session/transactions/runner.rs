@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use quire_client::{PastPoint, View};
 use quire_error::sqlstate;
 use quire_syntax::statements::PgStatement;
+use quire_syntax::statements::routines::RoutineStatement;
 use quire_types::{Catalog, Isolation, Lsn, TEMPLATE_DATABASE};
 use sqlparser::ast::Statement;
 
@@ -18,12 +19,16 @@ use crate::session::connection::Session;
 use crate::session::executable::Executable;
 use crate::session::prepared::Job;
 use crate::session::transactions::attempts::may_come_from_old_view;
-use crate::session::transactions::transaction_block::Block;
+use crate::session::transactions::transaction_block::{Block, ImplicitTransaction};
 use crate::transaction::state::Transaction;
 
 /// The maximum number of attempts, each on a new snapshot, before an autocommit statement reports a conflict to its client. Locks leave few
 /// conflicts: deadlocks, and those of definitions, of the higher isolation levels, and of a log below feature level 7.
 const ATTEMPTS_MAX: usize = 100;
+
+fn creates_routine(job: Job<'_>) -> bool {
+    matches!(job.pg(), Some(PgStatement::Routine(RoutineStatement::Create(_))))
+}
 
 impl Session {
     /// Runs a statement in the open transaction block, or else in its own transaction, which is retried after a conflict. `expected` is the
@@ -68,6 +73,9 @@ impl Session {
         transaction.note_dropped_claims();
         transaction.count_memory(&self.statement.engine.held_rows.tallies);
         transaction.may_restart = outer_may_restart;
+        if !is_within_statement && creates_routine(job) && self.shared == Some(ImplicitTransaction::QueryString) {
+            self.routine_snapshot = Some(transaction.view().clone());
+        }
         if !is_within_statement && transaction.reads_to_certify().is_some() {
             Box::pin(transaction.check_reads(&self.statement.engine.client)).await?;
         }
@@ -77,6 +85,11 @@ impl Session {
 
     /// Sets a transaction block's read view for its next statement, with at most one request to the leader.
     async fn take_view(&mut self, job: Job<'_>, expected: Option<&Executable>, transaction: &mut Transaction) -> Result<(), SqlError> {
+        // The client sent both statements before that snapshot was taken, and creating a routine waits for nobody.
+        let is_recent = self.routine_snapshot.take().is_some_and(|view| Arc::ptr_eq(&view, transaction.view()));
+        if is_recent && transaction.queried && creates_routine(job) {
+            return Ok(());
+        }
         if let Some(expected) = expected.filter(|_| !transaction.is_repeatable() && !transaction.read_only) {
             let (rows, locks) = (expected.named_rows(&self.statement, job.values), transaction.locks());
             if let Some(view) = self.lock_ahead(rows.as_ref().filter(|_| expected.locks_ahead()), locks).await? {

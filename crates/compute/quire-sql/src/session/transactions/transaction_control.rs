@@ -55,6 +55,7 @@ impl Session {
     pub fn end_implicit(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         async move {
             (self.shared, self.parse_snapshot) = (None, None);
+            self.routine_snapshot = None;
             if self.implicit {
                 let finished = self.finish(true).await;
                 self.settle_advisory_locks().await;
@@ -260,7 +261,7 @@ fn apply_modes(transaction: &mut Transaction, modes: &[TransactionMode], in_save
             }
             TransactionMode::AccessMode(mode) => {
                 let read_only = *mode == TransactionAccessMode::ReadOnly;
-                if !read_only && transaction.as_of.is_some() {
+                if !read_only && transaction.reads_history {
                     return Err(SqlError::new(
                         sqlstate::READ_ONLY_SQL_TRANSACTION,
                         format!("cannot set transaction read-write mode while {AS_OF} is set"),
