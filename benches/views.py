@@ -22,11 +22,11 @@ REVENUE = "sum(l_extendedprice * (1 - l_discount)) AS revenue"
 JOINED = "FROM lineitem JOIN orders ON o_orderkey = l_orderkey"
 # `lineitem` with a `timestamptz`, in a partition for each year.
 EVENTS = [
-    "CREATE TABLE events (l_orderkey bigint, l_linenumber int, l_suppkey int, l_extendedprice numeric(15, 2), at timestamptz)"
-    " PARTITION BY RANGE (at)",
+    ("CREATE TABLE events (l_orderkey bigint, l_linenumber int, l_suppkey int, l_extendedprice numeric(15, 2), at timestamptz)"
+    " PARTITION BY RANGE (at)"),
     *(f"CREATE TABLE events_{y} PARTITION OF events FOR VALUES FROM ('{y}-01-01') TO ('{y + 1}-01-01')" for y in range(1992, 1999)),
-    "INSERT INTO events SELECT l_orderkey, l_linenumber, l_suppkey, l_extendedprice, l_shipdate + l_linenumber * interval '3 h'"
-    " FROM lineitem",
+    ("INSERT INTO events SELECT l_orderkey, l_linenumber, l_suppkey, l_extendedprice, l_shipdate + l_linenumber * interval '3 h'"
+    " FROM lineitem"),
 ]
 PRICES = "l_extendedprice = l_extendedprice + 1"
 

@@ -293,7 +293,10 @@ impl<'a> Decoder<'a> {
             all.push(Some(large));
         }
         if let Some(text) = &self.setup.text {
-            let tables: Vec<_> = truncated.into_values().filter_map(|route| route.text.as_ref()).collect();
+            // Oids are random, so the names give the order.
+            let mut routes: Vec<_> = truncated.into_values().collect();
+            routes.sort_by(|one, other| one.sent_as.name.cmp(&other.sent_as.name));
+            let tables: Vec<_> = routes.into_iter().filter_map(|route| route.text.as_ref()).collect();
             self.messages.write_text_truncations(text, &tables)?;
         } else if !truncated.is_empty() {
             self.messages.truncate(&truncated.into_values().collect::<Vec<_>>())?;

@@ -22,10 +22,22 @@ pub fn rewrite_reason(old: &TableDef, new: &TableDef, converted: &[(ColumnId, bo
             (None, _) | (_, None) => 0,
             (Some(was), _) if was.ty == column.ty && was.generated != column.generated => DEFAULT_VALUE,
             (Some(was), Some((_, false))) if is_utc && is_timestamp(was) && is_timestamp(column) && was.digits == column.digits => 0,
+            (Some(was), Some((_, false))) if is_wider_numeric(was.ty, column.ty) && column.domain.is_none() => 0,
             _ => COLUMN_REWRITE,
         };
     }
     reason
+}
+
+/// Whether a `numeric` only gains precision, which changes no stored value in PostgreSQL.
+fn is_wider_numeric(from: SqlType, to: SqlType) -> bool {
+    match (from, to) {
+        (SqlType::Numeric { precision: had, scale: had_scale }, SqlType::Numeric { precision, scale }) => {
+            had <= precision && had_scale == scale
+        }
+        (SqlType::Numeric { .. } | SqlType::Exact(_), SqlType::NUMERIC) => true,
+        _ => false,
+    }
 }
 
 /// Whether the existing rows cannot share one value of a new column without a look at each.

@@ -13,7 +13,7 @@ use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
 use datafusion::prelude::SessionConfig;
 use quire_functions::functions::{SERIES_ARRAY, series_rows};
-use quire_optimizer::{Estimator, TableStatistics, contains_expression, contains_node};
+use quire_optimizer::{Estimator, TableStatistics, contains_expression, contains_node, is_varying_call};
 use quire_table::provider::Manifests;
 use quire_types::ROW_GROUP_ROWS;
 use quire_walk::PlanWalk;
@@ -35,6 +35,10 @@ pub fn groups_in_one_partition(plan: &LogicalPlan, config: &SessionConfig) -> Re
         return Ok(false);
     }
     if !contains_node(plan, |node| Ok(forms_groups(node)))? || !has_small_tables(plan)? {
+        return Ok(false);
+    }
+    // Such a query repeats no result, and DataFusion takes a call with constant arguments for a constant of its partition.
+    if contains_expression(plan, is_varying_call)? {
         return Ok(false);
     }
     // The catalogs have no statistics, so each join of theirs would seem large.

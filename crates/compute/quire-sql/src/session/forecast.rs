@@ -12,6 +12,8 @@ use quire_binder::tree::FileFormat;
 use quire_syntax::identifiers::split;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::short_texts::is_short;
+use quire_syntax::statements::routines::{BodySyntax, RoutineStatement};
+use quire_syntax::statements::{Command, PgStatement};
 use quire_syntax::walk::{visit_expressions, visit_relations};
 use quire_types::Catalog;
 use sqlparser::ast::{Expr, ObjectName, Statement};
@@ -35,7 +37,7 @@ impl Session {
     /// Whether a request is cheap enough to run on the threads that serve connections.
     pub fn runs_briefly(&mut self, request: &mut Request) -> bool {
         let Request { statement, values, source, expected } = request;
-        let Some(sql) = statement.parsed.command.sql() else { return false };
+        let Some(sql) = statement.parsed.command.sql() else { return self.creates_routine_briefly(&statement.parsed) };
         if statement.is_of_rows {
             if expected.is_none() {
                 *expected = self.forecast_if(statement, &|session| is_short(source) && session.binds_briefly(sql));
@@ -54,6 +56,18 @@ impl Session {
                 Statement::Prepare { statement, .. } => self.binds_briefly(statement) && !FileFormat::is_named_in(source),
                 _ => false,
             }
+    }
+
+    /// Whether a statement creates a short routine after another one of its query string, and so needs neither a snapshot nor a commit. Such
+    /// scripts have a thousand routines, and moving each statement to another thread would take a quarter of their time.
+    fn creates_routine_briefly(&self, parsed: &ParsedStatement) -> bool {
+        let Command::Pg(statement) = &parsed.command else { return false };
+        let PgStatement::Routine(RoutineStatement::Create(create)) = statement.as_ref() else { return false };
+        let (Some(view), Some(BodySyntax::Text(body))) = (&self.routine_snapshot, &create.body) else { return false };
+        let has_checker = self.statement.callee.is_some() || create.language.as_deref() == Some("sql");
+        let catalog = self.statement.cell.catalog();
+        let fires = catalog.event_triggers_of(view.catalog.database).next().is_some();
+        has_checker && !fires && is_short(body) && !FileFormat::is_named_in(body)
     }
 
     /// Whether [`Session::prepare`] is cheap enough for this statement to run on the threads that serve connections. Drivers prepare a

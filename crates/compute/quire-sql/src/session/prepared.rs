@@ -7,12 +7,14 @@ use parking_lot::Mutex;
 use quire_binder::Type;
 use quire_node::logged_text::LoggedText;
 use quire_node::statement_shape::Shape;
+use quire_syntax::identifiers::fold;
 use quire_syntax::outline::StatementKind;
 use quire_syntax::parse::ParsedStatement;
 use quire_syntax::source_text::SourceText;
 use quire_syntax::statements::{Command, PgStatement};
-use sqlparser::ast::Statement;
+use sqlparser::ast::{DataType, Statement};
 
+use crate::SqlError;
 use crate::base::result::OutputColumn;
 use crate::base::row_value::RowValue;
 use crate::base::wire_type::WireType;
@@ -146,4 +148,15 @@ impl<'a> Job<'a> {
     pub(crate) fn pg(self) -> Option<&'a PgStatement> {
         if let Command::Pg(statement) = &self.statement.parsed.command { Some(statement) } else { None }
     }
+}
+
+/// Finds the last PREPARE of this name among a text's statements. Returns what it prepares, and the parameter types that it lists.
+pub(super) fn prepared_in(statements: Vec<ParsedStatement>, name: &str) -> Result<(ParsedStatement, Vec<DataType>), SqlError> {
+    let prepare = statements.into_iter().rev().find_map(|ParsedStatement { command, source }| match command.sql()? {
+        Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
+            Some((ParsedStatement { command: Command::Sql(statement.clone()), source }, data_types.clone()))
+        }
+        _ => None,
+    });
+    prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))
 }

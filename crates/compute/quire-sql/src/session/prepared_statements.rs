@@ -22,7 +22,7 @@ use crate::lower::environment::SessionEnvironment;
 use crate::planner::binding::select_values;
 use crate::planner::parameters::Parameters;
 use crate::session::connection::Session;
-use crate::session::prepared::{Prepared, Request};
+use crate::session::prepared::{Prepared, Request, prepared_in};
 use crate::transaction::named_statements::ListedStatement;
 use crate::transaction::state::Transaction;
 
@@ -205,17 +205,6 @@ impl Session {
         self.close_statement(&name);
         Ok(Response::Complete("DEALLOCATE".into()))
     }
-}
-
-/// Finds the last PREPARE of this name among a text's statements. Returns what it prepares, and the parameter types that it lists.
-pub(super) fn prepared_in(statements: Vec<ParsedStatement>, name: &str) -> Result<(ParsedStatement, Vec<DataType>), SqlError> {
-    let prepare = statements.into_iter().rev().find_map(|ParsedStatement { command, source }| match command.sql()? {
-        Statement::Prepare { name: named, data_types, statement } if fold(named) == name => {
-            Some((ParsedStatement { command: Command::Sql(statement.clone()), source }, data_types.clone()))
-        }
-        _ => None,
-    });
-    prepare.ok_or_else(|| SqlError::internal(format!("the text of \"{name}\" does not prepare it")))
 }
 
 /// Binds the arguments of an EXECUTE as `SELECT arguments`, each cast to its parameter's type.

@@ -15,7 +15,6 @@ pub(crate) mod logical_messages;
 pub(crate) mod named_statements;
 pub(crate) mod old_snapshots;
 mod outdated_reads;
-mod own_changes;
 pub(crate) mod own_sequences;
 pub(crate) mod pending_write;
 pub(crate) mod pinned_ids;

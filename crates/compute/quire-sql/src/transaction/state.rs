@@ -2,6 +2,7 @@
 
 mod counted_memory;
 pub(crate) mod log_limits;
+mod own_changes;
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -34,11 +35,11 @@ use crate::transaction::access::default_privileges::initial_privileges;
 use crate::transaction::deferred_checks::{DeferredChecks, Key, PendingKeys};
 use crate::transaction::locks::transaction_locks::{Locks, OwnedLocks};
 use crate::transaction::logical_messages::LogicalMessages;
-use crate::transaction::own_changes::OwnChanges;
 use crate::transaction::own_sequences::OwnSequences;
 use crate::transaction::pending_write::{PendingWrite, UNCOUNTED_WRITE_BYTES_MAX, Writes};
 use crate::transaction::pinned_ids::IdPin;
 use crate::transaction::scope::Scope;
+use crate::transaction::state::own_changes::OwnChanges;
 use crate::transaction::temporary_tables::{TempObjects, is_temporary};
 
 /// The maximum number of rows and keys in a transaction that counts as cheap to commit.

@@ -1,4 +1,4 @@
-//! Event triggers in a copy of an earlier point. They run as whoever changes a definition, so only superusers decide which of them fire.
+//! Event triggers in a copy of an earlier point. They run as the role that changes a definition, so only superusers decide which of them fire.
 
 use std::sync::Arc;
 

@@ -117,7 +117,7 @@ const SIZES: &[(&str, [f64; 3])] = &[
     ("routines", [0.0, 0.0, 1.0]),
     ("parameters", [0.0, 0.0, 3.0]),
 ];
-/// The same for any other catalog.
+/// The estimated size of any other catalog.
 const OTHER_SIZE: [f64; 3] = [4.0, 0.5, 0.0];
 /// The views of `pg_catalog` that a program may read. Others ask other nodes, which a program cannot wait for.
 const VIEWS: [&str; 11] = [

@@ -112,6 +112,12 @@ pub(super) fn in_call(ty: Type, collation: Option<&Collation>) -> Type {
 
 /// Parses the text of a SQL type name.
 fn data_type(text: &str) -> Result<DataType, SqlError> {
+    // A single word needs none of the rewrites that a statement gets.
+    if text.trim().bytes().all(|byte| byte.is_ascii_alphanumeric())
+        && let Some(ty) = quire_syntax::expressions::parse_type(text)
+    {
+        return Ok(ty);
+    }
     let refused = || SqlError::syntax(format!("syntax error at or near \"{text}\""));
     let mut statements = parse::parse(&format!("SELECT CAST(NULL AS {text})"))?;
     let (Some(Statement::Query(query)), true) = (statements.pop(), statements.is_empty()) else { return Err(refused()) };

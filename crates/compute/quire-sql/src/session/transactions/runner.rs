@@ -88,6 +88,8 @@ impl Session {
         // The client sent both statements before that snapshot was taken, and creating a routine waits for nobody.
         let is_recent = self.routine_snapshot.take().is_some_and(|view| Arc::ptr_eq(&view, transaction.view()));
         if is_recent && transaction.queried && creates_routine(job) {
+            // The statement may be on a thread that serves other connections.
+            tokio::task::yield_now().await;
             return Ok(());
         }
         if let Some(expected) = expected.filter(|_| !transaction.is_repeatable() && !transaction.read_only) {

@@ -8,27 +8,27 @@ use quire_types::CatalogChange;
 /// A transaction's catalog changes, in their order. Each statement copies its transaction and a script may have thousands of statements, so
 /// a copy shares the earlier changes even after another one is added.
 #[derive(Clone, Default)]
-pub(super) struct OwnChanges(Arc<Vector<Arc<CatalogChange>>>);
+pub(in crate::transaction) struct OwnChanges(Arc<Vector<Arc<CatalogChange>>>);
 
 impl OwnChanges {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::transaction) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &CatalogChange> {
+    pub(in crate::transaction) fn iter(&self) -> impl Iterator<Item = &CatalogChange> {
         self.0.iter().map(|change| &**change)
     }
 
     /// Visits the changes in order to alter them, which copies those that are shared.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut CatalogChange> {
+    pub(in crate::transaction) fn iter_mut(&mut self) -> impl Iterator<Item = &mut CatalogChange> {
         Arc::make_mut(&mut self.0).iter_mut().map(Arc::make_mut)
     }
 
-    pub(super) fn push(&mut self, change: CatalogChange) {
+    pub(in crate::transaction) fn push(&mut self, change: CatalogChange) {
         Arc::make_mut(&mut self.0).push_back(Arc::new(change));
     }
 
-    pub(super) fn retain(&mut self, keeps: impl Fn(&CatalogChange) -> bool) {
+    pub(in crate::transaction) fn retain(&mut self, keeps: impl Fn(&CatalogChange) -> bool) {
         self.0 = Arc::new(self.0.iter().filter(|change| keeps(change)).cloned().collect());
     }
 }
