@@ -38,7 +38,7 @@ impl Raw {
     pub(crate) async fn message(&mut self) -> Result<Message> {
         let kind = self.stream.read_u8().await?;
         let length = self.stream.read_u32().await? as usize;
-        ensure!((4..1 << 20).contains(&length), "a message of {length} bytes");
+        ensure!((4..1 << 22).contains(&length), "a message of {length} bytes");
         let mut body = vec![0; length - 4];
         self.stream.read_exact(&mut body).await?;
         Ok((kind, body))

@@ -67,6 +67,7 @@ async fn an_open_id_survives_a_restart_of_storage_and_ends_with_its_node() -> Re
     writer.batch_execute("INSERT INTO t VALUES (1)").await?;
     let version = value(&reader, "SELECT xmin FROM t").await?;
     let id = value(&writer, "BEGIN; SELECT txid_current()").await?;
+    cluster.storage(0).stop().await?;
     cluster.storage(0).restart().await?;
     ensure!(value(&reader, &seen(&id)).await? == "false in progress");
 
@@ -74,6 +75,7 @@ async fn an_open_id_survives_a_restart_of_storage_and_ends_with_its_node() -> Re
     until_lines(&reader, &seen(&id), &["true aborted"]).await?;
     cluster.compute(0).resume()?;
     ensure!(sqlstate(&writer, "INSERT INTO t VALUES (2); COMMIT").await? == "40001");
+    cluster.compute(1).stop().await?;
     cluster.compute(1).restart().await?;
     ensure!(lines(&cluster.connect(1).await?, "SELECT xmin FROM t").await? == [version]);
     cluster.stop().await

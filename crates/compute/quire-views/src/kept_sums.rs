@@ -65,6 +65,11 @@ impl KeptSums {
         self.keys.len()
     }
 
+    /// Whether each group has one kept row, and exists only while it has one.
+    pub(crate) fn has_one_row_a_group(&self) -> bool {
+        self.scales.is_empty() && !self.keys.is_empty()
+    }
+
     fn add_count(&mut self, value: Option<&Expr>, of: &Aggregate, tables: &[JoinedTable]) -> usize {
         let value = value.filter(|value| !is_never_null(value, tables));
         self.add_part(Aggregate { filter: of.filter.clone(), ..count_of(value.cloned()) })
@@ -143,18 +148,27 @@ impl KeptSums {
     /// Builds the query of [`Step::RowsOfSums`](crate::Step::RowsOfSums).
     pub(crate) fn view_rows(&self, binder: &mut Binder<'_>, view: &Select, staged: u64) -> Result<Query> {
         let rows = self.staged(binder, staged);
-        let sums = rows.columns[self.sign_column() + 1..].iter().map(|part| sum_of(part.expr())).collect();
-        let mut grouping = new_grouping(binder, vec![], sums);
-        // The keys keep their ids, by which the view's targets read them.
-        grouping.keys = self.keys.iter().zip(&rows.columns).map(|((id, _), column)| (*id, column.expr())).collect();
-        let totals: Vec<Expr> = grouping.aggregates.iter().map(|(id, total)| Expr::column(*id, total.ty)).collect();
+        let parts = rows.columns[self.sign_column() + 1..].iter().map(Column::expr);
+        let keys = self.keys.iter().zip(&rows.columns).map(|((id, _), column)| (*id, column.expr()));
         let mut values = HashMap::new();
+        let mut select = Select::default();
+        let totals: Vec<Expr> = if self.has_one_row_a_group() {
+            values.extend(keys);
+            parts.map(|part| binder.cast(part, Type::NUMERIC)).collect::<Result<_>>()?
+        } else {
+            let grouping = select.grouping.insert(new_grouping(binder, vec![], parts.map(sum_of).collect()));
+            // The keys keep their ids, by which the view's targets read them.
+            grouping.keys = keys.collect();
+            grouping.aggregates.iter().map(|(id, total)| Expr::column(*id, total.ty)).collect()
+        };
         for (id, ty, formula) in &self.formulas {
             values.insert(*id, formula.value(binder, &totals, *ty)?);
         }
-        let having = view.having.as_ref().map(|having| having.with_columns(&values));
-        let targets = view.targets.iter().map(|target| target.with_columns(&values)).collect();
-        Ok(query_of(binder, Select { from: vec![from_item(rows)], grouping: Some(grouping), having, targets, ..Select::default() }))
+        let condition = if select.grouping.is_some() { &mut select.having } else { &mut select.filter };
+        *condition = view.having.as_ref().map(|having| having.with_columns(&values));
+        select.targets = view.targets.iter().map(|target| target.with_columns(&values)).collect();
+        select.from = vec![from_item(rows)];
+        Ok(query_of(binder, select))
     }
 }
 

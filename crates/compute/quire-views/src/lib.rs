@@ -29,6 +29,6 @@ pub use shape::{Method, Shape};
 pub use shown_sums::{LEADING_COLUMNS, ShownSums};
 pub use sources::Sources;
 pub use steps::Step;
-pub use stored_rows::{Probe, choose_probes, recomputed_groups};
+pub use stored_rows::{Probe, choose_probes, key_probes, recomputed_groups};
 pub use terms::{CHANGED_TABLES_MAX, term_places};
 pub use way::{INTERVAL_TOO_LONG, KEPT_INTERVAL_MAX, Way};

@@ -15,7 +15,7 @@ use quire_types::{Catalog, TableDef};
 use crate::building::{grouped, matching, new_grouping, staged_rows};
 use crate::joins::has_one_form;
 use crate::row_counts::RowCounts;
-use crate::shape::Shape;
+use crate::shape::{Method, Shape};
 
 /// The number of sought rows from which the distinct values of each column are estimated.
 const SAMPLE_ROWS_MAX: usize = 256;
@@ -57,6 +57,14 @@ pub fn choose_probes(sought: &RecordBatch, table: &TableDef, view_rows: u64, cat
     }
     probes.sort_unstable();
     Ok(probes)
+}
+
+/// Returns the probes that find a view's rows by the leading columns of the `kept` rows of their groups. Returns `None` unless each kept row
+/// stands for one row of the view, which shows its keys.
+pub fn key_probes(shape: &Shape, kept: &RecordBatch) -> Option<Vec<Probe>> {
+    let Method::KeptSums(sums) = &shape.method else { return None };
+    let columns = shape.key_columns.as_ref().filter(|columns| !columns.is_empty() && sums.has_one_row_a_group())?;
+    Some(columns.iter().zip(kept.columns()).map(|(&column, keys)| Probe { column, has_nulls: keys.logical_null_count() > 0 }).collect())
 }
 
 /// Builds the query of [`Step::CandidateRows`](crate::Step::CandidateRows).

@@ -7,7 +7,8 @@ use arrow::record_batch::RecordBatch;
 use futures::TryStreamExt;
 use quire_table::indexes::unique_key::arrow_error;
 use quire_views::{
-    CHANGED_TABLES_MAX, GroupRows, LEADING_COLUMNS, Method, RowCounts, Step, Way, choose_probes, recomputed_groups, signs_of, term_places,
+    CHANGED_TABLES_MAX, GroupRows, LEADING_COLUMNS, Method, Probe, RowCounts, Step, Way, choose_probes, key_probes, recomputed_groups,
+    signs_of, term_places,
 };
 
 use crate::SqlError;
@@ -148,6 +149,9 @@ async fn add_to_kept_sums(refresh: &mut Refresh<'_>, sums: &mut GroupRows, mut t
         return Ok(Err(NAN_SUM));
     }
     sums.add(&new).map_err(arrow_error)?;
+    if let Some(probes) = key_probes(refresh.shape, &old) {
+        return replace_by_keys(refresh, probes, &old, &new).await.map(Ok);
+    }
     let mut counts = RowCounts::new(refresh.table.arrow_schema_nullable()).map_err(arrow_error)?;
     for (groups, sign) in [(old, -1), (new, 1)] {
         let rows = refresh.run(Step::RowsOfSums, vec![vec![groups]]).await?;
@@ -155,6 +159,29 @@ async fn add_to_kept_sums(refresh: &mut Refresh<'_>, sums: &mut GroupRows, mut t
         counts.add(&stored, &vec![sign; rows.num_rows()]).map_err(arrow_error)?;
     }
     find_lost_rows(refresh, counts).await
+}
+
+/// Replaces the view's rows of the groups whose kept rows differ. That saves computing the old rows, and comparing all their values.
+async fn replace_by_keys(
+    refresh: &mut Refresh<'_>,
+    probes: Vec<Probe>,
+    old: &RecordBatch,
+    new: &RecordBatch,
+) -> Result<Difference, SqlError> {
+    let mut counts = RowCounts::new(old.schema()).map_err(arrow_error)?;
+    counts.add(old, &vec![-1; old.num_rows()]).map_err(arrow_error)?;
+    counts.add(new, &vec![1; new.num_rows()]).map_err(arrow_error)?;
+    let keys: Vec<usize> = (0..probes.len()).collect();
+    let lost = counts.rows(|count| -count).and_then(|lost| lost.project(&keys)).map_err(arrow_error)?;
+    let mut outdated = vec![];
+    if lost.num_rows() > 0 {
+        let mut found = refresh.start(Step::CandidateRows(probes), lost).await?;
+        while let Some(rows) = found.try_next().await? {
+            outdated.extend(rows.column(rows.num_columns() - 1).as_primitive::<Int64Type>().values().iter().map(|id| *id as u64));
+        }
+    }
+    let gained = counts.rows(|count| count).map_err(arrow_error)?;
+    Ok(Difference { way: Way::Changes, outdated, new_rows: vec![refresh.run(Step::RowsOfSums, vec![vec![gained]]).await?] })
 }
 
 /// Finds the rows that a view loses by their values. `counts` says how often the view gains each row, or loses it.
