@@ -22,7 +22,7 @@ EVENT_TRIGGER = "event_trigger"
 SECOND_HEAP = b"CREATE ACCESS METHOD heap2 TYPE TABLE HANDLER heap_tableam_handler"
 SHARE_MIN = 0.95
 # The file event_trigger counts by itself, because it also uses kinds of objects that Quire lacks.
-EVENT_TRIGGER_SHARE_MIN = 0.85
+EVENT_TRIGGER_SHARE_MIN = 0.93
 SOURCE_PACKAGE, DEBIAN_RELEASE = "postgresql-18", "forky"
 # These are the settings of pg_regress, and a limit for a statement that hangs.
 SETTINGS: dict[str, object] = {
