@@ -126,7 +126,9 @@ def copy(stage: Stage, snapshot: str) -> Follower:
 def contains(snapshot: str) -> Callable[[int], bool]:
     """Returns the test whether a transaction had committed in the text of a `pg_snapshot`."""
     xmin, xmax, running = snapshot.split(":")
-    return lambda xid: xid < int(xmin) or xid < int(xmax) and str(xid) not in running.split(",")
+    # The stream has only the low 32 bits, and no id wraps around during the test.
+    epoch = int(xmax) >> 32 << 32
+    return lambda xid: epoch + xid < int(xmin) or epoch + xid < int(xmax) and str(epoch + xid) not in running.split(",")
 
 
 def wait_for_commits(stage: Stage) -> None:

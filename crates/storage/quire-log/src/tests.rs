@@ -842,13 +842,15 @@ proptest! {
         let mut steady = State::new();
         let mut restarted = State::new();
         let mut told = View::default();
+        steady.raise(Level::NEWEST);
+        restarted.raise(Level::NEWEST);
         steady.apply(create(1000, 0, "t"));
         restarted.apply(create(1000, 0, "t"));
         told.apply(Lsn(1), &steady.view().dump());
         for (i, entry) in entries.into_iter().enumerate() {
             if i == cut {
                 restarted = State::load(&restarted.view().dump(), restarted.dump_records());
-                // All levels so far decide alike.
+                // The owner of the log persists the level.
                 restarted.raise(Level::NEWEST);
             }
             let a = steady.apply(entry.clone());

@@ -214,7 +214,8 @@ async fn one_node_keeps_everything_over_a_restart() {
     assert_eq!(commit(&members, &log, insert(2)).await, Outcome::Committed(Lsn(2)), "a retry gets the first answer");
     let since = snapshot(&members, &log, 1).await;
     assert!(!since[0].full);
-    assert_eq!(since[0].changes.len(), 2);
+    // The insert also raises xmin if the new log has reached its level by then.
+    assert_eq!(since[0].changes.iter().filter(|change| change.xid.is_none()).count(), 2);
 
     members[0].stop().await;
     members[0].start().await;

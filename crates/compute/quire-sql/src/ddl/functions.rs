@@ -110,7 +110,7 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
 fn keep_earlier_types(function: &mut FunctionDef, transaction: &Transaction) {
     let types = |own: &FunctionDef| own.arguments.iter().map(|argument| argument.ty).chain([own.returns]).collect::<Vec<_>>();
     let exists = |own: &FunctionDef| transaction.catalog().functions.named(own.schema, &own.name).any(|known| types(known) == types(own));
-    if transaction.catalog().functions.named(function.schema, &function.name).next().is_none() || exists(function) {
+    if function.types().all(|ty| ty == ty.bpchar_as_text()) || exists(function) {
         return;
     }
     let earlier = function.bpchar_as_text();

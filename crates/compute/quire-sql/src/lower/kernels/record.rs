@@ -57,7 +57,7 @@ mod tests {
     /// The names of the functions that each session registers for itself, so that the shared registry lacks them, and that the table of
     /// kernels does not mark as [`Kernel::Session`].
     const SESSION_KERNELS: &str = "current_user pg_sleep txid_current txid_current_if_assigned txid_current_snapshot txid_status quire_xid_age \
-        quire_ordinals quire_option_name quire_option_value \
+        quire_row_xmin quire_ordinals quire_option_name quire_option_value \
         quire_acl_grantor quire_acl_grantee quire_acl_privilege_type quire_acl_is_grantable quire_partition_ancestors \
         quire_partition_tables quire_partition_parents quire_partition_leaves quire_partition_levels";
 
@@ -219,7 +219,8 @@ mod tests {
         let state = registry();
         // Lowering makes a kernel for each domain, so no registry has that one.
         for (name, _) in listed_functions().filter(|(name, _)| *name != "quire_domain") {
-            assert!(!builtins::functions_named(name).is_empty() || state.scalar_functions().contains_key(name), "{name}");
+            let is_kernel = state.scalar_functions().contains_key(name) || is_session_kernel(name);
+            assert!(is_kernel || !builtins::functions_named(name).is_empty(), "{name}");
         }
     }
 }
