@@ -58,8 +58,9 @@ impl Refreshed {
         // The bound query shows neither the functions that a function calls, nor partitions.
         let is_same_table = |id: &TableId| old.tables.get(id).map(Arc::as_ptr) == new.tables.get(id).map(Arc::as_ptr);
         let has_same_code = Arc::ptr_eq(&old.functions, &new.functions) && Arc::ptr_eq(&old.types, &new.types);
-        let has_same_definitions =
-            Arc::ptr_eq(old, new) || !sources.reads_catalog && has_same_code && sources.tables.iter().all(is_same_table);
+        // A node builds a database's catalog again after a session has read an earlier point.
+        let has_same_definitions = Arc::ptr_eq(old, new)
+            || if sources.reads_catalog { old == new } else { has_same_code && sources.tables.iter().all(is_same_table) };
         let settings = |view: &View| view.catalog.tables.get(&table).map(|def| Definer::unattended(Definition::Table(def), &view.catalog));
         if settings(&self.view) != settings(view) {
             Some("the owner or a setting has changed")
