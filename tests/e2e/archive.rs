@@ -8,6 +8,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_postgres::types::ToSql;
 
+use crate::transaction_ids::EarlierIds;
+
 const WRITERS: i64 = 4;
 /// The longest time for which commits may be missing from the archive. The log is archived every second; the rest allows for the upload.
 const LAG_MAX: Duration = Duration::from_secs(2);
@@ -117,6 +119,8 @@ async fn quire_dev_goes_on_where_the_lost_database_was() -> Result<()> {
              CREATE SEQUENCE numbers START 7; SELECT nextval('numbers'); INSERT INTO orders DEFAULT VALUES",
         )
         .await?;
+    let holder = quire.connect().await?;
+    let ids = EarlierIds::take(&client, &holder).await?;
     archived(quire.storage_addresses()).await?;
     quire.kill9()?;
     let data_dir = quire.data_dir();
@@ -126,6 +130,7 @@ async fn quire_dev_goes_on_where_the_lost_database_was() -> Result<()> {
     quire.restart().await?;
 
     let client = quire.connect().await?;
+    ids.check_in_successor(&client).await?;
     client.batch_execute("INSERT INTO orders DEFAULT VALUES; INSERT INTO orders (item) VALUES ('milk')").await?;
     let row = client
         .query_one(

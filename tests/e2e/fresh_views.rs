@@ -202,6 +202,44 @@ async fn a_view_follows_changes_with_more_keys_than_a_node_keeps() -> Result<()>
     Ok(())
 }
 
+/// The load has too few rows to make a refresh full by their number, and both views read its long texts.
+#[tokio::test(flavor = "multi_thread")]
+async fn views_follow_a_change_of_ten_times_the_memory_limit() -> Result<()> {
+    let builder = Cluster::builder().storage_nodes(1).compute_nodes(1).storage_flag("--history", "1h");
+    let cluster = builder.compute_flag("--memory-limit", "32MiB").start().await?;
+    let client = cluster.connect(0).await?;
+    // A batch of a function's results must fit.
+    client.batch_execute("SET quire.batch_rows = 256; SET quire.target_partitions = 2").await?;
+    let tables = "CREATE TABLE shops AS SELECT i AS id, 'r' || i % 4 AS region FROM generate_series(0, 11) g(i);
+        CREATE TABLE notes AS SELECT -i AS id, i % 12 AS shop, 'note ' || i AS body FROM generate_series(1, 20) g(i)";
+    client.batch_execute(tables).await?;
+    let views = [
+        ("endings", "SELECT region, right(body, 6) AS ending FROM notes JOIN shops ON shops.id = shop"),
+        ("lengths", "SELECT shop, avg(length(body)) FROM notes GROUP BY shop"),
+    ];
+    for (name, query) in views {
+        client.batch_execute(&format!("CREATE MATERIALIZED VIEW {name} WITH (refresh_every = '100 ms') AS {query}")).await?;
+        check(&client, name, query).await?;
+    }
+
+    client.batch_execute("INSERT INTO notes SELECT i, i % 13, repeat('x', 4096) || i FROM generate_series(1, 82000) g(i)").await?;
+    // The queries of the checks must not compete with a refresh for memory.
+    let loaded = now(&client).await?;
+    for (name, _) in views {
+        state(&client, name, &format!("fresh_as_of > '{loaded}'")).await?;
+    }
+    for (name, query) in views {
+        check(&client, name, query).await?;
+    }
+
+    client.batch_execute("DELETE FROM notes WHERE id < 0").await?;
+    for (name, query) in views {
+        let (way, reason) = check(&client, name, query).await?;
+        ensure!(way == "changes", "after a small change, {name} took the way {way}: {reason:?}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_is_refreshed_with_the_privileges_of_its_owner() -> Result<()> {
     let cluster = Cluster::builder().compute_nodes(1).storage_flag("--history", "1h").start().await?;

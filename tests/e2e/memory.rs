@@ -336,6 +336,29 @@ async fn rows_that_a_statement_holds_count_against_the_limit() -> Result<()> {
     quire.stop().await
 }
 
+/// With a twentieth of the rows the same statement succeeds, so the failed one has left neither its table nor its memory behind.
+#[tokio::test]
+async fn an_event_trigger_that_does_not_fit_fails_its_statement_and_the_session_goes_on() -> Result<()> {
+    let mut quire = start("64MiB").await?;
+    let client = quire.connect().await?;
+    let function = |rows: u32| {
+        let insert = format!("INSERT INTO t {} ON CONFLICT DO NOTHING", wide_rows(rows));
+        format!("CREATE OR REPLACE FUNCTION fill() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN {insert}; END $$")
+    };
+    client.batch_execute("CREATE TABLE t (a int PRIMARY KEY, b text)").await?;
+    client.batch_execute(&function(200_000)).await?;
+    client.batch_execute("CREATE EVENT TRIGGER fill ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION fill()").await?;
+    let create = "CREATE TABLE made (a int)";
+    let left = "SELECT count(*), to_regclass('made') IS NOT NULL FROM t";
+    runs_out_of_memory(&client, create).await?;
+    assert_eq!(lines(&client, left).await?, ["0|f"]);
+
+    client.batch_execute(&function(10_000)).await?;
+    client.batch_execute(create).await?;
+    assert_eq!(lines(&quire.connect().await?, left).await?, ["10000|t"]);
+    quire.stop().await
+}
+
 /// Temporary tables may take 30 MiB here: one table of 20 MB fits, and a second one only when the memory of the first is free.
 #[tokio::test]
 async fn temporary_tables_give_their_memory_back() -> Result<()> {

@@ -64,7 +64,7 @@ pub(crate) fn status(position: u64) -> Vec<u8> {
 }
 
 /// Reads up to the error that ends a stream, and returns its SQLSTATE.
-async fn failure(raw: &mut Raw) -> Result<String> {
+pub(crate) async fn failure(raw: &mut Raw) -> Result<String> {
     let messages = tokio::time::timeout(PATIENCE, raw.until(b'E')).await??;
     Ok(field(&messages.last().context("no error")?.1, b'C'))
 }

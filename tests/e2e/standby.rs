@@ -13,6 +13,7 @@ use crate::archive::archived;
 use crate::compaction::objects;
 use crate::copy::copy_in;
 use crate::log_store::expect_refusal;
+use crate::transaction_ids::EarlierIds;
 use crate::undo::{each, point};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -282,6 +283,8 @@ async fn a_switch_loses_nothing_and_background_work_moves_along() -> Result<()> 
     assert_eq!(lines(&idle, IDS).await?, ["1"]);
     let older = connect(&standby.compute.address).await?;
     each(&older, &["BEGIN ISOLATION LEVEL REPEATABLE READ", IDS]).await?;
+    let holder = connect(&primary.compute.address).await?;
+    let ids = EarlierIds::take(&primary.client, &holder).await?;
 
     // The writer goes on until the demotion refuses it.
     let writing = async {
@@ -316,6 +319,7 @@ async fn a_switch_loses_nothing_and_background_work_moves_along() -> Result<()> 
     ensure!(promoted.out.contains("promoted at LSN"), "{promoted:?}");
     idle.batch_execute("INSERT INTO kept VALUES (2)").await?;
     assert_eq!(lines(&idle, RECOVERY).await?, ["f|off"]);
+    ids.check_in_successor(&idle).await?;
     assert_eq!(lines(&idle, "SELECT count(*) FROM orders").await?, [acknowledged.to_string()]);
     assert_eq!(lines(&idle, &format!("INSERT INTO orders DEFAULT VALUES RETURNING id > {acknowledged}")).await?, ["t"]);
     // The transaction began read-only, on a snapshot that is older than the promotion.

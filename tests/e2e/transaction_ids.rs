@@ -12,6 +12,35 @@ fn seen(id: &str) -> String {
     format!("SELECT txid_visible_in_snapshot({id}, txid_current_snapshot())::text || ' ' || pg_xact_status('{id}')")
 }
 
+/// Ids that a database has assigned before it is restored, or before its standby is promoted.
+pub(crate) struct EarlierIds {
+    open: String,
+    aborted: String,
+    /// The greatest of the three.
+    committed: String,
+}
+
+impl EarlierIds {
+    /// Takes an id for each outcome. The session `holder` stays in its transaction.
+    pub(crate) async fn take(client: &Client, holder: &Client) -> Result<EarlierIds> {
+        let open = value(holder, "BEGIN; SELECT pg_current_xact_id()").await?;
+        let aborted = value(client, "BEGIN; SELECT pg_current_xact_id(); ROLLBACK").await?;
+        let committed = value(client, "SELECT pg_current_xact_id()").await?;
+        Ok(EarlierIds { open, aborted, committed })
+    }
+
+    /// Checks that the new database knows the outcomes, assigns greater ids, and ends the id that was open.
+    pub(crate) async fn check_in_successor(&self, client: &Client) -> Result<()> {
+        let later = value(client, "SELECT pg_current_xact_id()").await?;
+        ensure!(later.parse::<u64>()? > self.committed.parse::<u64>()?, "{later} follows {}", self.committed);
+        let outcome = |id: &str| format!("SELECT pg_visible_in_snapshot('{id}'::xid8, pg_current_snapshot()), pg_xact_status('{id}')");
+        assert_eq!(value(client, &outcome(&self.committed)).await?, "t|committed");
+        assert_eq!(value(client, &outcome(&later)).await?, "t|committed");
+        assert_eq!(value(client, &outcome(&self.aborted)).await?, "t|aborted");
+        until_lines(client, &outcome(&self.open), &["t|aborted"]).await
+    }
+}
+
 #[tokio::test]
 async fn a_snapshot_shows_an_id_exactly_when_it_shows_its_rows() -> Result<()> {
     let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(2).start().await?;
