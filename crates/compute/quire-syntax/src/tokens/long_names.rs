@@ -48,54 +48,28 @@ pub fn cut(sql: &str) -> Option<(String, Vec<(String, String)>)> {
     Some((out, long.into_iter().map(|(_, name, was)| (was, name.value)).collect()))
 }
 
-/// Whether the text may have a word or quoted name of more than 63 bytes. This avoids tokenizing most texts.
-///
-/// Only the tokenizer knows whether a quote after a comment, a backslash or a dollar sign begins a string. So from the first of these on,
-/// every long word and every long stretch between double quotes counts.
+/// Whether the text may have a word or quoted name of more than 63 bytes outside its strings and comments. This avoids tokenizing most texts.
 fn may_have_long_name(sql: &str) -> bool {
     let bytes = sql.as_bytes();
-    let (mut length, mut in_string, mut in_quotes) = (0, false, false);
-    for (at, &byte) in bytes.iter().enumerate() {
-        match (byte, bytes.get(at + 1).copied()) {
-            (b'\'', _) if !in_quotes => in_string = !in_string,
-            (b'"', _) if !in_string => in_quotes = !in_quotes,
-            (b'\\', Some(b'\'')) if in_string => return has_long_stretch(&bytes[at..]),
-            (b'$', Some(b'0'..=b'9')) => {}
-            (b'-', Some(b'-')) | (b'/', Some(b'*')) | (b'$', _) if !in_string && !in_quotes => {
-                return has_long_stretch(&bytes[at.saturating_sub(length)..]);
-            }
-            _ => {}
+    let mut at = 0;
+    while at + NAME_BYTES_MAX < bytes.len() {
+        let start = at;
+        at = continued_strings::end_of_element(bytes, start, &mut vec![]);
+        // A doubled quote is part of a name.
+        while bytes[start] == b'"' && bytes.get(at) == Some(&b'"') {
+            at = continued_strings::end_of_element(bytes, at, &mut vec![]);
         }
-        length = if (in_quotes || continues_word(byte)) && !in_string { length + 1 } else { 0 };
-        if length > NAME_BYTES_MAX {
+        let is_name = !matches!(bytes[start..], [b'-' | b'/' | b'\'' | b'$', ..] | [b'e' | b'E', b'\'', ..]);
+        if is_name && at - start > NAME_BYTES_MAX {
             return true;
         }
     }
     false
 }
 
-fn continues_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
-}
-
-/// Whether a text has a word that is too long for a name, or two double quotes that are far enough apart to enclose such a name.
-fn has_long_stretch(text: &[u8]) -> bool {
-    let is_quote = |byte: &u8| *byte == b'"';
-    let quotes = text.iter().position(is_quote).zip(text.iter().rposition(is_quote));
-    let mut length = 0;
-    // A doubled quote is part of a name, and any other one may begin or end a name.
-    let is_long = |at: usize| {
-        let is_doubled = text.get(at + 1) == Some(&b'"') || text[at - 1] == b'"';
-        length = if text[at] == b'"' && !is_doubled { 0 } else { length + 1 };
-        length > NAME_BYTES_MAX
-    };
-    text.split(|byte| !continues_word(*byte)).any(|word| word.len() > NAME_BYTES_MAX)
-        || quotes.is_some_and(|(first, last)| (first + 1..last).any(is_long))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::cut;
+    use super::{cut, may_have_long_name};
 
     #[test]
     fn long_names_are_cut_and_nothing_else() {
@@ -108,9 +82,15 @@ mod tests {
     }
 
     #[test]
+    fn strings_and_comments_are_not_tokenized_for_their_words() {
+        let long = "a".repeat(64);
+        assert!(!may_have_long_name(&format!("SELECT $f$ \"{long}\" $f$, '{long}', E'\\'{long}' /* {long} */ -- {long}")));
+    }
+
+    #[test]
     fn a_stray_quote_hides_no_long_name() {
         for before in ["/* it's */", "-- it's\n", "/* \" */", "$$it's$$,", "$a$'$a$,", "E'\\'',"] {
-            for name in ["a".repeat(64), format!("\"{}\"", "a ".repeat(32))] {
+            for name in ["a".repeat(64), format!("\"{}\"", "a ".repeat(32)), format!("\"{}\"", "a\"\"".repeat(32))] {
                 assert!(cut(&format!("SELECT {before} {name}")).is_some(), "{before} {name}");
             }
         }
