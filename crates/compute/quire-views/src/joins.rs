@@ -3,6 +3,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use arrow::array::ArrayRef;
+use arrow::compute::concat;
+use arrow::datatypes::{Field, Fields, Schema};
+use arrow::error::ArrowError;
+use arrow::record_batch::RecordBatch;
 use quire_binder::Type;
 use quire_binder::tree::{Column, Expr, ExprKind, FromItem, Id, Join, JoinKind, Relation, Source, Table, column_ids};
 use quire_types::{Catalog, SqlType, TableDef};
@@ -61,6 +66,23 @@ impl JoinedTable {
     /// Returns the values by which an outer join finds this table's rows.
     pub(crate) fn partner_keys(&self) -> Vec<Expr> {
         self.outer.iter().flat_map(|outer| &outer.equalities).map(|equality| equality.key.clone()).collect()
+    }
+
+    /// Returns the changes among this table's partners, as [`Step::ChangedPartners`](crate::Step::ChangedPartners) does, if no query is
+    /// needed for them: every row is a partner, and the keys are columns.
+    pub fn copied_partners(&self, changes: &[RecordBatch]) -> Option<Result<RecordBatch, ArrowError>> {
+        if !self.partner_conditions().is_empty() {
+            return None;
+        }
+        let read = self.read_columns();
+        let place_of = |key: &Expr| read.iter().position(|column| key.as_column() == Some(column.id));
+        let keys: Vec<usize> = self.partner_keys().iter().map(place_of).collect::<Option<_>>()?;
+        let places: Vec<usize> = (0..read.len()).chain(keys).chain([read.len()]).collect();
+        let fields = changes.first()?.schema_ref().fields();
+        let nullable: Fields = places.iter().map(|at| Field::clone(&fields[*at]).with_nullable(true)).collect();
+        let whole = |at: &usize| concat(&changes.iter().map(|rows| rows.column(*at).as_ref()).collect::<Vec<_>>());
+        let columns: Result<Vec<ArrayRef>, ArrowError> = places.iter().map(whole).collect();
+        Some(columns.and_then(|columns| RecordBatch::try_new(Arc::new(Schema::new(nullable)), columns)))
     }
 
     /// Returns the conditions that a row of this table must pass to be a partner in an outer join.

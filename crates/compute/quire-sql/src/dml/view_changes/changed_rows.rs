@@ -12,6 +12,7 @@ use arrow::record_batch::RecordBatch;
 use futures::future::try_join_all;
 use quire_binder::tree;
 use quire_client::{StorageClient, View};
+use quire_error::sqlstate;
 use quire_operators::errors::{datafusion_error, scan_error};
 use quire_scan::OwnRows;
 use quire_table::indexes::unique_key::arrow_error;
@@ -27,6 +28,8 @@ use crate::planner::statement_context::StatementContext;
 /// The most inserted and deleted rows of one table from which a view is refreshed. They are held in memory, and joining more of them is
 /// seldom faster than running the whole query.
 const CHANGED_ROWS_MAX: u64 = 100_000;
+/// The most deleted or inserted rows that are read before they count against the memory limit.
+const STEP_ROWS: usize = 4096;
 pub(super) const TOO_MANY_ROWS: &str = "too many rows have changed";
 
 /// The snapshot at which a view equals its query.
@@ -120,11 +123,20 @@ async fn signed_rows(
         return Ok(Err(TOO_MANY_ROWS));
     }
     let come: Vec<u64> = (first_new.0..first_new.0 + added).filter(|id| !new.view.deleted.contains(RowId(*id))).collect();
-    // The new rows come from storage, and the old ones are read meanwhile.
-    let (come, gone) = futures::try_join!(read(&new, columns, &come, 1), read(&old, columns, &gone, -1))?;
-    let [deleted, inserted] = [&gone, &come].map(|batches| batches.iter().map(|rows| rows.num_rows() as u64).sum::<u64>());
     let mut rows = vec![];
-    gone.into_iter().chain(come).try_for_each(|batch| cx.engine.held_rows.push(&mut rows, batch))?;
+    let [mut deleted, mut inserted] = [0; 2];
+    let count_of = |batches: &[RecordBatch]| batches.iter().map(|rows| rows.num_rows() as u64).sum::<u64>();
+    for step in 0..come.len().max(gone.len()).div_ceil(STEP_ROWS) {
+        let [come, gone] = [&come, &gone].map(|ids| ids.chunks(STEP_ROWS).nth(step).unwrap_or_default());
+        // The new rows come from storage, and the old ones are read meanwhile.
+        let (come, gone) = futures::try_join!(read(&new, columns, come, 1), read(&old, columns, gone, -1))?;
+        deleted += count_of(&gone);
+        inserted += count_of(&come);
+        match gone.into_iter().chain(come).try_for_each(|batch| cx.engine.held_rows.push(&mut rows, batch)) {
+            Err(error) if error.code == sqlstate::OUT_OF_MEMORY => return Ok(Err("the changed rows do not fit into memory")),
+            pushed => pushed?,
+        }
+    }
     Ok(if old_rows + inserted == new_rows + deleted { Ok(rows) } else { Err("the node has not seen all deleted rows") })
 }
 

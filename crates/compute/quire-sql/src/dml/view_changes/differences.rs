@@ -96,7 +96,10 @@ async fn partner_changes(
     rows: Vec<RecordBatch>,
 ) -> Result<Vec<RecordBatch>, SqlError> {
     let width = refresh.shape.tables[at].read_count();
-    let partners = refresh.run(Step::ChangedPartners(at), vec![rows]).await?;
+    let partners = match refresh.shape.tables[at].copied_partners(&rows) {
+        Some(partners) => partners.map_err(arrow_error)?,
+        None => refresh.run(Step::ChangedPartners(at), vec![rows]).await?,
+    };
     let changes = RowCounts::of_signed(&partners, width).map_err(arrow_error)?;
     let padding = match kept.partners.get_mut(&at) {
         _ if changes.distinct_rows() == 0 => return Ok(vec![partners]),
