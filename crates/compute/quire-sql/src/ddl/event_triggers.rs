@@ -118,6 +118,10 @@ fn trigger_function(name: &ObjectName, resolver: &Resolver<'_>) -> Result<Functi
         && functions_named(&bare).iter().any(|builtin| builtin.arguments.is_empty());
     let shown = schema.map_or_else(|| bare.clone(), |schema| format!("{schema}.{bare}"));
     match resolver.functions(name, |function| function.given().next().is_none())?.first() {
+        Some(function) if function.returns == FunctionType::EVENT_TRIGGER && function.language == "sql" => Err(SqlError::new(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            format!("function {shown} of an event trigger cannot be written in SQL"),
+        )),
         Some(function) if function.returns == FunctionType::EVENT_TRIGGER => Ok(function.id),
         None if !is_builtin => Err(SqlError::new(sqlstate::UNDEFINED_FUNCTION, format!("function {shown}() does not exist"))),
         _ => Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, format!("function {shown} must return type event_trigger"))),

@@ -91,8 +91,11 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
         ..FunctionDef::new(FunctionId(new_oid()), schema, split(&create.name)?.1, returns, body)
     };
     check_result(&function)?;
-    if function.returns == FunctionType::EVENT_TRIGGER && function.language == "sql" {
-        return Err(invalid("SQL functions cannot return type event_trigger"));
+    // Lenient SQL accepts such a function if its body fits the result type. No event trigger can use the function.
+    let is_misfit = function.returns == FunctionType::EVENT_TRIGGER && function.language == "sql";
+    let misfit = || invalid("SQL functions cannot return type event_trigger");
+    if is_misfit && cx.in_force().planning.style.strict_sql {
+        return Err(misfit());
     }
     create.options.iter().try_for_each(|option| set_option(cx, &mut function, option))?;
     if function.rows.is_some() && !function.returns_set {
@@ -102,8 +105,10 @@ fn create_routine(cx: &mut StatementContext, create: &CreateRoutine, transaction
         keep_earlier_types(&mut function, transaction);
     }
     bind_routine(cx, &mut function).map_err(SqlError::without_place)?;
-    put_routine(cx, what, function, create.or_replace, transaction)?;
-    Ok(Response::Complete(what.into()))
+    match put_routine(cx, what, function, create.or_replace, transaction) {
+        Err(error) if is_misfit && error.code == sqlstate::INVALID_FUNCTION_DEFINITION => Err(misfit()),
+        outcome => outcome.map(|()| Response::Complete(what.into())),
+    }
 }
 
 /// Gives a function `text[]` for `bpchar[]` if it replaces one that an earlier release has stored with those types.
