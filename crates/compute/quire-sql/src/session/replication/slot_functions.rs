@@ -193,7 +193,12 @@ fn message_rows(chunks: &[Chunk], data_type: SqlType, gives: &Field) -> Result<R
         cancel::check()?;
         lsns.append_text(&position.to_string(), &time_context)?;
         xids.append_binary(&i64::from(message.xid).to_be_bytes(), &time_context)?;
-        data.append_binary(message.data, &time_context)?;
+        if data_type == SqlType::Text {
+            // Any role can emit a logical message that is no text, which must not stop the slot's reader.
+            data.append_text(&String::from_utf8_lossy(message.data).replace('\0', "\u{fffd}"), &time_context)?;
+        } else {
+            data.append_binary(message.data, &time_context)?;
+        }
     }
     let rows = StructArray::try_new(columns_of(item)?.clone(), vec![lsns.finish(), xids.finish(), data.finish()], None);
     let set = ListArray::try_new(item.clone(), OffsetBuffer::from_lengths([positions.len()]), Arc::new(rows.map_err(arrow_error)?), None);
