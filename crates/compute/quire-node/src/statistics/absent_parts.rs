@@ -89,18 +89,23 @@ pub fn reset_caches(name: Option<&str>, version: PostgresVersion) -> Vec<Subject
     vec![cache_subject(named.unwrap_or(&CACHES[CACHES.len() - 1]))]
 }
 
-/// Returns what `pg_stat_reset_shared` resets. Fails with 22023 for a target that the version does not know.
-pub fn reset_shared(target: &str, version: PostgresVersion) -> Result<Vec<Subject>, SqlError> {
+/// Returns what `pg_stat_reset_shared` resets. Fails with 22023 for a target that the version does not know. In version 18, NULL stands
+/// for all targets.
+pub fn reset_shared(target: Option<&str>, version: PostgresVersion) -> Result<Vec<Subject>, SqlError> {
     let targets: &[&str] = match version {
         PostgresVersion::V15 => &["archiver", "bgwriter", "recovery_prefetch", "wal"],
         PostgresVersion::V18 => &["archiver", "bgwriter", "checkpointer", "io", "recovery_prefetch", "slru", "wal"],
+    };
+    let subjects = |target: &str| if target == "slru" { reset_caches(None, version) } else { vec![Subject::Server(target.to_string())] };
+    let Some(target) = target else {
+        return Ok(if version == PostgresVersion::V15 { vec![] } else { targets.iter().copied().flat_map(subjects).collect() });
     };
     if !targets.contains(&target) {
         let others: String = targets[..targets.len() - 1].iter().map(|known| format!("\"{known}\", ")).collect();
         let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("unrecognized reset target: \"{target}\""));
         return Err(error.with_hint(format!("Target must be {others}or \"wal\".")));
     }
-    Ok(if target == "slru" { reset_caches(None, version) } else { vec![Subject::Server(target.to_string())] })
+    Ok(subjects(target))
 }
 
 #[cfg(test)]
@@ -111,11 +116,13 @@ mod tests {
     fn a_reset_names_the_subjects_of_its_views_rows() -> Result<(), SqlError> {
         for (target, count) in [("wal", 1), ("slru", 8), ("io", 79)] {
             let rows = rows_of(&format!("pg_stat_{target}"), PostgresVersion::V18).unwrap_or_default();
-            let reset = reset_shared(target, PostgresVersion::V18)?;
-            assert_eq!(rows.iter().filter(|row| reset.contains(&row.subject)).count(), count, "{target}");
+            for given in [Some(target), None] {
+                let reset = reset_shared(given, PostgresVersion::V18)?;
+                assert_eq!(rows.iter().filter(|row| reset.contains(&row.subject)).count(), count, "{target}");
+            }
         }
         assert_eq!(reset_caches(Some("Xact"), PostgresVersion::V15), reset_caches(Some("transaction"), PostgresVersion::V18));
-        assert!(reset_shared("io", PostgresVersion::V15).is_err());
+        assert!(reset_shared(Some("io"), PostgresVersion::V15).is_err());
         assert!(rows_of("pg_stat_activity", PostgresVersion::V15).is_none());
         Ok(())
     }

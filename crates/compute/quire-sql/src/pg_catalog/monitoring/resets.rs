@@ -38,7 +38,7 @@ pub(super) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         let version = cell.settings().lock().postgres_version();
         let given = text_of(argument(args, 0)?)?;
         let targets = given.as_string::<i32>();
-        for target in targets.iter().flatten() {
+        for target in targets {
             reset(cell, reset_shared(target, version)?)?;
         }
         Ok(nothing(targets.iter().map(|target| target.is_some())))
