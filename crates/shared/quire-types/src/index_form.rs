@@ -1,9 +1,18 @@
 //! Definitions of indexes: keys, predicate, method.
 
+use crate::text_search::builtin_configurations;
 use crate::{ColumnDef, ColumnId, ConstraintKind, Metric, SqlType, TableDef, VectorIndex, VectorKind};
 
 /// The fewest dimensions for which an index stores codes. With one bit for each dimension, shorter codes estimate distances badly.
 const CODE_DIMENSIONS_MIN: u32 = 64;
+
+/// The storage parameter with the text search configuration of a `bm25` index. [`TextIndex::stored_config`] makes its stored value.
+pub const TEXT_CONFIG: &str = "text_config";
+/// What follows the oid of a user's configuration. Stored expressions name it in this way too, so one search finds all its users.
+const CONFIG_CAST: &str = "::regconfig";
+/// pg_textsearch's defaults of the parameters `k1` and `b`.
+const K1_DEFAULT: f32 = 1.2;
+const B_DEFAULT: f32 = 0.75;
 
 /// The full definition of an index: keys, predicate, access method and options.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +31,7 @@ pub struct IndexForm {
     pub constraint: bool,
     /// The operators of an EXCLUDE constraint, one per key. No two rows may satisfy all of the operators.
     pub excluded: Vec<String>,
-    /// The index's storage parameters (WITH), stored for the system catalogs.
+    /// The index's storage parameters (WITH). Only those of `bm25` have an effect; the others are stored for the system catalogs.
     pub options: Vec<(String, String)>,
 }
 
@@ -73,6 +82,29 @@ pub enum IndexMethod {
     /// The methods of the extension `vector`. Both store the same codes.
     Hnsw,
     Ivfflat,
+    /// The method of the extension `pg_textsearch`, which ranks texts by their words.
+    Bm25,
+}
+
+/// The parameters of a `bm25` index.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct TextIndex {
+    /// The oid of the text search configuration that makes words of a text.
+    pub config: u32,
+    /// How long further occurrences of a word keep raising the score.
+    pub k1: f32,
+    /// How much a text's length lowers its score, from 0 to 1.
+    pub b: f32,
+}
+
+impl TextIndex {
+    /// Returns the stored value of [`TEXT_CONFIG`]: the name of a built-in configuration, or the oid of a user's, which survives a rename.
+    pub fn stored_config(config: u32) -> String {
+        match builtin_configurations().find(|(oid, _)| *oid == config) {
+            Some((_, name)) => name.to_string(),
+            None => format!("{config}{CONFIG_CAST}"),
+        }
+    }
 }
 
 impl IndexMethod {
@@ -81,7 +113,7 @@ impl IndexMethod {
         match self {
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin => true,
             IndexMethod::Gin | IndexMethod::Gist | IndexMethod::Spgist | IndexMethod::Bloom => false,
-            IndexMethod::Hnsw | IndexMethod::Ivfflat => false,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat | IndexMethod::Bm25 => false,
         }
     }
 
@@ -114,6 +146,25 @@ impl IndexForm {
         let (SqlType::Vector(kind, declared), SqlType::Vector(_, Some(dimensions))) = (column.ty, ty) else { return None };
         let has_codes = kind != VectorKind::Sparse && !column.is_virtual && declared.is_none_or(|declared| declared == dimensions);
         has_codes.then_some(VectorIndex { column: column.id, kind, dimensions, metric })
+    }
+
+    /// Returns the parameters of a `bm25` index, or `None` for another method and if `text_config` cannot be read.
+    pub fn text_index(&self) -> Option<TextIndex> {
+        if self.method != IndexMethod::Bm25 {
+            return None;
+        }
+        let stored = self.option(TEXT_CONFIG)?;
+        let config: u32 = match stored.strip_suffix(CONFIG_CAST) {
+            Some(oid) => oid.parse().ok()?,
+            None => builtin_configurations().find(|(_, name)| *name == stored)?.0,
+        };
+        let number = |name: &str| self.option(name).and_then(|value| value.trim().parse::<f32>().ok());
+        Some(TextIndex { config, k1: number("k1").unwrap_or(K1_DEFAULT), b: number("b").unwrap_or(B_DEFAULT) })
+    }
+
+    /// Returns the stored value of a storage parameter.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the index's key columns up to the first expression key.
@@ -219,7 +270,22 @@ impl ConstraintKind {
 
 #[cfg(test)]
 mod tests {
-    use super::name_under_cast;
+    use super::{IndexForm, IndexMethod, TEXT_CONFIG, TextIndex, builtin_configurations, name_under_cast};
+
+    #[test]
+    fn the_parameters_of_a_bm25_index_read_back() {
+        for config in builtin_configurations().map(|(oid, _)| oid).chain([20_000]) {
+            let mut form = IndexForm { method: IndexMethod::Bm25, ..IndexForm::over(&[]) };
+            assert_eq!(form.text_index(), None);
+            form.options.push((TEXT_CONFIG.into(), TextIndex::stored_config(config)));
+            assert_eq!(form.text_index(), Some(TextIndex { config, k1: 1.2, b: 0.75 }));
+            form.options.push(("k1".into(), " 2".into()));
+            form.options.push(("b".into(), "0".into()));
+            assert_eq!(form.text_index(), Some(TextIndex { config, k1: 2.0, b: 0.0 }));
+            form.method = IndexMethod::Gin;
+            assert_eq!(form.text_index(), None);
+        }
+    }
 
     #[test]
     fn only_a_single_cast_of_a_column_has_a_name() {

@@ -95,7 +95,7 @@ mod inheritance;
 pub use inheritance::{Inheritance, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd};
 
 mod index_form;
-pub use index_form::{IndexForm, IndexKey, IndexMethod, KeyPart};
+pub use index_form::{IndexForm, IndexKey, IndexMethod, KeyPart, TEXT_CONFIG, TextIndex};
 
 pub mod json;
 

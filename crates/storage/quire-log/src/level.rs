@@ -57,6 +57,7 @@ impl Level {
     /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
     /// Adds foreign servers, foreign tables, event triggers, and definitions that use a domain of `information_schema`.
     /// A slot may have another plugin than `pgoutput`. The log keeps the transaction ids that clients see.
+    /// Adds the index method `bm25`.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -113,7 +114,7 @@ impl Level {
 
     fn needed_by_change(change: &CatalogChange) -> Level {
         match change {
-            _ if has_bpchar(change) || has_system_domain(change) => Level::ELEVENTH,
+            _ if has_bpchar(change) || has_system_domain(change) || has_bm25_index(change) => Level::ELEVENTH,
             CatalogChange::EventTrigger(_) => Level::ELEVENTH,
             CatalogChange::Access(
                 AccessChange::Owner { of: RightsTarget::BuiltinFunction(..) | RightsTarget::Server(..), .. }
@@ -281,6 +282,12 @@ fn has_system_domain(change: &CatalogChange) -> bool {
         }),
         _ => false,
     }
+}
+
+/// Whether a change defines a table with a `bm25` index.
+fn has_bm25_index(change: &CatalogChange) -> bool {
+    let (CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table)) = change else { return false };
+    table.constraints.iter().filter_map(|constraint| constraint.kind.index_form()).any(|form| form.method == IndexMethod::Bm25)
 }
 
 /// Whether a changed definition stores the type `bpchar`, or an array of it.

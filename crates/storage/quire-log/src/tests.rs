@@ -942,6 +942,20 @@ fn an_index_over_an_expression_needs_the_third_level() {
 }
 
 #[test]
+fn a_bm25_index_needs_the_eleventh_level() {
+    let mut def = table(T, "t");
+    let key = IndexKey::new(KeyPart::Expression { sql: "a::text".into(), ty: SqlType::Text });
+    let form = IndexForm { keys: vec![key], method: quire_types::IndexMethod::Bm25, ..IndexForm::over(&[]) };
+    def.constraints.push(ConstraintDef::new("t_words_idx", ConstraintKind::index(false, form)));
+    // A feature of an earlier level must not hide the index.
+    let mut replicated = def.clone();
+    replicated.replica_identity = quire_types::ReplicaIdentity::Full;
+    for change in [CatalogChange::CreateTable(def), CatalogChange::ReplaceTable(replicated)] {
+        assert_eq!(Level::needed_by(&commit(1, 0, vec![change], vec![])), Level::ELEVENTH);
+    }
+}
+
+#[test]
 fn tables_with_new_types_wait_for_their_level() {
     let range = SqlType::Range(RangeOver::Date);
     let third = [SqlType::Jsonb, SqlType::Jsonpath, SqlType::NUMERIC, SqlType::Int4.array(), SqlType::Inet].map(|ty| (ty, Level::THIRD));

@@ -48,6 +48,7 @@ pub(super) fn to_wire(unique: bool, form: &t::IndexForm) -> p::FormedIndex {
         t::IndexMethod::Bloom => Method::Bloom,
         t::IndexMethod::Hnsw => Method::Hnsw,
         t::IndexMethod::Ivfflat => Method::Ivfflat,
+        t::IndexMethod::Bm25 => Method::Bm25,
     };
     p::FormedIndex {
         keys: form.keys.iter().map(key_to_wire).collect(),
@@ -73,6 +74,7 @@ pub(super) fn from_wire(index: p::FormedIndex) -> Result<t::ConstraintKind> {
         Method::Bloom => t::IndexMethod::Bloom,
         Method::Hnsw => t::IndexMethod::Hnsw,
         Method::Ivfflat => t::IndexMethod::Ivfflat,
+        Method::Bm25 => t::IndexMethod::Bm25,
     };
     let form = t::IndexForm {
         keys: index.keys.into_iter().map(key_from_wire).collect::<Result<_>>()?,
