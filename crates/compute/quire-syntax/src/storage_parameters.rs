@@ -1,7 +1,8 @@
-//! PostgreSQL's storage parameters of tables, columns and indexes: their names and the values that they take. None has an effect in Quire.
+//! PostgreSQL's storage parameters of tables, columns and indexes: their names and the values that they take. Only those of a `bm25` index
+//! have an effect in Quire.
 
 use quire_error::{SqlError, sqlstate};
-use quire_types::IndexMethod;
+use quire_types::{IndexMethod, TEXT_CONFIG};
 
 use crate::option_values::parse_boolean;
 
@@ -22,6 +23,8 @@ enum Values {
     Real(f64, f64),
     /// A storage parameter that accepts a Boolean value or `auto`.
     Switch,
+    /// A name, which the statement looks up later.
+    Text,
 }
 
 /// Quire's own option of materialized views, which [`check`] does not accept.
@@ -110,6 +113,9 @@ fn of_index(method: IndexMethod, name: &str) -> Option<Values> {
         (IndexMethod::Hnsw, "m") => Values::Integer(2, 100),
         (IndexMethod::Hnsw, "ef_construction") => Values::Integer(4, 1000),
         (IndexMethod::Ivfflat, "lists") => Values::Integer(1, 32_768),
+        (IndexMethod::Bm25, TEXT_CONFIG) => Values::Text,
+        (IndexMethod::Bm25, "k1") => Values::Real(0.1, 10.0),
+        (IndexMethod::Bm25, "b") => Values::Real(0.0, 1.0),
         _ => return None,
     })
 }
@@ -122,6 +128,7 @@ fn check_value(name: &str, value: &str, values: Values) -> Result<(), SqlError> 
     };
     let number = value.trim().parse::<f64>().ok().filter(|number| number.is_finite());
     match values {
+        Values::Text => Ok(()),
         Values::Bool => parse_boolean(value).map(drop).ok_or_else(|| wrong("boolean")),
         Values::Switch if value.eq_ignore_ascii_case("auto") || parse_boolean(value).is_some() => Ok(()),
         Values::Switch => Err(wrong("enum").with_detail("Valid values are \"on\", \"off\", and \"auto\".")),

@@ -1,6 +1,6 @@
 //! Names and ids of the built-in database, owner, schemas and extensions.
 
-pub(crate) use quire_binder::builtins::VECTOR;
+pub(crate) use quire_binder::builtins::{PG_TEXTSEARCH, VECTOR};
 pub(crate) use quire_binder::names::{TEMP_ALIAS, TEMP_SCHEMA};
 use quire_types::{RoleId, SchemaId};
 
@@ -54,7 +54,7 @@ pub(crate) struct Extension {
 }
 
 /// All built-in extensions. Add new ones at the end, since their oids follow from their positions.
-pub(crate) const EXTENSIONS: [Extension; 18] = [
+pub(crate) const EXTENSIONS: [Extension; 19] = [
     Extension { name: PLPGSQL, version: "1.0", comment: "PL/pgSQL procedural language" },
     Extension { name: "pgcrypto", version: "1.3", comment: "cryptographic functions" },
     Extension { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
@@ -77,6 +77,7 @@ pub(crate) const EXTENSIONS: [Extension; 18] = [
     Extension { name: PG_CRON, version: "1.6", comment: "Job scheduler for PostgreSQL" },
     Extension { name: VECTOR, version: "0.8.1", comment: "vector data type and ivfflat and hnsw access methods" },
     Extension { name: "pg_prewarm", version: "1.2", comment: "prewarm relation data" },
+    Extension { name: PG_TEXTSEARCH, version: "1.5.1", comment: "ranked text search with BM25" },
 ];
 
 pub(crate) fn extension(name: &str) -> Option<&'static Extension> {

@@ -237,7 +237,7 @@ fn outdate_indexes(tag: &str, transaction: &mut Transaction) -> Result<(), SqlEr
             .constraints
             .iter()
             .filter_map(|index| index.kind.index_form())
-            .flat_map(|form| form.texts())
+            .flat_map(|form| form.texts().chain(form.option(quire_types::TEXT_CONFIG)))
             .any(|sql| has_column || names_one(sql))
         {
             let ordinals: Vec<Option<u32>> = (0..table.constraints.len() as u32).map(Some).collect();

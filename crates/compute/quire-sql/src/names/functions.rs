@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field};
 use quire_binder::Type;
-use quire_binder::builtins::{self, Signature, VECTOR, functions_named, type_info};
+use quire_binder::builtins::{self, PG_TEXTSEARCH, Signature, VECTOR, functions_named, type_info};
 use quire_error::sqlstate;
 use quire_functions::functions::{MULTIRANGE_CONSTRUCTORS, RANGE_CONSTRUCTORS};
 use quire_syntax::identifiers::{fold, split};
@@ -251,7 +251,10 @@ pub(crate) fn missing_routine(resolver: &Resolver<'_>, routine: &RoutineName) ->
         let takes = |known: &Signature| {
             !known.is_late_addition() && routine.arguments.as_ref().is_none_or(|given| given.len() == known.arguments.len())
         };
-        let exists = |known: &Signature| known.extension != Some(VECTOR) || resolver.catalog.extension(VECTOR).is_some();
+        let exists = |known: &Signature| match known.extension {
+            Some(extension @ (VECTOR | PG_TEXTSEARCH)) => resolver.catalog.extension(extension).is_some(),
+            _ => true,
+        };
         schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
             && functions_named(name).iter().any(|known| takes(known) && exists(known))
     };

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Int64Type};
 use quire_binder::{Type, builtins};
 use quire_types::{IndexMethod, SqlType};
 
-use crate::base::builtin::{BLOOM, BTREE_GIST, LTREE, PG_TRGM, VECTOR};
+use crate::base::builtin::{BLOOM, BTREE_GIST, LTREE, PG_TEXTSEARCH, PG_TRGM, VECTOR};
 use crate::postgres::{fixed_rows, relations};
 
 const TEXT: i64 = 25;
@@ -20,6 +20,7 @@ const ANY_MULTIRANGE: i64 = 4537;
 const RECORD: i64 = 2249;
 /// The oid of the access method `bloom`, which as part of an extension has no fixed oid in PostgreSQL.
 const BLOOM_METHOD: i64 = 13_969;
+const BM25_METHOD: i64 = 13_797;
 const IVFFLAT_METHOD: i64 = 13_798;
 const HNSW_METHOD: i64 = 13_799;
 const BIT: i64 = 1560;
@@ -33,8 +34,8 @@ const HALVES: i64 = 14_012;
 const SPARSE: i64 = 14_014;
 
 /// The index access methods that extensions provide, with the names of these extensions.
-pub(crate) const METHODS_OF_EXTENSIONS: [(IndexMethod, &str); 3] =
-    [(IndexMethod::Bloom, BLOOM), (IndexMethod::Ivfflat, VECTOR), (IndexMethod::Hnsw, VECTOR)];
+pub(crate) const METHODS_OF_EXTENSIONS: [(IndexMethod, &str); 4] =
+    [(IndexMethod::Bloom, BLOOM), (IndexMethod::Ivfflat, VECTOR), (IndexMethod::Hnsw, VECTOR), (IndexMethod::Bm25, PG_TEXTSEARCH)];
 
 pub(crate) struct OperatorClass {
     pub(crate) oid: i64,
@@ -48,7 +49,7 @@ static ALL: LazyLock<Vec<OperatorClass>> =
     LazyLock::new(|| read().unwrap_or_default().into_iter().chain(OF_EXTENSIONS.iter().flat_map(|(name, _)| of_extension(name))).collect());
 
 /// The operator classes of each extension: their names, access methods and input types.
-const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 4] = [
+const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 5] = [
     (PG_TRGM, &[("gin_trgm_ops", IndexMethod::Gin, TEXT), ("gist_trgm_ops", IndexMethod::Gist, TEXT)]),
     (
         BTREE_GIST,
@@ -118,6 +119,7 @@ const OF_EXTENSIONS: [(&str, &[(&str, IndexMethod, i64)]); 4] = [
             ("sparsevec_l1_ops", IndexMethod::Hnsw, SPARSE),
         ],
     ),
+    (PG_TEXTSEARCH, &[("text_bm25_ops", IndexMethod::Bm25, TEXT)]),
 ];
 
 /// The first oid of the operator classes of extensions, which have no fixed oids in PostgreSQL. Their families' oids follow after
@@ -139,7 +141,9 @@ pub(crate) fn of_extension(name: &str) -> Vec<OperatorClass> {
             method: method_oid(*method),
             input: *input,
             // For PostgreSQL's types, an index that names no class has PostgreSQL's own; see [`crate::ddl::indexes::index_forms::has_class`].
-            is_default: name == LTREE || *method == IndexMethod::Btree || (*method, *class) == (IndexMethod::Ivfflat, "vector_l2_ops"),
+            is_default: name == LTREE
+                || matches!(method, IndexMethod::Btree | IndexMethod::Bm25)
+                || (*method, *class) == (IndexMethod::Ivfflat, "vector_l2_ops"),
         })
         .collect()
 }
@@ -220,6 +224,7 @@ pub(crate) fn method_oid(method: IndexMethod) -> i64 {
         IndexMethod::Bloom => BLOOM_METHOD,
         IndexMethod::Hnsw => HNSW_METHOD,
         IndexMethod::Ivfflat => IVFFLAT_METHOD,
+        IndexMethod::Bm25 => BM25_METHOD,
     }
 }
 
@@ -235,6 +240,7 @@ pub(crate) fn method_name(method: IndexMethod) -> &'static str {
         IndexMethod::Bloom => "bloom",
         IndexMethod::Hnsw => "hnsw",
         IndexMethod::Ivfflat => "ivfflat",
+        IndexMethod::Bm25 => "bm25",
     }
 }
 
@@ -246,6 +252,6 @@ pub(crate) fn default_class(method: i64, ty: SqlType) -> Option<&'static Operato
 /// Returns the operator class with this name for an access method, and whether it accepts the type.
 pub(crate) fn class_named(method: i64, name: &str, ty: SqlType) -> Option<(&'static OperatorClass, bool)> {
     let class = ALL.iter().find(|class| class.method == method && class.name == name)?;
-    // Releases that stored `bpchar` as `text` accepted the classes of `text` for it.
-    Some((class, class.takes(ty) || class.takes(ty.bpchar_as_text())))
+    // Releases that stored `bpchar` as `text` accepted the classes of `text` for it. None of them had `bm25`.
+    Some((class, class.takes(ty) || method != BM25_METHOD && class.takes(ty.bpchar_as_text())))
 }

@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn distances_bind_tighter_than_comparisons() {
-        for symbol in ["<->", "<#>", "<=>", "<+>", "<~>", "<%>"] {
+        for symbol in ["<->", "<#>", "<=>", "<+>", "<~>", "<%>", "<@>"] {
             let tokens = super::tokens(&format!("1 > a{symbol}b + c")).unwrap();
             let parsed = Parser::new(&DIALECT).with_tokens_with_locations(tokens).parse_expr().unwrap();
             let Expr::BinaryOp { op: BinaryOperator::Gt, right, .. } = parsed else { panic!("{symbol} is outermost") };

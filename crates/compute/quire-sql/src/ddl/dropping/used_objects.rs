@@ -5,11 +5,11 @@ use std::sync::Arc;
 use quire_binder::builtins;
 use quire_types::{
     Collation, ColumnDef, ConstraintKind, FunctionBody, FunctionDef, FunctionId, FunctionType, Generated, IndexKey, IndexMethod, KeyPart,
-    SqlType, TableDef, TypeDef, TypeId, TypeKind,
+    SqlType, TEXT_CONFIG, TableDef, TypeDef, TypeId, TypeKind,
 };
 use sqlparser::tokenizer::Token;
 
-use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST, VECTOR};
+use crate::base::builtin::{BLOOM, BTREE_GIN, BTREE_GIST, PG_TEXTSEARCH, VECTOR};
 use crate::ddl::indexes::index_forms::type_of;
 use crate::names::function_calls::calls;
 use crate::names::functions::makes_ranges;
@@ -74,6 +74,7 @@ impl UsedObject<'_> {
         }
         kind.index_form().is_some_and(|form| {
             form.predicate.as_deref().is_some_and(|sql| self.is_in(sql))
+                || form.option(TEXT_CONFIG).is_some_and(|config| self.is_in(config))
                 || form.keys.iter().any(|key| self.is_in_key(key) || self.has_class_of(key, type_of(table, key), form.method))
         })
     }
@@ -89,6 +90,7 @@ impl UsedObject<'_> {
         match (&key.class, method) {
             (_, IndexMethod::Bloom) => name == BLOOM,
             (_, IndexMethod::Hnsw | IndexMethod::Ivfflat) => name == VECTOR,
+            (_, IndexMethod::Bm25) => name == PG_TEXTSEARCH,
             (Some(class), _) => class_named(method_oid(method), class, ty).is_some_and(|(class, _)| class.extension() == Some(name)),
             (None, IndexMethod::Gin) => name == BTREE_GIN && default_class(method_oid(method), ty).is_none(),
             (None, IndexMethod::Gist) => name == BTREE_GIST && default_class(method_oid(method), ty).is_none(),
@@ -172,7 +174,8 @@ fn casts_to(sql: &str, name: &str) -> bool {
     tokens.windows(3).any(is_cast) || tokens.windows(4).any(has_dimensions)
 }
 
-/// Whether a stored text calls a function that only an extension has, or has one of the operators that `vector` adds to `bit`.
+/// Whether a stored text calls a function that only an extension has, has one of the operators that `vector` adds to `bit`, or
+/// has the operator or the type of `pg_textsearch`.
 fn calls_extension(sql: &str, extension: &str) -> bool {
     let is_its = |name: &str| {
         let overloads = builtins::functions_named(name);
@@ -187,7 +190,10 @@ fn calls_extension(sql: &str, extension: &str) -> bool {
             && tokens[..at].last() != Some(&Token::Period)
     };
     let is_distance = |token: &Token| matches!(token, Token::CustomBinaryOperator(symbol) if symbol == "<~>" || symbol == "<%>");
-    (0..tokens.len()).any(is_call) || extension == builtins::VECTOR && tokens.iter().any(is_distance)
+    let is_score = |token: &Token| matches!(token, Token::CustomBinaryOperator(symbol) if symbol == "<@>");
+    (0..tokens.len()).any(is_call)
+        || extension == builtins::VECTOR && tokens.iter().any(is_distance)
+        || extension == PG_TEXTSEARCH && (tokens.iter().any(is_score) || casts_to(sql, "bm25query"))
 }
 
 /// Orders types for dropping: each type before the types that it uses, and multiranges, which are dropped with their ranges, last.

@@ -64,7 +64,7 @@ pub(crate) fn has_class(method: IndexMethod, ty: SqlType, catalog: &Catalog) -> 
             IndexMethod::Gist => is_there(BTREE_GIST) && has_default(IndexMethod::Btree),
             IndexMethod::Bloom => matches!(ty, SqlType::Int4 | SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar),
             IndexMethod::Btree | IndexMethod::Hash | IndexMethod::Brin | IndexMethod::Spgist => false,
-            IndexMethod::Hnsw | IndexMethod::Ivfflat => false,
+            IndexMethod::Hnsw | IndexMethod::Ivfflat | IndexMethod::Bm25 => false,
         }
 }
 

@@ -1,10 +1,12 @@
-//! The WITH (…) clause of an index: PostgreSQL's storage parameters. They have no effect in Quire, but the system catalogs report them.
+//! The WITH (…) clause of an index: PostgreSQL's storage parameters. The system catalogs report them, but only those of a `bm25` index
+//! have an effect in Quire.
 
+use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
-use quire_syntax::identifiers::fold;
+use quire_syntax::identifiers::{fold, object_name_in};
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
-use quire_types::IndexMethod;
+use quire_types::{IndexMethod, TEXT_CONFIG, TextIndex, TextObjectKind};
 use sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value};
 
 use crate::SqlError;
@@ -34,6 +36,26 @@ pub(crate) fn index_options(method: IndexMethod, with: &[Expr]) -> Result<Vec<(S
         return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "ef_construction must be greater than or equal to 2 * m"));
     }
     Ok(options)
+}
+
+/// Replaces the name in `text_config` of a `bm25` index by the value to store. Takes parameters as a user wrote them, never stored ones.
+/// Fails with 22023 without that parameter, and with 42704 for an unknown configuration.
+pub(super) fn with_text_config(
+    method: IndexMethod,
+    mut options: Vec<(String, String)>,
+    names: TextNames<'_>,
+) -> Result<Vec<(String, String)>, SqlError> {
+    if method == IndexMethod::Bm25 {
+        let (_, value) = options.iter_mut().find(|(name, _)| name == TEXT_CONFIG).ok_or_else(missing_text_config)?;
+        let config = names.oid(TextObjectKind::Configuration, &object_name_in(value, names.catalog)?)?;
+        *value = TextIndex::stored_config(config);
+    }
+    Ok(options)
+}
+
+/// Returns the error 22023 for a `bm25` index without a text search configuration.
+pub(super) fn missing_text_config() -> SqlError {
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "text_config parameter is required for bm25 indexes")
 }
 
 /// Converts the parameters of ALTER … SET (…) to names and values. A parameter without a value is `true`.

@@ -4,6 +4,7 @@
 //! index declares that its keys will be looked up, and lets compute nodes prepare for that. Neither kind writes rows.
 
 use quire_binder::Clause;
+use quire_binder::text_objects::TextNames;
 use quire_error::sqlstate;
 use quire_node::progress::{Progress, Work};
 use quire_syntax::identifiers::{fold, not_a, relation_exists, split};
@@ -12,7 +13,9 @@ use quire_syntax::statements::exclusions::Exclusion;
 use quire_syntax::statements::{DropIndexes, IndexAction};
 use quire_syntax::storage_parameters;
 use quire_syntax::storage_parameters::Owner;
-use quire_types::{Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TableId};
+use quire_types::{
+    Collation, ColumnDef, ColumnId, ConstraintKind, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TEXT_CONFIG, TableDef, TableId,
+};
 use quire_values::terms::Scheme;
 use sqlparser::ast::{CastKind, CreateIndex, Expr, Ident, IndexColumn, IndexType, ObjectName, OrderBySort};
 
@@ -21,7 +24,7 @@ use crate::ddl::dropping::dependent_foreign_keys::{ForeignKeyOf, drop_foreign_ke
 use crate::ddl::dropping::dependents::{dependent_objects_error, notice_cascade};
 use crate::ddl::indexes::concurrent_index::catch_up_with_writers;
 use crate::ddl::indexes::index_forms::{check_dimensions, has_class, no_class, type_of};
-use crate::ddl::indexes::index_options::{index_options, named_values};
+use crate::ddl::indexes::index_options::{index_options, missing_text_config, named_values, with_text_config};
 use crate::ddl::relation_checks::check_relation_name_free;
 use crate::ddl::tables::altered_definition::Alteration;
 use crate::ddl::tables::apply_alteration::finish_alteration;
@@ -33,7 +36,7 @@ use crate::dml::constraints::exclusions::check_operators;
 use crate::dml::response::Response;
 use crate::lower::definitions::collation_of;
 use crate::names::dependencies;
-use crate::names::inherited::constraint_below;
+use crate::names::inherited::{constraint_above, constraint_below};
 use crate::names::resolver::{Relation, Resolver};
 use crate::planner::statement_context::StatementContext;
 use crate::postgres::operator_classes::{METHODS_OF_EXTENSIONS, OperatorClass, class_named, default_class, method_name, method_oid};
@@ -71,7 +74,8 @@ pub(crate) async fn create_index(
         ));
     }
     let mut alteration = Alteration::new(table.clone(), &resolver, &cx.cell);
-    let form = declared_index_form(&create, &alteration.builder)?;
+    let mut form = declared_index_form(&create, &alteration.builder)?;
+    form.options = with_text_config(form.method, form.options, resolver.text_names())?;
     let (name, is_only) = match marks::only_index_name(&create) {
         Some(name) => (Some(name), true),
         None => (create.name.as_ref().map(bare).transpose()?, false),
@@ -206,8 +210,8 @@ pub(crate) fn alter_index(
     match found {
         Some(Relation::Index(table, ordinal)) => match action {
             IndexAction::RenameTo(to) => rename_index(&table, ordinal, fold(to), transaction)?,
-            IndexAction::Set(given) => change_options(&table, ordinal, given, &[], transaction)?,
-            IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, transaction)?,
+            IndexAction::Set(given) => change_options(&table, ordinal, given, &[], &path, transaction)?,
+            IndexAction::Reset(names) => change_options(&table, ordinal, &[], names, &path, transaction)?,
             IndexAction::Storage => {}
         },
         Some(_) => return Err(not_a("an index", name)),
@@ -238,17 +242,30 @@ fn change_options(
     ordinal: u32,
     set: &[(Ident, Option<String>)],
     reset: &[Ident],
+    path: &[String],
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let mut def = table.clone();
     let constraint = &mut def.constraints[ordinal as usize];
     let method = constraint.kind.index_form().map_or(IndexMethod::Btree, |form| form.method);
-    let set = named_values(set);
+    let mut set = named_values(set);
     storage_parameters::check(Owner::Index(method), &set)?;
+    let catalog = transaction.catalog();
+    // The indexes of partitions are matched to their parent's by equal parameters, and a score needs all of them.
+    if method == IndexMethod::Bm25 && (table.is_partitioned() || constraint_above(catalog, table, ordinal as usize).is_some()) {
+        let message = "cannot change the parameters of a bm25 index of a partitioned table";
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).with_hint("Drop the index and create it again."));
+    }
+    if set.iter().any(|(name, _)| name == TEXT_CONFIG) {
+        set = with_text_config(method, set, TextNames { catalog, path })?;
+    }
     let (false, ConstraintKind::Index { columns, unique, form }) = (constraint.is_constraint(), &constraint.kind) else { return Ok(()) };
     let mut form = form.as_deref().cloned().unwrap_or_else(|| IndexForm::over(columns));
     form.options.retain(|(name, _)| !set.iter().any(|(new, _)| new == name) && !reset.iter().any(|gone| fold(gone) == *name));
     form.options.extend(set);
+    if method == IndexMethod::Bm25 && form.text_index().is_none() {
+        return Err(missing_text_config());
+    }
     constraint.kind = ConstraintKind::index(*unique, form);
     redefine(def, transaction)
 }
@@ -271,6 +288,9 @@ fn bare(name: &ObjectName) -> Result<String, SqlError> {
 /// Adds an EXCLUDE constraint to a table's definition.
 pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusion) -> Result<(), SqlError> {
     let form = declared_index_form(&exclusion.index, builder)?;
+    if form.method == IndexMethod::Bm25 {
+        return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, "access method \"bm25\" does not support exclusion constraints"));
+    }
     let form = IndexForm { constraint: true, excluded: exclusion.operators.clone(), ..form };
     if let (true, [key], [operator]) = (form.method.is_for_vectors(), form.keys.as_slice(), form.excluded.as_slice()) {
         let (ty, family) = (type_of(&builder.def, key).name(), key.class.as_deref().unwrap_or("vector_l2_ops"));
@@ -287,6 +307,7 @@ pub(crate) fn add_exclusion(builder: &mut TableBuilder<'_>, exclusion: &Exclusio
 fn is_served(form: &IndexForm, table: &TableDef) -> bool {
     let is_searched = |key: &IndexKey| Scheme::of(quire_table::partitions::part_type(table, &key.part), key.class.as_deref()).is_some();
     form.method.is_ordered()
+        || form.method == IndexMethod::Bm25
         || form.vector_key(table).is_some()
         || matches!(form.method, IndexMethod::Gin | IndexMethod::Gist) && form.keys.iter().any(is_searched)
 }
@@ -319,7 +340,8 @@ fn declared_index_form(create: &CreateIndex, builder: &TableBuilder<'_>) -> Resu
             return Err(lacks("included columns"));
         }
     }
-    if matches!(known, IndexMethod::Hash | IndexMethod::Spgist | IndexMethod::Hnsw | IndexMethod::Ivfflat) && create.columns.len() > 1 {
+    let has_one_key = matches!(known, IndexMethod::Hash | IndexMethod::Spgist | IndexMethod::Bm25) || known.is_for_vectors();
+    if has_one_key && create.columns.len() > 1 {
         return Err(lacks("multicolumn indexes"));
     }
     if create.columns.len() + create.include.len() > INDEX_COLUMNS_MAX {

@@ -86,7 +86,8 @@ pub(crate) fn classes(seen: &VisibleCatalog<'_>) -> Vec<Row> {
             row.insert("relispartition", truth(inherited.contains(&Some(ordinal as usize))));
             row.insert("relowner", access::owner(catalog, RightsTarget::Relation(table.id)));
             if let Some(form) = kind.index_form().filter(|form| !form.options.is_empty()) {
-                row.insert("reloptions", texts(form.options.iter().map(|(name, value)| format!("{name}={value}"))));
+                let options = indexes::shown_options(catalog, form);
+                row.insert("reloptions", texts(options.iter().map(|(name, value)| format!("{name}={value}"))));
             }
             rows.push(row);
         }

@@ -300,7 +300,8 @@ fn of_constraints(table: &TableDef, seen: &VisibleCatalog<'_>) -> Vec<Row> {
         };
         rows.extend(columns(table, &of_table).into_iter().map(|column| row(dependent, column, "a")));
         let check = if let ConstraintKind::Check(sql) = &constraint.kind { Some(sql.as_str()) } else { None };
-        let texts = constraint.kind.index_form().into_iter().flat_map(|form| form.texts()).map(AsRef::as_ref).chain(check);
+        let config = constraint.kind.index_form().and_then(|form| form.option(quire_types::TEXT_CONFIG));
+        let texts = constraint.kind.index_form().into_iter().flat_map(|form| form.texts()).chain(config).chain(check);
         rows.extend(texts.flat_map(|sql: &str| named_in(sql, catalog)).map(|named| row(dependent, named, "n")));
         if constraint.is_constraint() && constraint.kind.index_columns().is_some() {
             rows.push(row(index, own, "i"));

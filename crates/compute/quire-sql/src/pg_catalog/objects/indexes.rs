@@ -3,8 +3,11 @@
 use quire_binder::Clause;
 use quire_binder::deparse::looks_like_call;
 use quire_binder::stored::Site;
+use quire_binder::text_objects::TextNames;
 use quire_error::quoted;
-use quire_types::{Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef, TextObjectKind};
+use quire_types::{
+    Catalog, ConstraintKind, Deferrable, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TEXT_CONFIG, TableDef, TextObjectKind,
+};
 
 use crate::lower::definitions::collation_of;
 use crate::lower::environment::SessionEnvironment;
@@ -192,7 +195,7 @@ pub(super) fn included(table: &TableDef, form: &IndexForm) -> String {
 fn rest_of(seen: &VisibleCatalog<'_>, table: &TableDef, form: &IndexForm, pretty: bool) -> String {
     let included = included(table, form);
     let nulls = if form.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" };
-    let options = options(form);
+    let options = options(seen.catalog, form);
     let predicate = form
         .predicate
         .as_ref()
@@ -201,10 +204,22 @@ fn rest_of(seen: &VisibleCatalog<'_>, table: &TableDef, form: &IndexForm, pretty
     format!("{included}{nulls}{options}{predicate}")
 }
 
+/// Returns an index's storage parameters as a user writes them. A user's text search configuration always has its schema.
+pub(super) fn shown_options(catalog: &Catalog, form: &IndexForm) -> Vec<(String, String)> {
+    let mut options = form.options.clone();
+    if let Some(index) = form.text_index()
+        && let Some((_, value)) = options.iter_mut().find(|(name, _)| name == TEXT_CONFIG)
+    {
+        *value = TextNames { catalog, path: &[] }.shown(TextObjectKind::Configuration, index.config);
+    }
+    options
+}
+
 /// Formats an index's WITH clause, such as ` WITH (fillfactor='70')`, if it has one.
-fn options(form: &IndexForm) -> String {
+fn options(catalog: &Catalog, form: &IndexForm) -> String {
     let value = |value: &str| if quoted(value) == value { value.to_string() } else { format!("'{}'", value.replace('\'', "''")) };
-    let options: Vec<String> = form.options.iter().map(|(name, given)| format!("{}={}", quoted(name), value(given))).collect();
+    let options: Vec<String> =
+        shown_options(catalog, form).iter().map(|(name, given)| format!("{}={}", quoted(name), value(given))).collect();
     if options.is_empty() { String::new() } else { format!(" WITH ({})", options.join(", ")) }
 }
 
@@ -219,5 +234,5 @@ pub(super) fn exclusion(seen: &VisibleCatalog<'_>, table: &TableDef, form: &Inde
         .as_ref()
         .map(|sql| format!(" WHERE ({})", shown_expressions::condition(seen.cell, table, sql, pretty)))
         .unwrap_or_default();
-    format!("EXCLUDE USING {} ({}){included}{}{predicate}", method_name(form.method), keys.join(", "), options(form))
+    format!("EXCLUDE USING {} ({}){included}{}{predicate}", method_name(form.method), keys.join(", "), options(seen.catalog, form))
 }
