@@ -266,6 +266,11 @@ impl Block {
         if self.flags & TERMS == 0 { out.push(self.position(at)) } else { out.extend(postings::read(self.value(at))) }
     }
 
+    /// Returns the number of rows of an index leaf's entry, without decoding their positions.
+    pub fn position_count(&self, at: usize) -> usize {
+        if self.flags & TERMS == 0 { 1 } else { self.value(at).iter().filter(|byte| **byte < 0x80).count() }
+    }
+
     #[inline]
     pub(super) fn boundary(&self, at: usize) -> Boundary {
         Boundary::from_bytes(&self.bytes[self.values.items as usize..].as_chunks().0[at])
