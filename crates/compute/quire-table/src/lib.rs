@@ -38,5 +38,6 @@ mod scan_source;
 mod statistics;
 mod stored_comparisons;
 mod strip_reader;
+pub mod text_search;
 pub mod usage;
 pub mod warm_start;

@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 use crate::indexes::key_range::Probe;
 use crate::indexes::spans::Index;
 use crate::row_reader::run_error;
+use crate::text_search::lengths::Lengths;
 
 /// The most rows that are indexed on the calling thread, which takes under a millisecond: by plain columns, and (below) by computed keys.
 const QUICK_ROWS_MAX: usize = 8192;
@@ -23,8 +24,10 @@ pub(crate) struct BatchIndex {
     keys: Keys,
     /// The first bytes of each key and its position in `keys`, sorted by key and then by position.
     sorted: SmallVec<(Head, u32), 1>,
-    /// The inverted index of the batch's terms, if the index is a GIN index.
+    /// The inverted index of the batch's terms, if the index is a GIN or BM25 index.
     pub(crate) terms: Option<Run>,
+    /// The lengths of the batch's texts, once a search in a BM25 index has derived them from `terms`.
+    pub(crate) lengths: OnceLock<Lengths>,
     pub(crate) dead: DeadRanks,
 }
 
@@ -69,7 +72,8 @@ impl BatchIndex {
         let mut sorted: SmallVec<(Head, u32), 1> = (0..keys.len()).map(|at| (head(keys.key(at)), at as u32)).collect();
         let whole = |at: u32| (keys.key(at as usize), at);
         sorted.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| whole(one.1).cmp(&whole(other.1))));
-        batch.keep_index(index.id(), Box::new(Arc::new(BatchIndex { keys, sorted, terms, dead: DeadRanks::new(rows) })));
+        let made = BatchIndex { keys, sorted, terms, lengths: OnceLock::new(), dead: DeadRanks::new(rows) };
+        batch.keep_index(index.id(), Box::new(Arc::new(made)));
         Ok(())
     }
 

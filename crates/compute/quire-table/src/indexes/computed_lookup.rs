@@ -79,6 +79,7 @@ pub(crate) fn index_for(access: &TableAccess, form: &Arc<RunForm>, filters: &[Ar
         definitions: form.id.0.to_string(),
         may_fail: form.may_fail,
         settings: form.settings.clone(),
+        words: None,
     });
     Some(access.index(&Arc::new(RunForm::of_index(&access.def, UNDECLARED, &index, sql.as_ref()).pop()?)))
 }

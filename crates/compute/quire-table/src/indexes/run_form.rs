@@ -15,8 +15,10 @@ use quire_segment::{Footer, KeyOrder, Keys, PlainRun, RunBuilder, RunId, has_dir
 use quire_types::{ColumnDef, ColumnId, IndexForm, IndexKey, IndexMethod, KeyPart, SqlType, TableDef};
 use quire_values::keys::{canonical_array, compared_keys, has_equal_keys};
 use quire_values::terms::Scheme;
+use quire_values::text_search::Config;
 
 use crate::indexes::index_settings::IndexSettings;
+use crate::text_search::keys::each_key;
 
 /// A version number in the fingerprint of the data that segments store for expression, partial and inverted indexes. Raise it when terms or
 /// the results of an immutable function change: that data is then rebuilt.
@@ -57,6 +59,8 @@ pub struct RunForm {
     pub predicate: Option<CompiledExpr>,
     /// How a value becomes terms, if the index is inverted.
     pub scheme: Option<Scheme>,
+    /// The configuration that finds the words of a text, if the index is a BM25 index.
+    pub words: Option<Arc<Config>>,
     /// Whether rows may have [`FAILED_KEY`] because an expression fails. No other search finds such a row, so each reader has to look for
     /// them.
     pub may_fail: bool,
@@ -89,6 +93,8 @@ pub struct IndexExpressions {
     pub may_fail: bool,
     /// The run-time parameters that the expressions depend on. `None` if they run no user-defined code and read no parameter.
     pub settings: Option<Arc<IndexSettings>>,
+    /// The text search configuration of a BM25 index.
+    pub words: Option<Arc<Config>>,
 }
 
 impl RunPart {
@@ -132,7 +138,7 @@ impl RunPart {
 }
 
 impl RunForm {
-    /// Returns the compiled definitions of all of a table's indexes that have neither an expression nor a predicate.
+    /// Returns the compiled definitions of all of a table's indexes that have no expression, predicate or text search configuration.
     pub(crate) fn without_sql(table: &TableDef) -> Vec<Arc<RunForm>> {
         let bare = declared_indexes(table).filter(|(_, index)| index.texts().next().is_none());
         bare.flat_map(|(ordinal, index)| RunForm::of_index(table, ordinal, &index, None)).map(Arc::new).collect()
@@ -145,6 +151,7 @@ impl RunForm {
         match index.method {
             method if method.is_ordered() => form(0..index.keys.len()).into_iter().collect(),
             IndexMethod::Gin | IndexMethod::Gist => (0..index.keys.len()).filter_map(|at| form(at..at + 1)).collect(),
+            IndexMethod::Bm25 if sql.is_some_and(|sql| sql.words.is_some()) => form(0..1).into_iter().collect(),
             _ => vec![],
         }
     }
@@ -152,7 +159,11 @@ impl RunForm {
     fn new(table: &TableDef, ordinal: u32, index: &IndexForm, keys: Range<usize>, sql: Option<&IndexExpressions>) -> Option<RunForm> {
         let part = |at: usize| RunPart::new(table, &index.keys[at], sql.map(|sql| &sql.keys[at]));
         let parts: Vec<RunPart> = keys.clone().map(part).collect::<Option<_>>()?;
-        let scheme = if index.method.is_ordered() { None } else { Some(Scheme::of(parts[0].ty, index.keys[keys.start].class.as_deref())?) };
+        let scheme = match index.method {
+            method if method.is_ordered() => None,
+            IndexMethod::Bm25 => Some(Scheme::Words),
+            _ => Some(Scheme::of(parts[0].ty, index.keys[keys.start].class.as_deref())?),
+        };
         let reads = sql.map_or_else(|| parts.iter().filter_map(|part| part.column).collect(), |sql| sql.reads.clone());
         let columns: Vec<&ColumnDef> = reads.iter().map(|id| table.column(*id)).collect::<Option<_>>()?;
         let plain = PlainRun::of(table, index);
@@ -166,6 +177,7 @@ impl RunForm {
             parts,
             predicate: sql.and_then(|sql| sql.predicate.clone()),
             scheme,
+            words: sql.and_then(|sql| sql.words.clone()),
             may_fail: sql.is_some_and(|sql| sql.may_fail),
             settings: sql.and_then(|sql| sql.settings.clone()),
             plain,
@@ -189,7 +201,7 @@ impl RunForm {
             return Keys::of_first_rows(columns.iter().zip(self.parts.iter().map(|part| part.order)), rows).map_err(run_error);
         }
         let failed = self.each_batch(columns, 0..rows as u32, &mut |parts, positions| match self.scheme {
-            Some(scheme) => each_term(scheme, &parts[0].0, &mut |row, term| keys.push(term, positions[row])).map_err(datafusion_error),
+            Some(scheme) => self.take_terms(scheme, &parts[0].0, &mut |row, term| keys.push(term, positions[row])),
             None => keys.push_rows(parts, positions, usize::MAX).map_err(run_error),
         })?;
         failed.into_iter().for_each(|position| keys.push(FAILED_KEY, position));
@@ -204,13 +216,21 @@ impl RunForm {
     /// Adds the index entries of the rows at `positions` to the builder `run`. `columns` are the columns that the index reads.
     pub fn add(&self, run: &mut RunBuilder, columns: &[ArrayRef], positions: Range<u32>) -> Result<(), SqlError> {
         let failed = self.each_batch(columns, positions, &mut |parts, positions| match self.scheme {
-            Some(scheme) => each_term(scheme, &parts[0].0, &mut |row, term| run.push(term, &[positions[row]])).map_err(datafusion_error),
+            Some(scheme) => self.take_terms(scheme, &parts[0].0, &mut |row, term| run.push(term, &[positions[row]])),
             None => run.push_rows(parts, positions).map_err(run_error),
         })?;
         if !failed.is_empty() {
             run.push(FAILED_KEY, &failed);
         }
         Ok(())
+    }
+
+    /// Calls `take` with the number of each row and each of its terms.
+    fn take_terms(&self, scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, &[u8])) -> Result<(), SqlError> {
+        match &self.words {
+            Some(config) => each_key(config, values, take),
+            None => each_term(scheme, values, take).map_err(datafusion_error),
+        }
     }
 
     /// Evaluates an index's keys in batches and passes them to `take`. Returns the positions of the rows for which evaluation failed.

@@ -36,6 +36,8 @@ pub struct Index {
     segments: Mutex<(Arc<Segments>, Arc<[Arc<SegmentIndex>]>)>,
     /// The column id under which the page cache stores the entries of this index that were built in memory.
     kept_as: OnceLock<Option<ColumnId>>,
+    /// The column id under which the page cache stores the lengths of a BM25 index's texts.
+    lengths_kept_as: OnceLock<Option<ColumnId>>,
     /// The lock under which an index's entries are built in memory, for one part of a segment at a time. It bounds memory, and builds each
     /// part once for all waiting readers.
     building: tokio::sync::Mutex<()>,
@@ -99,7 +101,15 @@ impl Index {
     pub(crate) fn new(table: Arc<TableDef>, form: Option<Arc<RunForm>>) -> Index {
         let position = |id: &ColumnId| table.columns.iter().position(|column| column.id == *id).expect("a form reads columns of its table");
         let reads = form.iter().flat_map(|form| &form.reads).map(position).collect();
-        Index { table, form, reads, segments: Mutex::default(), kept_as: OnceLock::new(), building: tokio::sync::Mutex::default() }
+        Index {
+            table,
+            form,
+            reads,
+            segments: Mutex::default(),
+            kept_as: OnceLock::new(),
+            lengths_kept_as: OnceLock::new(),
+            building: tokio::sync::Mutex::default(),
+        }
     }
 
     #[inline]
@@ -175,9 +185,18 @@ impl Index {
 
     /// Returns the id under which the page cache stores the index entries built in memory for a part of a segment.
     pub(crate) fn page_of(&self, source: &PageColumns, span: &Span) -> Result<PageId, SqlError> {
+        self.named_page(&self.kept_as, "run", source, span)
+    }
+
+    /// Returns the id under which the page cache stores the lengths of the texts that a BM25 index has in a part of a segment.
+    pub(crate) fn lengths_page(&self, source: &PageColumns, span: &Span) -> Result<PageId, SqlError> {
+        self.named_page(&self.lengths_kept_as, "lengths", source, span)
+    }
+
+    fn named_page(&self, kept_as: &OnceLock<Option<ColumnId>>, name: &str, source: &PageColumns, span: &Span) -> Result<PageId, SqlError> {
         // Clones may give a column that a segment lacks different values.
         let missing = || self.reads.iter().map(|at| &self.table.columns[*at].missing).collect::<Vec<_>>();
-        let column = *self.kept_as.get_or_init(|| source.parts.named(format!("run {} {:?}", self.id(), missing())));
+        let column = *kept_as.get_or_init(|| source.parts.named(format!("{name} {} {:?}", self.id(), missing())));
         let column = column.ok_or_else(|| SqlError::internal("the page cache has no id left for an index"))?;
         Ok(PageId { segment: span.segment.id, row_group: span.row_groups.start as u32, column })
     }

@@ -20,7 +20,9 @@ use quire_table::indexes::run_form::{IndexExpressions, RunForm, declared_indexes
 use quire_table::indexes::run_forms::Forms;
 use quire_table::page_reader::PageColumns;
 use quire_types::function_properties::Property;
-use quire_types::{Catalog, FunctionDef, IndexForm, KeyPart, SegmentMeta, SqlType, TableDef};
+use quire_types::text_search::builtin_configurations;
+use quire_types::{Catalog, FunctionDef, IndexForm, IndexMethod, KeyPart, SegmentMeta, SqlType, TableDef};
+use quire_values::text_search::Config;
 
 use crate::SqlError;
 use crate::lower::definitions::{BoundRow, bind_over, if_still_valid};
@@ -29,6 +31,9 @@ use crate::planner::indexes::index_values::{Purpose, SettingSource, own_search_p
 use crate::planner::indexes::settings_read::{function_texts, settings_read};
 use crate::planner::statement_context::StatementContext;
 use crate::transaction::scope::ScopeCell;
+
+/// A version number in the fingerprint of the runs of BM25 indexes. Raise it when their keys change: the runs are then rebuilt.
+const BM25_VERSION: u32 = 1;
 
 /// Opens the scopes in which indexes call user-defined functions. A compiled index outlives the session that compiled it, so it cannot use
 /// that session's scope. The engine implements this trait.
@@ -89,7 +94,7 @@ fn forms_for(state: &SessionState, source: &PageColumns, given: &SettingSource<'
     source.runs.get(table, &given.catalog, &|read| given.agrees(read), &|| {
         let mut forms = vec![];
         for (ordinal, index) in all_indexes(&given.catalog, table) {
-            if index.texts().next().is_none() {
+            if index.texts().next().is_none() && index.method != IndexMethod::Bm25 {
                 forms.extend(RunForm::of_index(table, ordinal, &index, None));
             } else if let Some(sql) = if_still_valid(expressions(state, given, &index))? {
                 forms.extend(RunForm::of_index(table, ordinal, &index, Some(&sql)));
@@ -150,17 +155,22 @@ fn expressions(state: &SessionState, given: &SettingSource<'_>, index: &IndexFor
         None => row.compile(state, cell)?,
     };
     let predicate = if index.predicate.is_some() { keys.pop() } else { None };
+    let config = index.text_index().map(|text| text.config);
     // A function may use a text search configuration that the index does not name.
     let searches = !functions.is_empty()
+        || config.is_some_and(|config| builtin_configurations().all(|(oid, _)| oid != config))
         || row.exprs.iter().any(|expr| expr.any(&mut |part| part.ty.is(Type::REGCONFIG) || part.ty.is(Type::REGDICTIONARY)));
     let rules = if searches { catalog.text_search_rules() } else { String::new() };
+    // Without this text, the run would have the id of a trigram index over the same key. k1 and b change no run.
+    let method = config.map(|config| format!("\0bm25 {BM25_VERSION} {config}")).unwrap_or_default();
     Ok(IndexExpressions {
         reads: reads.into_iter().map(|place| table.columns[place].id).collect(),
         keys,
         predicate,
-        definitions: definitions(&functions) + &rules + &attributes(catalog, &row.exprs) + &checks.join("\0"),
+        definitions: definitions(&functions) + &rules + &attributes(catalog, &row.exprs) + &checks.join("\0") + &method,
         may_fail: row.exprs.iter().any(|expr| expr.any(&mut may_fail)),
         settings,
+        words: config.map(|config| Config::of(i64::from(config), Some(catalog.as_ref()))).transpose()?,
     })
 }
 
