@@ -19,6 +19,8 @@ pub enum Scheme {
     Lexemes,
     /// The GIN index terms are the trigrams of a text.
     Trigrams,
+    /// The terms are those of a BM25 index: a text's words with their frequencies, and its length. They answer no condition.
+    Words,
 }
 
 impl Scheme {
@@ -48,6 +50,7 @@ impl Scheme {
             (Scheme::Lexemes, _) => &["@@", "@@@"],
             (Scheme::Trigrams, true) => &["%", "%>", "%>>", "=", "~~", "~~*", "~", "~*"],
             (Scheme::Trigrams, false) => &["%", "<%", "<<%", "="],
+            (Scheme::Words, _) => &[],
         };
         operators.contains(&operator)
     }

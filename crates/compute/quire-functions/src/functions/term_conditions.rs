@@ -47,6 +47,7 @@ pub fn each_term(scheme: Scheme, values: &ArrayRef, take: &mut dyn FnMut(usize, 
             trigram_terms::each_term(text, &mut |term| take(row, term));
             Ok(())
         }),
+        Scheme::Words => Err(sql_error(quire_error::SqlError::internal("the terms of a BM25 index need its configuration"))),
     }
 }
 
@@ -70,6 +71,7 @@ fn try_wanted(scheme: Scheme, operator: &str, indexed_is_left: bool, operand: &A
         Some(keys.at(0).ok()??.iter().flatten().map(|key| having(key)).collect())
     };
     Some(match (scheme, operator) {
+        (Scheme::Words, _) => return None,
         (Scheme::Items(item), _) => wanted_items(&item.arrow(), operator, indexed_is_left, operand)?,
         (Scheme::Lexemes, _) => Query::read(text?).ok()?.wanted(),
         (Scheme::Trigrams, _) => trigram_terms::wanted(operator, text?, threshold),

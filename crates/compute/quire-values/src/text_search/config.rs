@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use foldhash::HashSet;
+use foldhash::{HashMap, HashSet};
 use quire_error::{SqlError, sqlstate};
 use quire_types::Catalog;
 use quire_types::text_search::{TokenType, builtin_configurations};
@@ -14,6 +14,9 @@ use super::lexemes::{Lexeme, PLACE_MAX, Place, VECTOR_BYTES_MAX, Vector, WORD_BY
 use super::parser::{Token, tokens, tokens_while};
 use super::query::{Node, Part, Query, Word};
 use crate::ValueError;
+
+/// The most bytes of a word that BM25 tells apart. The rest is cut off, so that each word fits into the key of an index.
+const COUNTED_WORD_BYTES_MAX: usize = 1000;
 
 /// A text search configuration: the dictionaries for each token type, indexed by the type's number.
 pub struct Config([Vec<Dictionary>; TokenType::ALL.len() + 1]);
@@ -86,6 +89,29 @@ impl Config {
                 found(word, *last);
             }
         });
+    }
+
+    /// Calls `found` with each lexeme of a text in the form that BM25 counts: not empty, without NUL, and cut to fit into an index's key.
+    pub(super) fn each_counted_word(&self, text: &str, found: &mut dyn FnMut(String)) {
+        self.words(text, &mut 0, &mut |mut word, _| {
+            let end = word.find('\0').unwrap_or(word.len()).min(COUNTED_WORD_BYTES_MAX);
+            word.truncate(word.floor_char_boundary(end));
+            if !word.is_empty() {
+                found(word);
+            }
+        });
+    }
+
+    /// Returns the distinct lexemes of a text for BM25, sorted by bytes, each with the number of its occurrences.
+    pub fn count_words(&self, text: &str) -> Vec<(String, u32)> {
+        let mut counts: HashMap<String, u32> = HashMap::default();
+        self.each_counted_word(text, &mut |word| {
+            let count = counts.entry(word).or_insert(0);
+            *count = count.saturating_add(1);
+        });
+        let mut words: Vec<(String, u32)> = counts.into_iter().collect();
+        words.sort_unstable();
+        words
     }
 
     /// Builds a `tsvector` from several texts. A gap in the positions separates the texts, so that no phrase spans two.

@@ -4,6 +4,8 @@ use quire_types::SqlType;
 
 use crate::ValueError;
 
+pub mod bm25;
+
 mod config;
 pub use config::Config;
 

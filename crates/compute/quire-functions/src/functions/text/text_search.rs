@@ -12,16 +12,17 @@ use datafusion::logical_expr::ScalarUDF;
 use quire_error::{SqlError, sqlstate};
 use quire_types::SqlType;
 use quire_values::json;
+use quire_values::text_search::bm25::Weights;
 use quire_values::text_search::{
     Config, DEFAULT_WEIGHTS, DISTANCE_MAX, Lexeme, Node, Options, Query, Vector, headline, joined, rank, rank_by_covers, weight,
 };
 
 use crate::functions::base::array_arguments::{Paths, each_path};
-use crate::functions::base::column_builders::{Row, bools, int4s, wanted};
+use crate::functions::base::column_builders::{Row, bools, float8s, int4s, wanted};
 use crate::functions::base::native::{Call, plain, sql_error};
 use crate::functions::base::overloads::{Form, Function, Kind, ResultType, costly, each1, each2, each3, form};
 
-use Kind::{Any, Array, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
+use Kind::{Any, Array, Bytea, Float8, Int4, Json, Jsonb, Text, Tsquery, Tsvector};
 
 type SqlResult<T> = std::result::Result<T, SqlError>;
 
@@ -53,22 +54,51 @@ impl<T> ParseCache<T> {
     }
 }
 
-/// Builds a text from each row's second argument with `make`, under the text search configuration in the first argument: an oid, or a
-/// built-in name.
-pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> SqlResult<String>) -> Result<ArrayRef> {
-    let (mut configs, mut named) = (BTreeMap::new(), ParseCache::new());
-    call.texts(call.strict(|row| {
+/// The text search configurations that the rows of a call name in its first argument: by an oid, or by a built-in name.
+struct Configs {
+    loaded: BTreeMap<i64, Arc<Config>>,
+    named: ParseCache<i64>,
+}
+
+impl Configs {
+    fn new() -> Configs {
+        Configs { loaded: BTreeMap::new(), named: ParseCache::new() }
+    }
+
+    fn of_row(&mut self, call: &Call, row: usize) -> SqlResult<&Config> {
         let oid = match call.arrays[0].as_string_view_opt() {
-            Some(names) => *named.read(names.value(row), |name| {
+            Some(names) => *self.named.read(names.value(row), |name| {
                 Config::builtin_oid(name).ok_or_else(|| SqlError::internal("a configuration is not built in"))
             })?,
             None => call.int8(0).value(row),
         };
-        let config: &Arc<Config> = match configs.entry(oid) {
+        let config: &Arc<Config> = match self.loaded.entry(oid) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(Config::of(oid, call.time_context.catalog())?),
         };
-        make(config, call.text(1).value(row), row).map(Some)
+        Ok(config.as_ref())
+    }
+}
+
+/// Builds a text from each row's second argument with `make`, under the text search configuration in the first argument.
+pub(crate) fn configured(call: &Call, mut make: impl FnMut(&Config, &str, usize) -> SqlResult<String>) -> Result<ArrayRef> {
+    let mut configs = Configs::new();
+    call.texts(call.strict(|row| make(configs.of_row(call, row)?, call.text(1).value(row), row).map(Some)))
+}
+
+/// Computes `<@>` from a configuration, a text and the encoded weights of a query. Consecutive equal weights are decoded once.
+fn bm25_scores(call: &Call) -> Result<ArrayRef> {
+    let mut configs = Configs::new();
+    let mut last: Option<(&[u8], Weights)> = None;
+    float8s(call.strict(|row| {
+        let bytes = call.bytes(2).value(row);
+        let weights = match last.take() {
+            Some((known, weights)) if known == bytes => weights,
+            _ => Weights::from_bytes(bytes)?,
+        };
+        let score = weights.score(configs.of_row(call, row)?, call.text(1).value(row));
+        last = Some((bytes, weights));
+        Ok(Some(f64::from(score)))
     }))
 }
 
@@ -275,6 +305,7 @@ fn of_queries() -> Vec<ScalarUDF> {
     let real = ResultType::By(|_| plain(DataType::Float32));
     let nodes = |call: &Call| int4s(each1(call.text(0), |query| Ok(Some(Query::read(query)?.0.map_or(0, |node| node.count()) as i32))));
     vec![
+        Function::udf("quire_bm25_score", vec![form(&[Any, Text, Bytea], ResultType::Is(Float8), bm25_scores)]),
         Function::udf("numnode", vec![form(&[Tsquery], ResultType::Is(Int4), nodes)]),
         Function::udf(
             "ts_rank",
