@@ -83,6 +83,13 @@ impl CheckedPrivileges {
     }
 }
 
+/// A copy keeps the privileges of its statement, for a cursor that opens tables while later statements run.
+impl Clone for Permits {
+    fn clone(&self) -> Permits {
+        Permits(Mutex::new(self.0.lock().clone()))
+    }
+}
+
 impl Permits {
     /// Replaces the verified privileges with those of a new statement.
     pub fn replace(&self, checked: &Arc<CheckedPrivileges>) {

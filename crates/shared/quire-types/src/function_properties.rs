@@ -112,7 +112,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("pg_export_snapshot", &[ExportsSnapshot]),
     ("quire_txn_status", &[BlocksThread]),
     ("pg_prewarm", &[Varies, BlocksThread]),
-    ("quire_catalog_xmin quire_row_xmin quire_try_cast quire_xid_age", &[AsksServer]),
+    ("quire_bm25_weights quire_catalog_xmin quire_row_xmin quire_try_cast quire_xid_age", &[AsksServer]),
     // Advisory locks
     ("pg_advisory_lock pg_advisory_lock_shared pg_advisory_xact_lock pg_advisory_xact_lock_shared \
       pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared",

@@ -6,7 +6,7 @@ use quire_types::{Catalog, SqlType};
 /// Types that have four bytes on the wire, as `oid` has.
 const LIKE_OID: [Type; 2] = [Type::XID, Type::CID];
 /// The types that are reported to clients as `text`, because Quire stores them as text and lacks their binary formats.
-const ANNOUNCED_AS_TEXT: [Type; 3] = [Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXID_SNAPSHOT];
+const ANNOUNCED_AS_TEXT: [Type; 4] = [Type::BM25QUERY, Type::PG_LSN, Type::PG_SNAPSHOT, Type::TXID_SNAPSHOT];
 
 /// The type of a result column or parameter.
 ///

@@ -1,10 +1,11 @@
 //! The scope of a statement: committed rows at a snapshot, its transaction's changes, and the session state that functions need.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
 
+use arrow::array::ArrayRef;
 use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionState;
@@ -98,6 +99,9 @@ pub(super) struct RoleAndPath {
     pub(super) path: Option<SavedPath>,
 }
 
+/// The encoded weights of BM25 queries, by table, ordinal of the index, and query text.
+pub(crate) type WeightsMemo = Mutex<HashMap<(TableId, u32, String), ArrayRef>>;
+
 /// Holds the snapshot, catalog and uncommitted rows that a session's current statement sees, and the session state that table providers and
 /// functions read.
 pub(crate) struct ScopeCell {
@@ -154,6 +158,8 @@ pub(crate) struct ScopeCell {
     pub(crate) client_text: Arc<Mutex<WeakSourceText>>,
     /// The executor of the user-defined functions that expressions call.
     pub(crate) calls: Arc<Calls>,
+    /// The weights of BM25 queries in the current scope; `None` until one is needed.
+    text_weights: Mutex<Option<Arc<WeightsMemo>>>,
 }
 
 impl ScopeCell {
@@ -207,6 +213,7 @@ impl ScopeCell {
             events: EventState::default(),
             client_text: Arc::default(),
             calls: Arc::default(),
+            text_weights: Mutex::default(),
         }
     }
 
@@ -285,6 +292,12 @@ impl ScopeCell {
         self.types.set(scope.catalog.clone());
         self.follow_rename(&scope.catalog.access);
         *self.scope.write() = scope;
+        *self.text_weights.lock() = None;
+    }
+
+    /// Returns the weights of the BM25 queries that have been computed in the current scope.
+    pub(crate) fn text_weights(&self) -> Arc<WeightsMemo> {
+        self.text_weights.lock().get_or_insert_default().clone()
     }
 
     /// Drops the session's references to the uncommitted rows and the rows of temporary tables that the last statement saw.

@@ -35,6 +35,8 @@ pub(crate) enum RowForm {
     SetConfig,
     TypeOf,
     NextValue,
+    /// The weights of a BM25 query, which wait for the statistics of an index.
+    TextWeights,
     AdvisoryLock(LockFunction),
     ToJson,
     JsonArray,
@@ -86,6 +88,7 @@ const ROW_FORMS: &[(&str, RowForm)] = &[
     ("set_config", SetConfig),
     ("pg_typeof", TypeOf),
     ("nextval", NextValue),
+    ("quire_bm25_weights", TextWeights),
     ("to_json to_jsonb row_to_json", ToJson),
     ("json_build_array jsonb_build_array", JsonArray),
     ("json_build_object jsonb_build_object", JsonObject),

@@ -216,6 +216,11 @@ const KERNELS: &[(&str, Kernel)] = &[
     // Text search and trigrams
     ("json_to_tsvector jsonb_to_tsvector phraseto_tsquery plainto_tsquery to_tsquery to_tsvector ts_headline websearch_to_tsquery",
      Rust(super::text_search::configured)),
+    ("quire_bm25_score", Rust(super::text_search::configured)),
+    ("quire_bm25_weights", Session),
+    ("to_bm25query(text)", Sql("$1")),
+    ("to_bm25query(text,text)", Sql("$2 || ':' || $1")),
+    ("bm25_text_bm25query_score bm25_text_text_score", Rust(super::text_search::unbound_score)),
     ("get_current_ts_config", Rust(super::text_search::current_config)),
     ("ts_token_type", Columns(&["quire_token_numbers", "quire_token_aliases", "quire_token_descriptions"])),
     ("ts_parse", Columns(&["quire_parsed_numbers", "quire_parsed_tokens"])),

@@ -7,6 +7,7 @@ use quire_binder::tree::Constant;
 use quire_syntax::identifiers::object_name_in;
 use quire_types::TextObjectKind;
 
+use crate::SqlError;
 use crate::lower::{Lowering, Result, Value};
 
 /// Lowers `get_current_ts_config` to a constant. A plan is reused only while the setting and the catalog stay the same.
@@ -15,6 +16,11 @@ pub(super) fn current_config(this: &mut Lowering<'_>, _: &str, _: Vec<Value>, ty
     let names = TextNames { catalog: &this.catalog, path: &planning.search_path };
     let oid = names.oid(TextObjectKind::Configuration, &object_name_in(&planning.text_search_config, &this.catalog)?)?;
     this.constant(&Constant::Integer(oid.into()), ty)
+}
+
+/// Refuses a `<@>` that the binder has not tied to an index. A missing kernel would also refuse the views that have the operator.
+pub(super) fn unbound_score(_: &mut Lowering<'_>, _: &str, _: Vec<Value>, _: Type) -> Result<Value> {
+    Err(SqlError::unsupported("operator <@> in this place"))
 }
 
 /// Lowers a text search function whose first argument is a configuration, which a call may give as a text or omit.

@@ -22,7 +22,7 @@ use crate::pg_catalog::definitions;
 use crate::pg_catalog::functions::udf::{
     Body, argument, flags, oids, ordinals, read_as, register_all, repeat, text_of, truths, wrong_argument,
 };
-use crate::pg_catalog::functions::{prewarm, sizes, updatable};
+use crate::pg_catalog::functions::{prewarm, sizes, text_weights, updatable};
 use crate::pg_catalog::objects::{comments, constraints, indexes, partitions, policies, procs, routines, text_objects, triggers, types};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
@@ -116,6 +116,7 @@ pub(crate) fn register(context: &SessionContext, cell: &Arc<ScopeCell>) {
         functions.push((name, DataType::Boolean, |_, _, n| Ok(truths(vec![true; n]))));
     }
     register_all(context, cell, functions);
+    text_weights::register(context, cell);
 }
 
 /// The functions that always return NULL, because they describe what Quire does not have: statistics objects, and a file for each relation.

@@ -11,6 +11,7 @@ pub(crate) mod sequence_functions;
 pub(super) mod session_control;
 pub(crate) mod session_functions;
 pub(super) mod sizes;
+mod text_weights;
 pub(crate) mod transaction_functions;
 pub(super) mod type_functions;
 pub(crate) mod udf;

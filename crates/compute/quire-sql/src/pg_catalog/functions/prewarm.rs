@@ -2,26 +2,21 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::Int64Type;
 use futures::FutureExt;
 use quire_error::sqlstate;
-use quire_kit::{cancel, clock, threads};
 use quire_operators::errors::scan_error;
 use quire_table::prewarm::Prewarm;
 use quire_types::{RequiredPrivilege, Rights, RightsTarget, SqlType};
 
 use crate::SqlError;
 use crate::pg_catalog::functions::sizes::{BLOCK_BYTES, index_data, relation_bytes};
-use crate::pg_catalog::functions::udf::{argument, oids, read_as, text_of};
+use crate::pg_catalog::functions::udf::{argument, oids, read_as, text_of, wait_until_cancelled};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
-
-/// The interval at which the loading looks for a cancel.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The arguments of one call.
 struct Call<'a> {
@@ -108,15 +103,7 @@ fn block_range(call: &Call<'_>, block_count: u64) -> Result<Range<u64>, SqlError
 }
 
 fn load_until_cancelled(seen: &VisibleCatalog<'_>, request: &Prewarm) -> Result<(), SqlError> {
-    let mut loading = request.load(seen.cell.source(), seen.view).boxed();
-    threads::wait(async {
-        while cancel::check().is_ok() {
-            if let Ok(loaded) = clock::timeout(LOOK_EVERY, loading.as_mut()).await {
-                return loaded.map_err(scan_error);
-            }
-        }
-        Err(SqlError::cancelled())
-    })
+    wait_until_cancelled(request.load(seen.cell.source(), seen.view).boxed())?.map_err(scan_error)
 }
 
 fn invalid(message: &str) -> SqlError {

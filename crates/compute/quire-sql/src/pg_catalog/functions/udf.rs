@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, ListArray, StringArray, StringViewArray};
 use arrow::buffer::OffsetBuffer;
@@ -11,13 +12,18 @@ use datafusion::common::Result;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use datafusion::prelude::SessionContext;
+use futures::future::BoxFuture;
 use quire_error::sqlstate;
+use quire_kit::{cancel, clock, threads};
 use quire_syntax::identifiers;
 use quire_types::SqlType;
 
 use crate::SqlError;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
 use crate::transaction::scope::ScopeCell;
+
+/// The interval at which a function that waits looks for a cancel.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The implementation of an SQL function that reads the session's state. It takes that state, the argument arrays and the number of rows.
 pub(crate) type Body = fn(&ScopeCell, &[ArrayRef], usize) -> Result<ArrayRef, SqlError>;
@@ -49,6 +55,18 @@ pub(crate) fn of_session(name: &'static str, returns: DataType, cell: &Arc<Scope
         Volatility::Volatile,
     );
     ScalarUDF::from(SessionUdf { name, returns, body, cell: cell.clone(), signature })
+}
+
+/// Blocks the thread of a function until `work` has ended. Fails if the statement is cancelled before.
+pub(super) fn wait_until_cancelled<T>(mut work: BoxFuture<'_, T>) -> Result<T, SqlError> {
+    threads::wait(async {
+        while cancel::check().is_ok() {
+            if let Ok(result) = clock::timeout(LOOK_EVERY, work.as_mut()).await {
+                return Ok(result);
+            }
+        }
+        Err(SqlError::cancelled())
+    })
 }
 
 pub(crate) fn repeat(value: Option<&str>, rows: usize) -> ArrayRef {

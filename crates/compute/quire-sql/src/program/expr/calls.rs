@@ -100,6 +100,9 @@ impl Compiler<'_> {
                 let operation = Operation::NextValue { is_identity: call.form.is_identity };
                 Ok(Node::apply(operation, vec![self.node(sequence)?], Traits::AWAITS | Traits::VARIES))
             }
+            (RowForm::TextWeights, [_, _, _]) => {
+                Ok(Node::apply(Operation::TextWeights, self.nodes(&call.args)?, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
+            }
             (RowForm::AdvisoryLock(function), keys) => {
                 Ok(Node::apply(Operation::AdvisoryLock(function), self.nodes(keys)?, Traits::AWAITS | Traits::VARIES | Traits::COSTLY))
             }

@@ -13,6 +13,7 @@ use quire_types::function_properties::Property;
 use smallvec::SmallVec;
 
 use crate::base::row_value::RowValue;
+use crate::lower::kernels::{Builtin, RowForm};
 use crate::lower::row_kernels::{RowKernel, input};
 use crate::planner::parameters::is_anonymous;
 use crate::program::expr::compiler::{Compiler, not_compiled};
@@ -145,6 +146,7 @@ fn split(expr: &Expr, extent: Extent) -> (Expr, Vec<Expr>) {
             ExprKind::Column(id) => case_operands.contains(id),
             ExprKind::Parameter(_) | ExprKind::Subquery(..) => false,
             ExprKind::Call(_) if part.calls(Property::TakesAdvisoryLock) => false,
+            ExprKind::Call(call) if matches!(Builtin::row_form(&call.function), Some(RowForm::TextWeights)) => false,
             ExprKind::Call(call) => !matches!(call.function, Function::User(_)) && !call.function.returns_set(),
             _ => true,
         };

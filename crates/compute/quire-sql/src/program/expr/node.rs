@@ -14,7 +14,7 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::program::expr::Frame;
 use crate::program::expr::kernel::Kernel;
-use crate::program::expr::runtime::{advisory_lock, call_blocking, next_value};
+use crate::program::expr::runtime::{advisory_lock, call_blocking, next_value, weights_value};
 use crate::transaction::locks::advisory_calls::LockFunction;
 use crate::transaction::scope::ScopeCell;
 
@@ -90,6 +90,7 @@ pub(super) enum Operation {
     NextValue {
         is_identity: bool,
     },
+    TextWeights,
     AdvisoryLock(LockFunction),
 }
 
@@ -223,6 +224,7 @@ impl Operation {
             Operation::Direct(run) => run(values, cell),
             Operation::Call(call) => call_blocking(call, values, cell),
             Operation::NextValue { is_identity } => blocking(next_value(values[0], *is_identity, cell)),
+            Operation::TextWeights => blocking(weights_value(values[0], values[1], values[2], cell)),
             Operation::AdvisoryLock(function) => blocking(advisory_lock(*function, values[0], values.get(1).copied(), cell)),
         }
     }

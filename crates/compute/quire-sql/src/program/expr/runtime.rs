@@ -1,4 +1,4 @@
-//! Asynchronous evaluation: of subqueries, users' functions, `nextval` and advisory locks, and of the nodes above them.
+//! Asynchronous evaluation: of subqueries, users' functions, `nextval`, BM25 weights and advisory locks, and of the nodes above them.
 
 use futures::future::BoxFuture;
 use quire_binder::Result;
@@ -11,6 +11,7 @@ use crate::base::row_value::RowValue;
 use crate::lower::user_functions::UserCall;
 use crate::names::functions::value_type;
 use crate::names::user_function::FunctionCall;
+use crate::planner::indexes::text_weights::text_weights;
 use crate::planner::statement_context::StatementContext;
 use crate::program::expr::node::{Case, Kind, Node, Operation, Traits, truth};
 use crate::program::expr::{Frame, RowExpr};
@@ -104,6 +105,10 @@ async fn applied(operation: &Operation, arguments: &[Node], runtime: &mut dyn Ru
             let cell = runtime.frame().cell;
             next_value(&values[0], *is_identity, cell).await
         }
+        Operation::TextWeights => {
+            let cell = runtime.frame().cell;
+            weights_value(&values[0], &values[1], &values[2], cell).await
+        }
         Operation::AdvisoryLock(function) => {
             let cell = runtime.frame().cell;
             advisory_lock(*function, &values[0], values.get(1), cell).await
@@ -156,6 +161,22 @@ pub(super) fn next_value<'a>(sequence: &'a RowValue, is_identity: bool, cell: &'
             cell.check_right(RightsTarget::Relation(id), Rights::USAGE | Rights::UPDATE)?;
         }
         Ok(RowValue::Int(cell.next_values(id, 1).await?[0]))
+    })
+}
+
+/// Implements `quire_bm25_weights` for one row.
+pub(super) fn weights_value<'a>(
+    table: &'a RowValue,
+    ordinal: &'a RowValue,
+    query: &'a RowValue,
+    cell: &'a ScopeCell,
+) -> BoxFuture<'a, Result<RowValue>> {
+    let number = |value: &RowValue| value.as_int().and_then(|number| u32::try_from(number).ok());
+    let arguments = number(table).zip(number(ordinal)).zip(query.as_str());
+    Box::pin(async move {
+        let Some(((table, ordinal), query)) = arguments else { return Ok(RowValue::Null) };
+        let weights = text_weights(cell, TableId(table), ordinal, query).await?;
+        Ok(RowValue::from_array(&weights, 0, SqlType::Bytea))
     })
 }
 
