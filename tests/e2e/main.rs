@@ -88,6 +88,7 @@ mod proxy;
 mod psql;
 mod psql_golden;
 mod query_strings;
+mod ranked_text;
 mod raw;
 mod read_leases;
 mod released;

@@ -236,3 +236,29 @@ async fn a_dump_has_vectors_and_their_indexes() -> Result<()> {
         SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
     check(database, look).await
 }
+
+/// A dump creates views and materialized views before the indexes by which they score.
+#[tokio::test]
+async fn a_dump_has_bm25_indexes_and_the_views_that_score_by_them() -> Result<()> {
+    let database = "
+        CREATE EXTENSION pg_textsearch;
+        CREATE TEXT SEARCH CONFIGURATION own (COPY = english);
+        CREATE TABLE doc (id int PRIMARY KEY, body text);
+        CREATE INDEX doc_words ON doc USING bm25 (body) WITH (text_config = 'own', k1 = 1.5, b = 0.5);
+        ALTER TEXT SEARCH CONFIGURATION own RENAME TO renamed;
+        CREATE TABLE parted (id int, body text) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (2);
+        CREATE TABLE high PARTITION OF parted DEFAULT;
+        CREATE INDEX parted_words ON parted USING bm25 (body) WITH (text_config = 'english');
+        INSERT INTO doc VALUES (1, 'Flutter of a wing'), (2, 'Shock waves at the wings'), (3, 'Heat flow'), (4, NULL);
+        INSERT INTO parted SELECT * FROM doc;
+        CREATE VIEW best AS SELECT id, body <@> 'wing flutter' AS score FROM doc ORDER BY score LIMIT 5;
+        CREATE MATERIALIZED VIEW scored AS
+            SELECT id, body <@> 'heat' AS by_key, body <@> to_bm25query('wing', 'parted_words') AS by_name FROM parted";
+    let look = "
+        SELECT * FROM best;
+        SELECT * FROM scored ORDER BY id;
+        SELECT id, body <@> 'wing' FROM parted ORDER BY 2;
+        SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
+    check(database, look).await
+}

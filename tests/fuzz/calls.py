@@ -153,7 +153,12 @@ def pick_request(table: int, segment: int, positions: list[int], columns: list[t
 def broken_run(rng: random.Random) -> bytes:
     """A run of one leaf, with a change in the leaf or in the root. A node parses a leaf before it compares the checksum."""
     kind, keys = rng.choice([0, 2]), struct.pack("<HI2s3H3s", 2, 2, b"\1a", 0xFFFF, 1, 3, b"\0b\0")
-    leaf = bytes([kind]) + keys + b"\3\0\1\0\0\0\0\0"
+    values = b"\3\0\1\0\0\0\0\0"
+    if kind == 2 and rng.random() < 0.5:
+        # The keys of a bm25 index, for one row: its length is 1, and it has the word "a" once.
+        keys = struct.pack("<HI3H9s", 0, 2, 0xFFFF, 5, 9, b"\0\0\0\0\1a\0\0\1")
+        values = b"\1\0\0\0"
+    leaf = bytes([kind]) + keys + values
     if in_leaf := rng.random() < 0.5:
         leaf = mutated(leaf, [leaf], rng)
     root = bytes([kind | 1]) + keys + struct.pack("<H16xIIQ", 16, 2, len(leaf), 0)

@@ -11,6 +11,7 @@ Without --url it starts a server of its own in a temporary directory and needs P
 Files named pg18_* need PostgreSQL 18, and all others 15. A file is skipped if the server has the other version, so run the script once
 with each; `--bin DIRECTORY` names the programs of the server that it starts. Files that create the extension `vector` need a server of
 either version that has pgvector 0.8.1, such as `micromamba create --prefix DIRECTORY --channel conda-forge postgresql=18 pgvector=0.8.1`.
+Files that create `pg_textsearch` are always skipped: their answers are computed by the formula of BM25.
 
 With --write a block need not have a header: bare SQL between empty lines becomes a `query`, a `statement ok` or a
 `statement error (SQLSTATE)`, whichever PostgreSQL answers with. Read what it wrote before you commit it.
@@ -55,9 +56,9 @@ def own_server(programs):
         yield f"postgres://quire@{harness.HOST}:{server.port}/quire"
 
 
-def needs_pgvector(path: str) -> bool:
+def creates_extension(path: str, name: str) -> bool:
     with open(path, encoding="utf-8") as f:
-        return any(line.startswith("CREATE EXTENSION vector") for line in f)
+        return any(line.startswith(f"CREATE EXTENSION {name}") for line in f)
 
 
 def fitting(files, url):
@@ -66,7 +67,8 @@ def fitting(files, url):
     version = admin.server_version // 10000
     has_pgvector = admin.exec_(b"SELECT FROM pg_available_extensions WHERE name = 'vector'").ntuples > 0
     admin.finish()
-    kept = [path for path in files if (has_pgvector if needs_pgvector(path) else os.path.basename(path).startswith("pg18_") == (version >= 18))]
+    kept = [path for path in files if (has_pgvector if creates_extension(path, "vector") else os.path.basename(path).startswith("pg18_") == (version >= 18))]
+    kept = [path for path in kept if not creates_extension(path, "pg_textsearch")]
     if len(kept) < len(files):
         print(f"{len(files) - len(kept)} files skipped: they are not for PostgreSQL {version} {'with' if has_pgvector else 'without'} pgvector")
     return kept
