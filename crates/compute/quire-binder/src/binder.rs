@@ -17,6 +17,8 @@ pub struct Binder<'a> {
     pub(crate) findings: Findings,
     pub(crate) exprs: crate::expr::State,
     pub(crate) collations: crate::collations::State,
+    /// Whether the statement is the query of a CREATE … WITH NO DATA. A dump runs that before it creates the indexes of BM25 scores.
+    pub(crate) wants_no_rows: bool,
 }
 
 /// Options that control how the binder treats a statement or definition.
@@ -148,6 +150,7 @@ impl<'a> Binder<'a> {
             findings,
             exprs: Default::default(),
             collations: Default::default(),
+            wants_no_rows: false,
         }
     }
 

@@ -8,7 +8,7 @@ use sqlparser::ast;
 
 use crate::builtin_bodies::body_of;
 use crate::tree::walk::{Node, NodeMut};
-use crate::tree::{Call, CastContext, Expr, ExprKind, Function, Position, Statement, Volatility};
+use crate::tree::{Call, CastContext, Expr, ExprKind, Function, Position, SCORE_OPERATOR, Statement, Volatility};
 use crate::{Binder, Environment, Findings, Options, Result, Type, VariableConflict, Variables, stored};
 
 /// Resolves the argument names in the body of a SQL function. A column hides an argument of the same name.
@@ -130,7 +130,9 @@ impl Binder<'_> {
         };
         // The session runs a built-in function that has a body like a user's function.
         let calls_body = body.any(&mut |expr| matches!(&expr.kind, ExprKind::Call(call) if body_of(&call.function).is_some()));
-        (!has_record && !body.calls_user_function() && !calls_body && keeps_promise).then(|| body.clone())
+        // The body is bound without expansion, so a BM25 score in it has no index.
+        let has_score = body.any(&mut |expr| matches!(&expr.kind, ExprKind::Operator(operator, _) if operator.name == SCORE_OPERATOR));
+        (!has_record && !body.calls_user_function() && !calls_body && !has_score && keeps_promise).then(|| body.clone())
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quire_binder::Type;
 use quire_binder::builtins::{Signature, type_info};
 use quire_binder::tree::walk::Node;
-use quire_binder::tree::{Constant, Expr, ExprKind, Function, Query, Source, Table, Volatility};
+use quire_binder::tree::{Constant, Expr, ExprKind, Function, Query, SCORE_OPERATOR, Source, Table, Volatility};
 use quire_types::function_properties::Property;
 use quire_types::{Catalog, TableId};
 
@@ -96,6 +96,8 @@ impl Sources {
                 }
                 self.reads_catalog |= shows_definitions(value.ty, catalog) || shows_definitions(expr.ty, catalog);
             }
+            // A BM25 score depends on all rows of its index's table.
+            ExprKind::Operator(operator, _) if operator.name == SCORE_OPERATOR => return Err(MAY_READ_ANYTHING),
             // No operator reads the clock.
             ExprKind::Operator(operator, operands) => self.note_definitions(operator.function, operands, catalog),
             ExprKind::Quantified(operator, ..) => self.note_definitions(operator.function, &[], catalog),

@@ -1,7 +1,7 @@
 //! The types, casts, operators and functions of PostgreSQL 15 and of the extensions that Quire has.
 //!
-//! `scripts/builtins.sh` writes the tables from a server's catalogs. Only `own_functions.tsv` and `later_functions.tsv`, which has
-//! functions of PostgreSQL 16 to 18, are written by hand.
+//! `scripts/builtins.sh` writes the tables from a server's catalogs. Only the `own_*.tsv` and `later_functions.tsv`, which has functions of
+//! PostgreSQL 16 to 18, are written by hand.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -17,6 +17,9 @@ pub const VECTOR: &str = "vector";
 
 /// The functions of [`VECTOR`] whose names DataFusion also has, for arrays.
 pub const VECTOR_NAMES_FOR_ARRAYS: [&str; 2] = ["cosine_distance", "inner_product"];
+
+/// The name of the extension for ranked text search with BM25.
+pub const PG_TEXTSEARCH: &str = "pg_textsearch";
 
 /// A built-in type, as a row of `pg_type` describes it.
 #[derive(Debug)]
@@ -128,7 +131,8 @@ identified_by_address!(Signature, Operator);
 
 /// Returns all built-in types, sorted by oid.
 pub fn types() -> &'static [TypeInfo] {
-    static ALL: LazyLock<Vec<TypeInfo>> = LazyLock::new(|| rows(include_str!("types.tsv")).map(read_type).collect());
+    static ALL: LazyLock<Vec<TypeInfo>> =
+        LazyLock::new(|| rows(include_str!("types.tsv")).chain(rows(include_str!("own_types.tsv"))).map(read_type).collect());
     &ALL
 }
 
@@ -178,7 +182,8 @@ pub fn function(name: &str, arguments: &[Type]) -> Option<&'static Signature> {
 /// Returns all built-in operators, sorted by name.
 pub fn operators() -> &'static [Operator] {
     static ALL: LazyLock<Vec<Operator>> = LazyLock::new(|| {
-        let mut all: Vec<_> = rows(include_str!("operators.tsv")).map(read_operator).collect();
+        let mut all: Vec<_> =
+            rows(include_str!("operators.tsv")).chain(rows(include_str!("own_operators.tsv"))).map(read_operator).collect();
         all.sort_by_key(|operator| operator.name);
         all
     });

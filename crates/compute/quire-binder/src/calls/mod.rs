@@ -14,6 +14,7 @@ mod operators;
 pub(crate) mod precedence;
 mod selection;
 mod tablefunc;
+mod text_scores;
 
 pub(crate) use arguments::Arguments;
 use candidates::{Candidate, FunctionSet};
@@ -28,6 +29,7 @@ pub use tablefunc::TABLEFUNC;
 use crate::builtin_bodies::body_of;
 use crate::builtins::{self, FunctionKind, Signature};
 use crate::coerce::{Conversion, conversion};
+use crate::tree::text_scores::WEIGHTS_FUNCTION;
 use crate::tree::{Call, CastContext, Constant, DefinitionRef, Expr, ExprKind, Function, Position};
 use crate::{Binder, Clause, Dependency, Result, SqlError, Type};
 
@@ -251,6 +253,10 @@ impl Binder<'_> {
 
     /// Builds the expression for a call that is neither an aggregate nor a window function, inlining a simple SQL function.
     fn scalar_call(&mut self, mut call: Call, ty: Type, at: Position) -> Result<Expr> {
+        // Only the operator `<@>` may call it, since that requires the privileges on the indexed columns.
+        if call.function.name() == WEIGHTS_FUNCTION && !matches!(call.function, Function::User(_)) {
+            return Err(at.error(sqlstate::UNDEFINED_FUNCTION, format!("function {WEIGHTS_FUNCTION} cannot be called directly")));
+        }
         self.note_collation_of(ty);
         if self.clause() == Clause::FromFunction
             && let Some(at) = call.args.iter().find_map(|argument| self.set_call_in(argument))

@@ -5,7 +5,7 @@ use quire_error::sqlstate;
 use super::selection::Mismatch;
 use crate::builtins::{self, Operator, VECTOR};
 use crate::tree::CastContext::Implicit;
-use crate::tree::{Constant, Expr, ExprKind, Position, Quantifier};
+use crate::tree::{Constant, Expr, ExprKind, Position, Quantifier, SCORE_OPERATOR};
 use crate::{Binder, Result, SqlError, Type};
 
 impl Binder<'_> {
@@ -13,6 +13,9 @@ impl Binder<'_> {
     pub fn operator(&mut self, name: &str, mut operands: Vec<Expr>, at: Position) -> Result<Expr> {
         let (lookup, has_float) = (self.uuid_lookup(name, &operands)?, operands.iter().any(|operand| self.is_float(operand)));
         let (operator, ty) = self.resolve_operator(name, &mut operands, at)?;
+        if name == SCORE_OPERATOR {
+            return self.text_score(operator, operands, at);
+        }
         let at = if let [left, _] = &operands[..] { left.at } else { at };
         let value = Expr { kind: ExprKind::Operator(operator, operands), ty, at };
         match lookup {

@@ -57,6 +57,17 @@ impl Clause {
         }
     }
 
+    /// Fails unless this clause allows the operator `<@>`, whose value depends on the snapshot.
+    pub(crate) fn check_score(self, at: Position) -> Result<()> {
+        use Clause::*;
+        let code = match self {
+            Generated | IndexExpression | IndexPredicate | PartitionKey => sqlstate::INVALID_OBJECT_DEFINITION,
+            Check | Default | Policy | TriggerWhen | PartitionBound | Transform | CopyWhere => sqlstate::FEATURE_NOT_SUPPORTED,
+            _ => return Ok(()),
+        };
+        Err(at.error(code, format!("BM25 scores are not allowed in {}", self.plural())))
+    }
+
     pub(super) fn check_subquery(self, at: Position) -> Result<()> {
         use Clause::*;
         let is_kept = matches!(self, Check | Default | Generated | IndexExpression | IndexPredicate | PartitionKey | PartitionBound);

@@ -14,6 +14,7 @@ mod recursion;
 mod results;
 mod select;
 mod set_operations;
+mod text_matches;
 mod windows;
 mod with;
 
@@ -101,6 +102,7 @@ impl<'q> Clauses<'q> {
 impl Binder<'_> {
     /// Binds a query or a data-modifying statement.
     pub fn statement(&mut self, statement: &ast::Statement) -> Result<Statement> {
+        self.wants_no_rows = matches!(statement, ast::Statement::Query(query) if marks::is_without_data(query));
         let mut bound = self.in_level(|binder| {
             binder.scope.level_mut().is_top = true;
             match statement {

@@ -27,7 +27,7 @@ impl Binder<'_> {
         let from = self.sources(&written.from)?;
         self.window_clause(&written.named_window)?;
         let mut targets = self.select_list(&written.projection, Clause::Select)?;
-        let filter = written.selection.as_ref().map(|filter| self.condition(filter, Clause::Where, "WHERE")).transpose()?;
+        let mut filter = written.selection.as_ref().map(|filter| self.condition(filter, Clause::Where, "WHERE")).transpose()?;
         if written.qualify.is_some() || self.options.is_stored {
             let results = targets.columns.iter().zip(&targets.values).filter(|(_, value)| !value.has_subquery());
             let copy = if written.qualify.is_some() { traceable_copy } else { Expr::clone };
@@ -50,6 +50,13 @@ impl Binder<'_> {
             }
             Some(ast::Distinct::On(keys)) => Some(self.distinct_on(keys, &sort_keys, &mut targets)?),
         };
+        if grouping.is_none()
+            && having.is_none()
+            && let Some(first) = sort_keys.first().filter(|first| !first.descending)
+            && let Some(key) = targets.values.iter().chain(&later_keys).nth(first.key)
+        {
+            filter = self.with_text_match(filter, key, written, order)?;
+        }
         self.scope.level_mut().named_results = if written.qualify.is_some() { named_results(written, &targets) } else { vec![] };
         let TargetList { mut values, columns } = targets;
         let (results, kept) = (if later_keys.is_empty() { vec![] } else { values.clone() }, values.len());

@@ -12,6 +12,7 @@ mod properties;
 mod query;
 mod substitution;
 mod table_readers;
+pub(crate) mod text_scores;
 mod volatility;
 pub mod walk;
 
@@ -26,6 +27,7 @@ pub use keyed_relations::{KeyCondition, KeyValues, KeyedRelation};
 pub use query::*;
 use sqlparser::tokenizer::Span;
 pub use table_readers::TableReaders;
+pub use text_scores::{SCORE_OPERATOR, TextScore};
 
 use crate::{SqlError, Type};
 

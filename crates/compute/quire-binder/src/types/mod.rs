@@ -13,7 +13,7 @@ pub(crate) use lookup::TypeName;
 pub use modifiers::IntervalField;
 use quire_types::{Catalog, ColumnDef, Figure, FunctionType, RangeOver, Reg, SqlType, TypeDef, TypeId, TypeKind, VectorKind};
 
-use crate::builtins::{VECTOR, type_info, type_named};
+use crate::builtins::{PG_TEXTSEARCH, VECTOR, type_info, type_named};
 
 /// A PostgreSQL type with its modifier, such as `numeric(15, 2)`. The modifier of an array applies to its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,7 +40,7 @@ constants! {
     REGOPER 2203 REGOPERATOR 2204 REGCLASS 2205 REGTYPE 2206 RECORD 2249 CSTRING 2275 VOID 2278 TRIGGER 2279 INTERNAL 2281 UUID 2950
     TXID_SNAPSHOT 2970 PG_LSN 3220 TSVECTOR 3614 TSQUERY 3615 REGCONFIG 3734 REGDICTIONARY 3769 JSONB 3802 JSONPATH 4072
     REGNAMESPACE 4089 REGROLE 4096 REGCOLLATION 4191 PG_SNAPSHOT 5038 XID8 5069 CITEXT 13980 HSTORE 13982
-    VECTOR 14010 HALFVEC 14012 SPARSEVEC 14014 PG_DDL_COMMAND 32
+    VECTOR 14010 HALFVEC 14012 SPARSEVEC 14014 BM25QUERY 14016 PG_DDL_COMMAND 32
 
     ANY 2276 ANYARRAY 2277 ANYELEMENT 2283 ANYNONARRAY 2776 ANYENUM 3500 ANYRANGE 3831 ANYMULTIRANGE 4537 ANYCOMPATIBLE 5077
     ANYCOMPATIBLEARRAY 5078 ANYCOMPATIBLENONARRAY 5079 ANYCOMPATIBLERANGE 5080 ANYCOMPATIBLEMULTIRANGE 4538
@@ -315,6 +315,7 @@ impl Type {
         Some(match name.trim_start_matches('_') {
             "lquery" | "ltxtquery" => "ltree",
             "halfvec" | "sparsevec" => VECTOR,
+            "bm25query" => PG_TEXTSEARCH,
             own => own,
         })
     }

@@ -3,6 +3,7 @@
 mod database;
 
 use database::Database;
+use quire_binder::deparse::Printer;
 use quire_binder::{Binder, Clause, Environment, Options, Result, Type};
 
 #[test]
@@ -35,6 +36,36 @@ fn a_stored_call_takes_an_oid_or_a_transaction_id_as_a_bigint() {
             assert_eq!(bound.map(|value| value.ty).map_err(|error| error.to_string()), Ok(expected), "{sql}");
             assert!(described(&database, &format!("SELECT {sql}")).is_err(), "{sql} is accepted in a statement");
         }
+    }
+}
+
+#[test]
+fn a_bm25_score_prints_and_reads_back_without_an_index() {
+    let database = Database::new();
+    let mut binder = Binder::new(&database, Options::default(), vec![]);
+    let rows = binder.add_columns("doc", vec![("body".into(), Type::TEXT), ("words".into(), Type::TEXT)]);
+    for sql in ["(body <@> words)", "(body <@> to_bm25query(words))"] {
+        let bound = binder.stored_expression(sql, Clause::Select).expect(sql);
+        assert_eq!(bound.ty, Type::FLOAT8, "{sql}");
+        assert_eq!(Printer::shown(&database).columns(&rows.columns).expression(&bound).expect(sql), sql);
+    }
+}
+
+#[test]
+fn a_bm25_score_is_refused_without_an_index_and_in_definitions() {
+    let database = Database::new();
+    for (sql, clause, expected) in [
+        ("body <@> 'wing'", Clause::Select, "42704"),
+        ("body <@> to_bm25query('wing', 'missing')", Clause::Select, "42704"),
+        ("body <@> to_bm25query('wing', body)", Clause::Select, "0A000"),
+        ("body <@> 'wing'", Clause::IndexExpression, "42P17"),
+        ("(SELECT body <@> 'wing')", Clause::Policy, "0A000"),
+        ("quire_bm25_weights(1, 0, 'wing')", Clause::Select, "42883"),
+    ] {
+        let mut binder = Binder::new(&database, Options { expands: true, ..Options::default() }, vec![]);
+        binder.add_columns("doc", vec![("body".into(), Type::TEXT)]);
+        let error = binder.stored_expression(sql, clause).expect_err(sql);
+        assert_eq!(error.code, expected, "{sql}");
     }
 }
 

@@ -33,6 +33,11 @@ pub fn whole_query(query: Query) -> Box<Query> {
     Box::new(wrapped.unwrap_or(query))
 }
 
+/// Whether a query is the wrapper that stands for WITH NO DATA.
+pub fn is_without_data(query: &Query) -> bool {
+    without_data(query).is_some()
+}
+
 /// Returns the query inside the wrapper that stands for WITH NO DATA, if `query` is that wrapper.
 fn without_data(query: &Query) -> Option<&Query> {
     if let SetExpr::Select(select) = query.body.as_ref()
