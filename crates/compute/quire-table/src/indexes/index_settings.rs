@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use quire_binder::builtins;
-use quire_types::{Catalog, SchemaId, VectorKind};
+use quire_types::{Catalog, SchemaId};
 
 const BUILTIN_SCHEMA: &str = "pg_catalog";
 
@@ -75,11 +75,13 @@ impl IndexSettings {
         for (name, schema) in objects.filter(|(name, _)| self.names.contains(*name)) {
             schemas.entry(name).or_default().push(Some(schema));
         }
-        let has_vectors = catalog.extension(builtins::VECTOR).is_some();
-        let exists =
-            |function: &builtins::Signature| !function.is_late_addition() && (has_vectors || function.extension != Some(builtins::VECTOR));
+        // These extensions are newer than the databases that may have a user's object with one of their names.
+        let is_absent = |extension: Option<&str>| {
+            extension.is_some_and(|name| matches!(name, builtins::VECTOR | builtins::PG_TEXTSEARCH) && catalog.extension(name).is_none())
+        };
+        let exists = |function: &builtins::Signature| !function.is_late_addition() && !is_absent(function.extension);
         for (name, having) in &mut schemas {
-            let is_type = builtins::type_named(name).is_some() && (has_vectors || VectorKind::named(name).is_none());
+            let is_type = builtins::type_named(name).is_some_and(|info| !is_absent(info.ty.extension()));
             if is_type || builtins::functions_named(name).iter().any(exists) {
                 having.push(None);
             }
