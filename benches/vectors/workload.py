@@ -1,7 +1,7 @@
 """The rows and queries of a measurement, their forms on the wire, and the exact answers."""
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -45,6 +45,22 @@ def literal(vector: Vectors) -> str:
     return f"'[{','.join(map(str, vector))}]'"
 
 
+def copy_rows(ids: NDArray[np.int64], buckets: NDArray[np.int64], vectors: Vectors) -> bytes:
+    """Returns rows of the columns id, bucket and embedding in COPY's binary form, without its header and trailer."""
+    dimensions = vectors.shape[1]
+    # A row is the number of its fields, and each field behind its length.
+    fields = [
+        (">i2", 3),
+        (">i4", 8), (">i8", ids),
+        (">i4", 4), (">i4", buckets),
+        (">i4", 4 + 4 * dimensions), (">i2", dimensions), (">i2", 0), (f"({dimensions},)>f4", vectors),
+    ]
+    records = np.empty(len(ids), ",".join(form for form, _ in fields))
+    for number, (_, value) in enumerate(fields):
+        records[f"f{number}"] = value
+    return records.tobytes()
+
+
 @dataclass(frozen=True)
 class Workload:
     """The id of a row is its position in `rows`."""
@@ -52,6 +68,10 @@ class Workload:
     metric: Metric
     rows: Vectors
     queries: Vectors
+
+    @property
+    def count(self) -> int:
+        return len(self.rows)
 
     @cached_property
     def buckets(self) -> NDArray[np.int64]:
@@ -79,19 +99,11 @@ class Workload:
         return right / (LIMIT * len(answers))
 
     def copy_data(self, ids: NDArray[np.int64]) -> bytes:
-        """Returns these rows as binary COPY data of the columns id, bucket and embedding."""
-        dimensions = self.rows.shape[1]
-        # A row is the number of its fields, and each field behind its length.
-        fields = [
-            (">i2", 3),
-            (">i4", 8), (">i8", ids),
-            (">i4", 4), (">i4", self.buckets[ids]),
-            (">i4", 4 + 4 * dimensions), (">i2", dimensions), (">i2", 0), (f"({dimensions},)>f4", self.rows[ids]),
-        ]
-        records = np.empty(len(ids), ",".join(form for form, _ in fields))
-        for number, (_, value) in enumerate(fields):
-            records[f"f{number}"] = value
-        return b"".join([COPY_HEADER, records.view(np.uint8), COPY_TRAILER])
+        return copy_rows(ids, self.buckets[ids], self.rows[ids])
+
+    def copy_chunks(self) -> Iterator[bytes]:
+        """Encodes all rows at once, so that the time of a load does not include this."""
+        return iter([self.copy_data(np.arange(self.count))])
 
     def updated(self) -> tuple["Workload", NDArray[np.int64]]:
         """Gives each row of a random fifth the vector of another one of them. Also returns their ids."""
