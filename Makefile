@@ -341,7 +341,7 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick analysts commits clicks joins keys kinds lake links load memory planning ssb start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage tpch traces transaction vectors versions writers
+BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage text-search tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_analysts := asof_frames
@@ -353,7 +353,9 @@ BENCH_replication := streaming
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))
 BENCH_storage := storage $(if $(FROM),--before $(abspath $(FROM)))
+BENCH_text-search := text_search
 BENCH_tpch-versions := tpch_versions --before $(abspath $(FROM))
+BENCH_vectors := vectors $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_versions := versions --before $(abspath $(FROM))
 
 bench: bench-name $(if $(filter $(WHAT),$(BENCHES_WITH_POSTGRESQL)),setup-tests,setup) release ## measure beside peers; WHAT=tpch, tpcds, pgbench, versions, … chooses the benchmark
