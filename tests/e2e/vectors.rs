@@ -17,7 +17,7 @@ const SEED: u64 = 83;
 /// The number of query vectors over which a recall is measured.
 const QUERIES: u64 = 20;
 /// The least share of the exact answer that searches must find.
-const RECALL_MIN: f64 = 0.95;
+const RECALL_MIN: f64 = 0.98;
 
 const INDEX: &str = "CREATE INDEX nearby ON doc USING hnsw (embedding vector_l2_ops)";
 const UNINDEXED: &str = "SELECT quire_unindexed_rows('doc')";
@@ -96,7 +96,7 @@ async fn finds(client: &Client, sql: &str, count: usize) -> Result<()> {
 async fn each_distance_finds_its_rows(kind: &str, method: &str) -> Result<()> {
     let indexes = ["l2", "ip", "cosine"].map(|class| format!("CREATE INDEX ON doc USING {method} (embedding {kind}_{class}_ops);"));
     let (_quire, client) = loaded(&format!("{kind}({DIMENSIONS})"), &indexes.concat()).await?;
-    ensure!(lines(&client, UNINDEXED).await? == ["0"]);
+    until_lines(&client, UNINDEXED, &["0"]).await?;
     for operator in ["<->", "<#>", "<=>"] {
         finds(&client, &NEAREST.replace("<->", operator), 10).await?;
         let sql = format!("SELECT embedding {operator} $q FROM doc ORDER BY 1 LIMIT 30");
@@ -243,6 +243,109 @@ async fn a_small_partition_leaves_the_index_to_a_large_one() -> Result<()> {
     Ok(())
 }
 
+/// Returns the sum of a counter over the plan that EXPLAIN ANALYZE shows.
+async fn counted(client: &Client, sql: &str, counter: &str) -> Result<u64> {
+    let shown = lines(client, &format!("EXPLAIN ANALYZE {}", at(ROWS + 1, sql))).await?.join("\n");
+    let marker = format!("{counter}=");
+    let counts: Vec<u64> =
+        shown.split(&marker).skip(1).filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()).collect();
+    ensure!(!counts.is_empty(), "{counter} is missing in\n{shown}");
+    Ok(counts.iter().sum())
+}
+
+#[tokio::test]
+async fn partitions_are_searched_together() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    let setup = "CREATE TABLE parted (id int, day date, tenant int, embedding vector(128)) PARTITION BY RANGE (day);
+        CREATE TABLE early PARTITION OF parted FOR VALUES FROM ('2024-01-01') TO ('2024-02-01');
+        CREATE TABLE moved (embedding vector(128), tenant int, day date, id int);
+        ALTER TABLE parted ATTACH PARTITION moved FOR VALUES FROM ('2024-02-01') TO ('2024-03-01');
+        CREATE TABLE late PARTITION OF parted FOR VALUES FROM ('2024-03-01') TO ('2024-05-01') PARTITION BY HASH (tenant);
+        CREATE TABLE even PARTITION OF late FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+        CREATE TABLE odd PARTITION OF late FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+        CREATE INDEX ON parted USING hnsw (embedding vector_l2_ops);
+        INSERT INTO parted SELECT id, date '2024-01-01' + id % 119, tenant, embedding FROM doc";
+    client.batch_execute(setup).await?;
+    for (condition, searches) in [
+        ("true", 4),
+        ("day >= '2024-02-01'", 3),
+        ("day < '2024-02-01'", 1),
+        ("day > '2024-01-20' AND day <= '2024-02-01'", 2),
+        ("day IN ('2024-01-05', '2024-02-05')", 2),
+        ("tenant = 7", 3),
+        ("day = '2024-03-05'", 2),
+    ] {
+        let sql = format!("SELECT id, tableoid::regclass, day FROM parted WHERE {condition} ORDER BY embedding <-> $q LIMIT 10");
+        finds(&client, &sql, 10).await?;
+        assert_eq!(counted(&client, &sql, "searches").await?, searches, "{condition}");
+    }
+    ensure!(lines(&client, &at(1, "SELECT id FROM parted WHERE day > '2030-01-01' ORDER BY embedding <-> $q LIMIT 1")).await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_window_that_ranks_by_the_distance_keeps_the_index() -> Result<()> {
+    let (_quire, client) = loaded("vector(128)", INDEX).await?;
+    for window in ["rank() OVER (ORDER BY embedding <-> $q)", "row_number() OVER (ORDER BY embedding <-> $q, id)"] {
+        finds(&client, &format!("SELECT id, {window} FROM doc ORDER BY embedding <-> $q, id LIMIT 5 OFFSET 2"), 5).await?;
+    }
+    for window in ["count(*) OVER ()", "rank() OVER (ORDER BY id)", "rank() OVER (PARTITION BY tenant ORDER BY embedding <-> $q)"] {
+        let shown = plan(&client, &format!("SELECT id, {window} FROM doc ORDER BY embedding <-> $q LIMIT 5")).await?;
+        ensure!(!shown.contains("Nearest Rows"), "{window}:\n{shown}");
+    }
+    Ok(())
+}
+
+/// Loads so many rows in 20 tight clusters, whose rows a code around the mean of all cannot order.
+async fn near_duplicates(rows: u64) -> Result<(Quire, Client)> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    client.batch_execute("CREATE EXTENSION vector; CREATE TABLE doc (id int PRIMARY KEY, tenant int, embedding vector(128))").await?;
+    let line = |id: u64| {
+        let mut own = Random::new(SEED + 1, id);
+        let elements: Vec<i16> = point(ROWS + 1 + id % QUERIES).iter().map(|center| center + own.between(0, 20) as i16 - 10).collect();
+        format!("{id}\t{}\t{}\n", id % 97, text(&elements))
+    };
+    client.batch_execute(INDEX).await?;
+    ensure!(copy_in(&client, "COPY doc FROM STDIN", (1..=rows).map(line).collect::<String>().into_bytes()).await? == rows);
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    Ok((quire, client))
+}
+
+#[tokio::test]
+async fn near_duplicates_are_ordered_and_their_pages_do_not_overlap() -> Result<()> {
+    // Only the larger table gets lists.
+    for rows in [5_000, ROWS] {
+        let (_quire, client) = near_duplicates(rows).await?;
+        finds(&client, "SELECT id FROM doc ORDER BY embedding <-> $q, id LIMIT 10", 10).await?;
+        finds(&client, "SELECT id FROM doc WHERE tenant = 7 ORDER BY embedding <-> $q, id LIMIT 20", 20).await?;
+        let mut paged = vec![];
+        for offset in [0, 10, 20, 30] {
+            paged.extend(lines(&client, &at(ROWS + 1, &format!("{NEAREST} OFFSET {offset}"))).await?);
+        }
+        let mut whole = lines(&client, &at(ROWS + 1, &NEAREST.replace("10", "40"))).await?;
+        paged.sort();
+        whole.sort();
+        assert_eq!(paged, whole);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn lists_spare_most_exact_distances_also_after_a_rewrite_and_in_a_branch() -> Result<()> {
+    let (quire, client) = near_duplicates(ROWS).await?;
+    // A cluster has 1,000 rows, all of which a search without lists compares.
+    ensure!(counted(&client, NEAREST, "rows_scanned").await? < 300);
+    client.batch_execute("DELETE FROM doc WHERE id % 1000 < 20; ALTER TABLE doc ALTER tenant TYPE bigint").await?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    client.batch_execute("CREATE DATABASE other TEMPLATE quire").await?;
+    for client in [client, quire.connect_in(0, "other").await?] {
+        ensure!(counted(&client, NEAREST, "rows_scanned").await? < 300);
+        finds(&client, "SELECT id FROM doc ORDER BY embedding <-> $q, id LIMIT 10", 10).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_query_vector_may_come_from_a_row() -> Result<()> {
     let (_quire, client) = loaded("vector(128)", INDEX).await?;
@@ -320,8 +423,8 @@ async fn existing_rows_get_their_codes_in_the_background_and_keep_them() -> Resu
     client.batch_execute("COMMIT").await?;
     until_lines(&client, UNINDEXED, &["0"]).await?;
     finds(&client, NEAREST, 10).await?;
-    // A code has 24 bytes, and a vector 512.
-    let size = format!("SELECT pg_relation_size('nearby') / {ROWS} BETWEEN 16 AND 32");
+    // A code has 23 bytes, a row of a list 80, and a vector 512.
+    let size = format!("SELECT pg_relation_size('nearby') / {ROWS} BETWEEN 16 AND 128");
     ensure!(lines(&client, &size).await? == ["t"]);
     drop(client);
     quire.stop().await?;

@@ -47,7 +47,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Int(-15, 3, Unit::None),
         "Digits of floating-point numbers: above 0 all that matter, else 15 (real: 6) plus this number.",
     ),
-    p("hnsw.ef_search", "40", Kind::Int(1, 1000, Unit::None), "Fewest rows whose exact distances a search of a vector index computes."),
+    p("hnsw.ef_search", "40", Kind::Int(1, 1000, Unit::None), "Above 40, makes a search of a vector index compare more rows exactly."),
     inert("hnsw.iterative_scan", "off", Kind::OneOf(&["off", "relaxed_order", "strict_order"]), "continues a search that has too few rows"),
     inert("hnsw.max_scan_tuples", "20000", Kind::Int(1, INT_MAX, Unit::None), "limits the rows that a continued search visits"),
     inert("hnsw.scan_mem_multiplier", "1", Kind::Real(1.0, 1000.0, Unit::None), "limits the memory of a continued search"),

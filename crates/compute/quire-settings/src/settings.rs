@@ -105,9 +105,9 @@ pub struct EffectiveSettings {
     pub keeps_plans: bool,
     /// Whether statements on few rows run in a row-at-a-time interpreter instead of DataFusion (`quire.row_programs`).
     pub row_programs: bool,
-    /// The fewest rows whose exact distances a search of a vector index computes (`hnsw.ef_search`).
+    /// How wide a search of a vector index makes its bounds (`hnsw.ef_search`).
     pub ef_search: u32,
-    /// Whether searches may use vector indexes (`enable_indexscan`).
+    /// Whether searches may use vector indexes and `bm25` indexes (`enable_indexscan`).
     pub vector_indexes: bool,
     /// The value of `row_security`. If false, a statement fails where a policy would filter its rows.
     pub row_security: bool,

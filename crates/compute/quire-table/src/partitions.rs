@@ -81,7 +81,7 @@ enum End {
 
 /// How a condition compares a column with a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Comparison {
+pub enum Comparison {
     Less,
     AtMost,
     Equal,
@@ -318,6 +318,22 @@ impl Partitions {
         }
         self.default.into_iter().for_each(add);
         found
+    }
+
+    /// Returns those of some partitions that may have rows whose first key part satisfies `comparison` with `value`, where texts are
+    /// compared by their bytes.
+    pub fn matching(&self, children: &[TableId], comparison: Comparison, value: &ArrayRef) -> Result<Vec<TableId>, SqlError> {
+        if comparison == Comparison::Equal {
+            return Ok(self.with_value(value)?.unwrap_or_else(|| children.to_vec()));
+        }
+        let has_same_order = self.rules(0).is_none() && can_be_part(self.types[0], PartitionStrategy::Range);
+        let mut found = vec![];
+        for child in children {
+            if !has_same_order || self.may_have(*child, comparison, value)? {
+                found.push(*child);
+            }
+        }
+        Ok(found)
     }
 
     /// Whether a partition may have rows whose first key part satisfies `comparison` with `value`. True if the bounds cannot decide.

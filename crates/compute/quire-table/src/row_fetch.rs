@@ -209,6 +209,19 @@ pub(crate) async fn cached_block(
     source.decoded(read, checked).await
 }
 
+/// Returns the bytes of a block of a segment's run, and counts the read.
+pub(crate) async fn counted_block(
+    source: &PageColumns,
+    segment: &SegmentMeta,
+    read: PageRead,
+    counters: &ScanCounters,
+) -> Result<Buffer, SqlError> {
+    let block = cached_block(source, segment, read).await;
+    let (block, tier, bytes) = moved(block.map_err(|error| scan_error(decode_error(format!("page {}", read.page), error)))?, read);
+    counters.page(tier, bytes, &block);
+    Ok(kept_bytes(&block))
+}
+
 /// Runs reads concurrently, at most `at_once` at a time, and returns their results in any order.
 fn all<'a, T: Send + 'a>(reads: Vec<BoxFuture<'a, Result<T, SqlError>>>, at_once: usize) -> BoxFuture<'a, Result<Vec<T>, SqlError>> {
     futures::TryStreamExt::try_collect(stream::iter(reads).buffer_unordered(at_once)).boxed()

@@ -18,7 +18,8 @@ const SQUARED_LENGTH_MAX: f64 = 16_384.0;
 const LAYOUT: QueryLayout = QueryLayout::FourBitTransposed;
 
 /// SplitMix64 from a fixed seed. It chooses the signs of the rotation, which must be the same for all readers of stored codes.
-struct RotationSigns(u64);
+#[derive(Default)]
+pub(crate) struct RotationSigns(u64);
 
 impl RngCore for RotationSigns {
     fn next_u32(&mut self) -> u32 {
@@ -38,7 +39,7 @@ impl RngCore for RotationSigns {
 }
 
 /// Returns a vector's elements times `scale`, under the cosine as of a vector of length 1. Returns `None` if the vector gets no code.
-fn prepared(index: &VectorIndex, (kind, stored): (VectorKind, &[u8]), mut scale: f32) -> Option<Vec<f32>> {
+pub(crate) fn prepared(index: &VectorIndex, (kind, stored): (VectorKind, &[u8]), mut scale: f32) -> Option<Vec<f32>> {
     if index.metric == Metric::Cosine {
         scale /= inner_product(kind, stored, stored).sqrt();
     }
@@ -104,7 +105,8 @@ impl Codebook {
         let squared_mean = mean.iter().map(|value| value * value).sum();
         let mean = Poly::from_iter(mean.iter().copied(), GlobalAllocator).ok()?;
         let rotation = TransformKind::DoubleHadamard { target_dim: TargetDim::Same };
-        let quantizer = SphericalQuantizer::generate(mean, 1.0, rotation, metric, None, &mut RotationSigns(0), GlobalAllocator).ok()?;
+        let quantizer =
+            SphericalQuantizer::generate(mean, 1.0, rotation, metric, None, &mut RotationSigns::default(), GlobalAllocator).ok()?;
         Some(Codebook { index: *index, scale: *scale, squared_mean, quantizer: Box::new(Impl::<1>::new(quantizer).ok()?) })
     }
 
@@ -125,17 +127,17 @@ impl Codebook {
         }
     }
 
-    /// Prepares the estimates of the scores for a target.
+    /// Prepares the bounds of the scores for a target.
     pub fn estimator(&self, target: &Target) -> Estimator {
         let query = prepared(&self.index, target.stored(), self.scale).and_then(|vector| {
             let mut query = vec![0; self.quantizer.query_buffer_description(LAYOUT).ok()?.bytes()];
             self.quantizer.compress_query(&vector, LAYOUT, false, OpaqueMut::new(&mut query), ScopedAllocator::global()).ok()?;
             Some(query)
         });
-        Estimator::new(&self.index, (self.scale, self.squared_mean), query.as_deref())
+        Estimator::new(&self.index, (self.scale, self.squared_mean), query.as_deref()).lowered_by(target.margin, self.index.dimensions)
     }
 
-    /// Returns the library's own estimate of a row's score, which [`Estimator`] must equal. The library computes no cosine here.
+    /// Returns the library's own estimate of a row's score, which [`Estimator`] equals at margin 0. The library computes no cosine here.
     #[cfg(test)]
     pub(crate) fn estimate_by_library(&self, target: &Target, row: &[u8]) -> Option<f32> {
         use diskann_vector::PreprocessedDistanceFunction;

@@ -5,6 +5,12 @@ use quire_types::{Metric, VectorKind};
 /// The number of partial sums, which fill two AVX2 registers.
 const LANES: usize = 16;
 
+/// How many standard deviations of a code's error lie between its estimate and its bound. One bound in a hundred is then too high, and
+/// that loses a row only if the row is about as far as the last result.
+pub(crate) const MARGIN: f32 = 2.3;
+/// The default of `hnsw.ef_search`, up to which a search has the usual margin.
+const USUAL_EFFORT: u32 = 40;
+
 /// A dense vector's kind and its stored bytes.
 type Stored<'a> = (VectorKind, &'a [u8]);
 
@@ -102,11 +108,18 @@ pub struct Target {
     metric: Metric,
     kind: VectorKind,
     stored: Vec<u8>,
+    /// The standard deviations of a code's error that are subtracted from its estimate.
+    pub(crate) margin: f32,
 }
 
 impl Target {
     pub fn new(metric: Metric, kind: VectorKind, stored: &[u8]) -> Target {
-        Target { metric, kind, stored: stored.to_vec() }
+        Target { metric, kind, stored: stored.to_vec(), margin: MARGIN }
+    }
+
+    /// Widens the bounds for a value of `hnsw.ef_search`. The share of bounds that are too high falls about as the value grows.
+    pub fn with_effort(self, effort: u32) -> Target {
+        Target { margin: MARGIN * (effort.max(USUAL_EFFORT) as f32).log(USUAL_EFFORT as f32).sqrt(), ..self }
     }
 
     pub(crate) fn stored(&self) -> Stored<'_> {

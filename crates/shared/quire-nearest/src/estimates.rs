@@ -1,4 +1,5 @@
-//! Estimates scores from codes. The quantizer's library does the same with several dynamic calls for each row, which take most of a search.
+//! Computes lower bounds of scores from codes. The quantizer's library estimates scores with several dynamic calls for each row, which
+//! would take most of a search.
 
 use quire_types::{Metric, VectorIndex, VectorKind};
 
@@ -10,8 +11,14 @@ pub(crate) const HAS_CODE: u8 = 1;
 const FACTORS_BYTES: usize = 6;
 /// The number of bits for each dimension of the target.
 const PLANES: usize = 4;
+/// The variance of a code's error in the product, for a target of length 1: a quarter of 1 − 2/π, the share that signs do not explain.
+const SIGNS_VARIANCE: f32 = 0.091;
+/// The variance that rounding one element of the target adds to the product.
+const ROUNDING_VARIANCE: f32 = 1.0 / 48.0;
+/// The least positive 16-bit float, by which a stored factor or term may be off.
+const HALF_STEP: f32 = 1.0 / (1 << 24) as f32;
 
-/// Estimates the scores of one codebook's codes for one target.
+/// Bounds the scores of one codebook's codes for one target.
 pub struct Estimator {
     bits_bytes: usize,
     /// `None` if no row has a finite distance from the target.
@@ -50,6 +57,19 @@ impl Estimator {
         Estimator { bits_bytes: (index.dimensions as usize).div_ceil(8), query }
     }
 
+    /// Turns the estimates into lower bounds, `margin` standard deviations below them. A row's error grows with its factor, so that takes
+    /// only another shift.
+    pub(crate) fn lowered_by(mut self, margin: f32, dimensions: u32) -> Estimator {
+        if let Some(query) = &mut self.query {
+            let dimensions = dimensions as f32;
+            let squared = query.squared_length(dimensions);
+            query.shift -= margin * (SIGNS_VARIANCE * squared + ROUNDING_VARIANCE * dimensions).sqrt();
+            // Beside a far outlier, the factors of the other rows are rounded to zero.
+            query.base -= HALF_STEP * (query.weight.abs() * (dimensions * squared).sqrt() + query.term_weight.abs());
+        }
+        self
+    }
+
     fn row_bytes(&self) -> usize {
         1 + self.bits_bytes + FACTORS_BYTES
     }
@@ -59,8 +79,8 @@ impl Estimator {
         codes.len() / self.row_bytes()
     }
 
-    /// Appends the estimated score of each row.
-    pub fn estimate(&self, codes: &[u8], scores: &mut Vec<f32>) {
+    /// Appends a lower bound of each row's score.
+    pub fn bound(&self, codes: &[u8], scores: &mut Vec<f32>) {
         let start = scores.len();
         scores.resize(start + self.rows(codes), f32::INFINITY);
         let Some(query) = &self.query else { return };
@@ -78,6 +98,19 @@ impl Estimator {
 }
 
 impl Query {
+    /// Returns the sum of the squares of the target's 4-bit elements, each with the offset.
+    fn squared_length(&self, dimensions: f32) -> f32 {
+        let mut sum = 0;
+        let mut squares = 0;
+        for words in &self.planes {
+            for (plane, word) in words.iter().enumerate() {
+                sum += word.count_ones() << plane;
+                squares += words.iter().enumerate().map(|(other, with)| (word & with).count_ones() << (plane + other)).sum::<u32>();
+            }
+        }
+        (squares as f32 + self.offset * (2.0 * sum as f32 + self.offset * dimensions)).max(0.0)
+    }
+
     #[inline(always)]
     fn score(&self, bits: &[u8], [a, b, c, d, e, f]: [u8; FACTORS_BYTES]) -> f32 {
         let (words, rest) = bits.as_chunks::<8>();

@@ -1,7 +1,8 @@
-//! Distances between dense vectors, and their estimates from codes of one bit a dimension. No I/O and no state.
+//! Distances between dense vectors, and lower bounds of them from short codes. No I/O.
 //!
-//! A [`Codebook`] turns the vectors of a segment into codes. A search for a [`Target`] gets an [`Estimator`] from each codebook, and a
-//! [`Ranking`] then yields the rows in the order of their estimates. Vectors are passed as their stored bytes.
+//! A [`Codebook`] turns the vectors of a segment into codes of one bit a dimension, and gives an [`Estimator`] for a search's [`Target`].
+//! Vectors that form clusters also get [`Lists`] around centers, which a [`ListTarget`] reads. A [`Frontier`] takes the bounds of rows and
+//! lists, and decides which exact scores the search needs. Vectors are passed as their stored bytes.
 #![forbid(unsafe_code)]
 
 /// Runs a closure with AVX-512, which can count bits, or else AVX2, if the processor has it. Only code that is inlined benefits.
@@ -29,8 +30,14 @@ pub use codes::{Codebook, Extent};
 mod estimates;
 pub use estimates::Estimator;
 
+mod lists;
+pub use lists::{ListTarget, Lists};
+
 mod ranking;
-pub use ranking::Ranking;
+pub use ranking::{Key, Ranked};
+
+mod frontier;
+pub use frontier::{Frontier, RowNumbers, Stretch};
 
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,35 @@ const FIRST_ROWS: usize = 256;
 /// The factor by which each round is larger than the one before. A round reads all scores.
 const GROWTH: usize = 2;
 
-/// The numbers of rows in ascending order of their scores. Equal scores come in the order of the rows, and NaN counts as infinite.
+/// A score or a bound, as an integer that sorts like it. NaN counts as infinite.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Key(u32);
+
+impl Key {
+    pub const INFINITE: Key = Key::of(f32::INFINITY);
+
+    #[inline(always)]
+    pub const fn of(score: f32) -> Key {
+        let bits = if score.is_nan() { f32::INFINITY } else { score }.to_bits();
+        Key(bits ^ (((bits as i32) >> 31) as u32 | 1 << 31))
+    }
+
+    #[inline]
+    pub fn score(self) -> f32 {
+        f32::from_bits(self.0 ^ (((!self.0 as i32) >> 31) as u32 | 1 << 31))
+    }
+}
+
+/// The number of a row or of a list, with its key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ranked {
+    pub key: Key,
+    pub number: u32,
+}
+
+/// The numbers of rows in ascending order of their scores. Equal scores come in the order of the rows.
 #[derive(Default)]
-pub struct Ranking {
+pub(crate) struct Ranking {
     /// Each row's score as an integer that sorts like it.
     keys: Vec<u32>,
     /// Some of the keys, ascending.
@@ -22,18 +48,21 @@ pub struct Ranking {
     round: std::vec::IntoIter<u64>,
 }
 
-#[inline(always)]
-fn key(score: f32) -> u32 {
-    let bits = if score.is_nan() { f32::INFINITY } else { score }.to_bits();
-    bits ^ (((bits as i32) >> 31) as u32 | 1 << 31)
-}
-
 impl Ranking {
-    pub fn new(scores: Vec<f32>) -> Ranking {
-        let keys: Vec<u32> = scores.into_iter().map(key).collect();
+    pub(crate) fn new(scores: Vec<f32>) -> Ranking {
+        let keys: Vec<u32> = scores.into_iter().map(|score| Key::of(score).0).collect();
         let mut samples: Vec<u32> = keys.iter().copied().step_by(keys.len().div_ceil(SAMPLES).max(1)).collect();
         samples.sort_unstable();
         Ranking { keys, samples, low: Some(0), goal: FIRST_ROWS, round: Default::default() }
+    }
+
+    /// Returns the key of the next row, without taking the row.
+    #[inline]
+    pub(crate) fn least(&mut self) -> Option<Key> {
+        while self.round.len() == 0 {
+            self.next_round(self.low?);
+        }
+        self.round.as_slice().first().map(|row| Key((row >> 32) as u32))
     }
 
     fn next_round(&mut self, low: u32) {
@@ -55,17 +84,16 @@ impl Ranking {
             },
         );
         round.sort_unstable();
-        (self.round, self.low, self.goal) = (round.into_iter(), high.checked_add(1), self.goal * GROWTH);
+        (self.round, self.low, self.goal) =
+            (round.into_iter(), high.checked_add(1), self.goal.saturating_mul(GROWTH).min(u32::MAX as usize));
     }
 }
 
 impl Iterator for Ranking {
-    type Item = u32;
+    type Item = Ranked;
 
-    fn next(&mut self) -> Option<u32> {
-        while self.round.len() == 0 {
-            self.next_round(self.low?);
-        }
-        self.round.next().map(|row| row as u32)
+    fn next(&mut self) -> Option<Ranked> {
+        let key = self.least()?;
+        self.round.next().map(|row| Ranked { key, number: row as u32 })
     }
 }

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
 use quire_iceberg::{DataWriter, IcebergError, Scales, as_published};
 use quire_kit::{random, task};
 use quire_objects::{ObjectError, Objects};
-use quire_segment::Footer;
+use quire_segment::{CodeRun, EncodedRun, Footer};
 use quire_types::{ColumnDef, ColumnId, RowSet, SegmentId, SegmentMeta, TableDef, Term};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -120,18 +120,23 @@ impl Executor {
     async fn merge(&self, MergeJob { def, inputs, deleted, term, new, is_recluster }: MergeJob, room: Room) -> Result<Stored, JobError> {
         let reads: Vec<_> = inputs.iter().map(|segment| self.object(segment)).collect();
         let objects: Vec<_> = inputs.iter().cloned().zip(try_join_all(reads).await?).collect();
-        if let ([only], None) = (&objects[..], &new)
-            && let Some(coding) = Coding::plan(&def, only, &deleted)
+        if let ([(segment, object)], None) = (&objects[..], &new)
+            && let Some(coding) = Coding::plan(&def, segment, object, &deleted)
         {
             drop(objects);
             let copy = Box::pin(with_codes(coding, term, &room)).await?;
             return Ok(Stored { outputs: put::all(&self.pages, vec![copy], "compact").await?, dropped: RowSet::default() });
         }
-        let merge = holding(&room, move || Merge::plan(def, objects, &deleted, (new.as_ref(), is_recluster))).await?;
+        let table = def.clone();
+        let merge = holding(&room, move || Merge::plan(table, objects, &deleted, (new.as_ref(), is_recluster))).await?;
         let mut outputs = vec![];
         for output in 0..merge.outputs() {
             let (merge, id) = (merge.clone(), SegmentId(random::u64()));
-            let encoded = holding(&room, move || merge.encode(output, id, term)).await?;
+            let mut encoded = holding(&room, move || merge.encode(output, id, term)).await?;
+            // The encoder builds no lists.
+            if let Some(coding) = Coding::plan(&def, &Arc::new(encoded.0.clone()), &encoded.1, &RowSet::default()) {
+                encoded = Box::pin(with_codes(coding, term, &room)).await?;
+            }
             outputs.extend(put::all(&self.pages, vec![encoded], "compact").await?);
         }
         Ok(Stored { outputs, dropped: merge.dropped.clone() })
@@ -155,22 +160,36 @@ impl Executor {
     }
 }
 
-/// Returns the copy of a segment that has the codes which it lacks.
+/// Returns the copy of a segment that has the codes and the lists which it lacks.
 async fn with_codes(coding: Arc<Coding>, term: Term, room: &Room) -> Result<(SegmentMeta, Bytes), MergeError> {
-    let mut runs = vec![];
-    for run in coding.runs.clone() {
-        let reader = coding.clone();
-        let header = Arc::new(holding(room, move || reader.header(&run)).await?);
-        let of_group = |row_group: usize| {
-            let (coding, header) = (coding.clone(), header.clone());
-            holding(room, move || coding.codes(&run, &header, row_group))
-        };
-        let groups: Vec<_> = (0..coding.segment.row_groups.len()).map(of_group).collect();
-        let codes: Vec<u8> = stream::iter(groups).buffered(CODING_THREADS).try_concat().await?;
-        runs.push(holding(room, move || run.assemble(&header, &codes)).await?);
-    }
+    let checked = coding.clone();
+    holding(room, move || checked.check()).await?;
+    let codes = async {
+        let mut runs = vec![];
+        for run in coding.codes.clone() {
+            runs.push(Box::pin(run_of_codes(&coding, run, room)).await?);
+        }
+        Ok(runs)
+    };
+    let reader = coding.clone();
+    let lists = holding(room, move || reader.lists.iter().map(|run| reader.build_lists(run)).collect::<Result<Vec<_>, MergeError>>());
+    let (mut runs, lists) = try_join(codes, lists).await?;
+    runs.extend(lists);
     let id = SegmentId(random::u64());
     holding(room, move || coding.finish(&runs, id, term)).await
+}
+
+async fn run_of_codes(coding: &Arc<Coding>, run: CodeRun, room: &Room) -> Result<EncodedRun, MergeError> {
+    let reader = coding.clone();
+    let header = Arc::new(holding(room, move || reader.header(&run)).await?);
+    let of_group = |row_group: usize| {
+        let coding = coding.clone();
+        let header = header.clone();
+        holding(room, move || coding.codes(&run, &header, row_group))
+    };
+    let groups: Vec<_> = (0..coding.segment.row_groups.len()).map(of_group).collect();
+    let codes: Vec<u8> = stream::iter(groups).buffered(CODING_THREADS).try_concat().await?;
+    Ok(holding(room, move || run.assemble(&header, &codes)).await?)
 }
 
 /// Runs `work` off the runtime's threads.

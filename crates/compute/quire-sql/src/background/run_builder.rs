@@ -12,7 +12,7 @@ use quire_client::View;
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, random, task, threads};
 use quire_scan::ColumnSource;
-use quire_segment::{CODE_ROWS_MIN, PlainRun, RUN_ROWS_MIN};
+use quire_segment::{CODE_ROWS_MIN, CodeRun, PlainRun, RUN_ROWS_MIN};
 use quire_settings::definer::{Definer, Definition};
 use quire_table::indexes::run_form::RunForm;
 use quire_table::indexes::run_forms::{Forms, lacking};
@@ -20,7 +20,7 @@ use quire_types::{Catalog, Manifest, RightsTarget, SegmentId, SegmentMeta, Table
 
 use crate::background::sessions::{background_session, begin_maintenance, end_statement};
 use crate::base::errors::client_error;
-use crate::planner::indexes::index_forms::{all_indexes, lacks_codes};
+use crate::planner::indexes::index_forms::all_indexes;
 use crate::session::engine::index_scopes::owner_session;
 use crate::{Engine, SqlError};
 
@@ -145,7 +145,8 @@ impl Job {
             let is_own = segment.table == table.id;
             let footer = self.engine.source.footer(segment).map_err(read_error)?;
             let mut lacking = lacking(&forms, segment, &footer);
-            let lacks_plain = lacking.extract_if(.., |form| !form.id.is_computed()).count() > 0 || lacks_codes(table, segment, &footer);
+            let lacks_plain = lacking.extract_if(.., |form| !form.id.is_computed()).count() > 0
+                || !CodeRun::lacking_codes(table, segment, &footer).is_empty();
             let is_wanted = if is_own { !lacking.is_empty() } else { self.is_missed && (lacks_plain || !lacking.is_empty()) };
             is_done &= !is_wanted;
             if is_wanted && client.claim_segment(table.id, segment.id).await.map_err(client_error)? {

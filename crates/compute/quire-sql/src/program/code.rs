@@ -7,13 +7,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use quire_binder::tree::{Id, SortKey};
-use quire_segment::CodeRun;
 use quire_table::partitions::Partitions;
 use quire_types::{SqlType, TableId, VectorKind};
 
 use super::aggregates::RowAggregate;
 use super::expr::{RowExpr, RowFunction, ValueKey};
-use super::plan::{Fold, LockTarget, ScanSource, TermTest};
+use super::plan::{Fold, LockTarget, Pruning, RankedTable, ScanSource, TermTest};
 use crate::base::row_value::RowValue;
 
 /// The index of a register of the row-by-row query interpreter, which holds one value.
@@ -21,10 +20,8 @@ pub(super) type Slot = usize;
 /// A jump target in a query compiled to run without DataFusion: an index into [`Program::labels`].
 pub(super) type Label = usize;
 
-/// The number of rows whose exact distances a vector search computes, for each row that its limit needs.
-pub(super) const SHORTLIST_FACTOR: usize = 8;
-/// The most rows of such a shortlist, which is held in memory. For more, DataFusion compares all vectors.
-pub(super) const SHORTLIST_ROWS_MAX: usize = 80_000;
+/// The most rows, with those of the OFFSET, that a ranked search finds. It holds them in memory. For more, DataFusion scores all rows.
+pub(super) const SHORTLIST_ROWS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Program {
@@ -92,12 +89,13 @@ pub(super) enum Instruction {
     },
     Seek(usize, Label),
     Step(usize, Label),
-    /// A step of the vector search with this number.
+    /// A step of the ranked search with this number.
     Nearest(usize, NearestStep),
-    /// Sets the OFFSET and LIMIT counters of a vector search's shortlist from those of the query's limit.
+    /// Sets the OFFSET and LIMIT counters of a ranked search's shortlist from those of the query's limit.
     Shortlist {
         limit: [Slot; 2],
         counters: [Slot; 2],
+        skips: bool,
     },
     Route {
         partitions: Arc<Partitions>,
@@ -197,28 +195,31 @@ pub(super) struct ScanCode {
 
 #[derive(Clone, Copy)]
 pub(super) enum NearestStep {
-    /// Ranks the table's rows.
+    /// Opens the tables, and begins the search.
     Seek,
-    /// Sets the slots of the next candidate, or jumps if there is none.
+    /// Sets the slots of the next candidate, or jumps if the next results need none.
     Candidate(Label),
     /// Chooses the candidate, and jumps while more are to be chosen.
     Choose(Label),
-    /// Sets the slots of the next chosen row, or jumps if there is none.
-    Chosen(Label),
+    /// Sets the slots of the next result, or jumps if none is certain.
+    Result(Label),
+    /// Jumps unless all rows have been results.
+    JumpIfMore(Label),
 }
 
-/// The operands of a vector search. They mirror the plan's `Candidates` and `Nearest`.
+/// The operands of a ranked search. They mirror the plan's `Candidates` and `Nearest`.
 pub(super) struct NearestCode {
-    pub(super) source: ScanSource,
-    pub(super) name: String,
-    pub(super) run: CodeRun,
+    pub(super) tables: Vec<RankedTable>,
+    pub(super) prunings: Vec<(Arc<Pruning>, Slot)>,
     pub(super) target: Slot,
-    pub(super) kind: VectorKind,
-    /// The table positions and the slots of the columns of each candidate.
-    pub(super) tested: (Arc<[usize]>, Vec<Slot>),
-    /// The table positions and the slots of the columns of each chosen row.
-    pub(super) read: (Arc<[usize]>, Vec<Slot>),
+    pub(super) kind: Option<VectorKind>,
+    /// The place in the relation and the slot of each column of a candidate.
+    pub(super) tested: Vec<(usize, Slot)>,
+    /// The place in the relation and the slot of each column of a result.
+    pub(super) read: Vec<(usize, Slot)>,
     pub(super) row_id: Option<Slot>,
+    pub(super) table_oid: Option<Slot>,
+    pub(super) rank: Option<Slot>,
     pub(super) demand: Demand,
 }
 

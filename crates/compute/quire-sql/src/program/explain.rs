@@ -131,14 +131,17 @@ impl Writer<'_> {
             Operator::Row | Operator::Keys { .. } | Operator::Iterations(_) => PlanNode::new("Result", below),
             Operator::Scan(scan) => self.scan(scan, plan)?,
             Operator::Candidates(search) => {
-                let mut node = PlanNode::scan(&search.source.access.def.name, Some(&search.name));
+                let mut scans: Vec<PlanNode> =
+                    search.tables.iter().map(|table| PlanNode::scan(&table.source.access.def.name, Some(&table.name))).collect();
+                let mut node = if scans.len() == 1 { scans.remove(0) } else { PlanNode::new("Merge Append", scans) };
+                self.define(std::slice::from_ref(&search.key));
                 let counts = self.of.probes.of(plan).and_then(|probe| self.figures.searches.get(probe.search));
                 node.counted = counts.map(|counts| counted(counts, true)).unwrap_or_default();
-                node.with("Order By", Some(self.text(&search.distance)?))
+                node.with("Order By", Some(self.text(&search.key.1)?))
             }
-            Operator::Nearest { columns, .. } => {
+            Operator::Nearest(nearest) => {
                 let mut node = below.remove(0);
-                self.set_output(&mut node, columns.iter().filter_map(|(_, id)| self.columns.get(id)));
+                self.set_output(&mut node, nearest.columns.iter().filter_map(|(_, id)| self.columns.get(id)));
                 node
             }
             Operator::Shortlist { .. } => PlanNode::over("Nearest Rows", below.remove(0)),

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use foldhash::HashMap;
 use quire_binder::Type;
 use quire_binder::tree::{Column, Expr, Grouping, Id, Purpose, Quantifier, RowLock, SortKey, TableFunction, Window};
-use quire_segment::CodeRun;
 use quire_table::access::{AccessPath, TableAccess};
 use quire_table::cursor::Direction;
-use quire_table::partitions::Partitions;
-use quire_types::{TableDef, TableId, VectorKind};
+use quire_table::nearest::SearchedIndex;
+use quire_table::partitions::{Comparison, Partitions};
+use quire_types::{SqlType, TableDef, TableId, VectorKind};
 use quire_values::terms::Scheme;
 
 use crate::transaction::row_keys::RowKey;
@@ -56,29 +56,39 @@ pub(super) struct Estimate {
     pub(super) credit: f64,
     /// The number of leading keys of the requested order by which the rows are sorted.
     pub(super) sorted: usize,
-    /// Whether the rows are sorted by an estimate of the first key. Only a goal that allows estimates gets such a plan.
+    /// Whether a ranked search sorts the rows by the first key, which may put a row too late. Only a goal that allows estimates gets such
+    /// a plan.
     pub(super) is_nearly_sorted: bool,
+    /// The column by which such rows are sorted exactly, if all of them have one.
+    pub(super) rank: Option<Rank>,
     /// Whether the plan is guaranteed to return at most one row.
     pub(super) is_single: bool,
     /// Whether the plan locks rows, or calls a volatile or user-defined function.
     pub(super) has_effects: bool,
 }
 
+/// The `double precision` column with the score by which a ranked search orders its rows.
+#[derive(Clone, Copy)]
+pub(super) struct Rank {
+    pub(super) id: Id,
+    /// Whether the column equals the sort key. Otherwise it only grows with the key.
+    pub(super) is_key: bool,
+}
+
 pub(super) enum Operator {
     /// Yields one row without columns.
     Row,
     Scan(Box<Scan>),
-    /// Yields all rows of a table by ascending estimates of a distance, with the columns that the filters below `Nearest` test.
+    /// Yields the rows of some tables by ascending lower bounds of a score, with the columns that the filters below `Nearest` test.
     Candidates(Box<Candidates>),
-    /// Reads these columns of the candidates that its input yields. Each has its position in the table and its id.
-    Nearest {
-        columns: Vec<(usize, Id)>,
-        row_id: Option<Id>,
-    },
-    /// Passes on several times the rows that the limit with the counters `limit` needs, and counts them down in `counters`.
+    /// Yields the candidates that its input yields by ascending scores, and reads their columns.
+    Nearest(Box<Nearest>),
+    /// Passes on the rows that the limit with the counters `limit` needs, and counts them down in `counters`.
     Shortlist {
         limit: [Id; 2],
         counters: [Id; 2],
+        /// Whether the shortlist skips the rows of the OFFSET, in place of the limit.
+        skips: bool,
     },
     /// Yields the distinct elements of an array in sorted order, as search keys for an index scan.
     Keys {
@@ -162,18 +172,50 @@ pub(super) struct Scan {
     pub(super) conditions: Vec<Expr>,
 }
 
-/// A search by a vector index.
+/// A ranked search, by a vector index or a `bm25` index in each table.
 pub(super) struct Candidates {
+    pub(super) tables: Vec<RankedTable>,
+    /// The tests that exclude partitions, each with the value that it compares with.
+    pub(super) prunings: Vec<(Arc<Pruning>, Expr)>,
+    /// The columns to read: each one's place in the relation, and its id.
+    pub(super) columns: Vec<(usize, Id)>,
+    /// The vector whose nearest rows are sought, or the weights of a query's words.
+    pub(super) target: Expr,
+    /// The kind of that vector.
+    pub(super) kind: Option<VectorKind>,
+    /// The sort key, and the column that stands for it, for EXPLAIN.
+    pub(super) key: (Id, Expr),
+}
+
+/// A table of a ranked search.
+#[derive(Clone)]
+pub(super) struct RankedTable {
     pub(super) source: ScanSource,
     /// The index's name.
     pub(super) name: String,
-    pub(super) run: CodeRun,
+    pub(super) index: SearchedIndex,
+    /// The position in the table of each column of the relation.
+    pub(super) positions: Vec<usize>,
+}
+
+/// A comparison of the first part of a partition key, which leaves some partitions out of a ranked search.
+pub(super) struct Pruning {
+    pub(super) partitions: Arc<Partitions>,
+    pub(super) comparison: Comparison,
+    /// The type of the elements, if the key must equal one of an array's.
+    pub(super) element: Option<SqlType>,
+    pub(super) children: Vec<TableId>,
+    /// For each child, the numbers of the searched tables that store its rows.
+    pub(super) tables: Vec<Vec<usize>>,
+}
+
+/// The columns that a ranked search sets for each result.
+pub(super) struct Nearest {
+    /// Each column's place in the relation, and its id.
     pub(super) columns: Vec<(usize, Id)>,
-    /// The vector whose nearest rows are sought, and its type.
-    pub(super) target: Expr,
-    pub(super) kind: VectorKind,
-    /// The sort key that is estimated, for EXPLAIN.
-    pub(super) distance: Expr,
+    pub(super) row_id: Option<Id>,
+    pub(super) table_oid: Option<Id>,
+    pub(super) rank: Option<Id>,
 }
 
 #[derive(Clone)]
@@ -278,6 +320,7 @@ impl Estimate {
             credit: self.credit + self.rows.max(1.0) * inner.credit,
             sorted: if self.is_single { inner.sorted } else { self.sorted },
             is_nearly_sorted: self.is_nearly_sorted || inner.is_nearly_sorted,
+            rank: if self.is_single { inner.rank } else { self.rank },
             is_single: self.is_single && inner.is_single,
             has_effects: self.has_effects || inner.has_effects,
         }
@@ -336,7 +379,7 @@ impl Operator {
     pub(super) fn each_expr(&self, visit: &mut dyn FnMut(&Expr)) {
         match self {
             Operator::Scan(scan) => scan.search.values().flatten().for_each(visit),
-            Operator::Candidates(search) => visit(&search.target),
+            Operator::Candidates(search) => search.prunings.iter().map(|(_, value)| value).chain([&search.target]).for_each(visit),
             Operator::Compute(values) => values.iter().for_each(|(_, value)| visit(value)),
             Operator::Keys { array, .. } => visit(array),
             Operator::Catalog(read) => read.key.iter().for_each(|(_, value)| visit(value)),
@@ -358,7 +401,7 @@ impl Operator {
             Operator::Sort { keys, .. } => keys.iter().for_each(|order| visit(&order.key)),
             Operator::Limit(counts, _) => counts.iter().flatten().for_each(visit),
             Operator::Row | Operator::Ephemeral(..) | Operator::With { .. } | Operator::Iterations(_) | Operator::Reset(_) => {}
-            Operator::Join { .. } | Operator::Append | Operator::Lock(..) | Operator::Nearest { .. } | Operator::Shortlist { .. } => {}
+            Operator::Join { .. } | Operator::Append | Operator::Lock(..) | Operator::Nearest(_) | Operator::Shortlist { .. } => {}
             Operator::Credit(_) => {}
         }
     }

@@ -51,9 +51,11 @@ impl Pass {
                 scan.columns.retain(|(_, id)| self.needed.contains(id));
                 scan.row_id.take_if(|id| !self.needed.contains(id));
             }
-            Operator::Nearest { columns, row_id } => {
-                columns.retain(|(_, id)| self.needed.contains(id));
-                row_id.take_if(|id| !self.needed.contains(id));
+            Operator::Nearest(nearest) => {
+                nearest.columns.retain(|(_, id)| self.needed.contains(id));
+                for column in [&mut nearest.row_id, &mut nearest.table_oid, &mut nearest.rank] {
+                    column.take_if(|id| !self.needed.contains(id));
+                }
             }
             Operator::Catalog(read) => read.columns.retain(|(_, (id, _))| self.needed.contains(id)),
             Operator::Compute(values) => values.retain(|(id, value)| self.needed.contains(id) || value.is_volatile()),
@@ -83,7 +85,9 @@ impl Pass {
 fn add_outputs(plan: &Plan, ids: &mut Vec<Id>) {
     match &plan.operator {
         Operator::Scan(scan) => ids.extend(scan.columns.iter().map(|(_, id)| *id).chain(scan.row_id)),
-        Operator::Nearest { columns, row_id } => ids.extend(columns.iter().map(|(_, id)| *id).chain(*row_id)),
+        Operator::Nearest(nearest) => {
+            ids.extend(nearest.columns.iter().map(|(_, id)| *id).chain(nearest.row_id).chain(nearest.table_oid).chain(nearest.rank));
+        }
         Operator::Functions(_, own) | Operator::With { ids: own, .. } => ids.extend(own),
         Operator::Ephemeral(_, columns) => ids.extend(columns.iter().map(|column| column.id)),
         Operator::Catalog(read) => ids.extend(read.columns.iter().map(|(_, (id, _))| *id)),

@@ -1,251 +1,337 @@
-//! Reads a table's rows in the order of their estimated distance from a vector.
+//! Reads the rows of some tables in the order of their distance from a vector, or of their BM25 score.
 //!
-//! A search has two levels. It first steps through *candidates*, of which it reads only the columns that filters need. The caller chooses
-//! those that pass, and then steps through the chosen rows, whose other columns are fetched together. As with a
-//! [`Cursor`](crate::cursor::Cursor), a step never waits.
+//! A search has two levels. It first steps through *candidates*, in the order of lower bounds, and reads only the columns that filters
+//! need. The caller chooses those that pass, and the search scores them exactly. Once no other candidate can beat the best of them, the
+//! caller steps through these *results*, whose other columns are fetched together. As with a [`Cursor`](crate::cursor::Cursor), a step
+//! never waits.
 
-mod scores;
+mod blocks;
+mod codes;
+mod lists;
+mod numbered_rows;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::record_batch::RecordBatch;
 use quire_error::SqlError;
-use quire_nearest::{Ranking, Target};
-use quire_scan::{OWN_BATCH_ROWS, ScanCounters};
+use quire_nearest::{Frontier, Key, Ranked, RowNumbers, Target};
 use quire_segment::CodeRun;
-use quire_types::{SegmentMeta, VectorKind};
+use quire_types::VectorKind;
 use quire_values::RowValue;
+use quire_values::text_search::bm25::Weights;
 
-use crate::access::OpenTable;
+use self::lists::ListedSegments;
+use self::numbered_rows::{Columns, NumberedRows};
+use crate::access::{AccessPath, OpenTable};
 use crate::cursor::{CursorCounts, Step};
-use crate::row_reader::{RowReader, Window};
+use crate::text_search::{self, IndexedTable, TablePart};
 
 /// The most rows whose values are requested together.
-const CHOSEN_ROWS_MAX: usize = 1024;
-const _: () = assert!(CHOSEN_ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the chosen rows");
-/// The least number of rows that are first chosen. Each later round has twice as many, because joins and filters have discarded rows.
-const FIRST_CHOSEN: usize = 32;
-/// The number of candidates that are first taken from the ranking. Each later chunk is twice as large.
-const FIRST_CANDIDATES: usize = 128;
+const ROUND_ROWS_MAX: usize = 1024;
+const _: () = assert!(ROUND_ROWS_MAX <= quire_client::PICKED_ROWS_MAX, "one request has the rows of a round");
+/// The number of vectors that are first fetched together. Each later round has twice as many.
+const FIRST_ROUND_ROWS: usize = 32;
+/// The number of candidates that are first taken from the frontier. Each later chunk is twice as large.
+const FIRST_CANDIDATES: usize = 64;
+/// The most lists that are read in one step.
+const ROUND_LISTS_MAX: usize = 4096;
 
-/// Consecutive rows of the table. All rows are numbered through the parts.
-struct Part {
-    first: u32,
-    /// Whether any of the rows may be deleted. Otherwise a candidate's id is not read.
-    has_deleted: bool,
-    rows: PartRows,
+/// The index by which one table is searched.
+#[derive(Clone)]
+pub enum SearchedIndex {
+    Vectors(CodeRun),
+    Words(Arc<AccessPath>),
 }
 
-enum PartRows {
-    /// Rows in memory, with the id of the first.
-    Batch(RecordBatch, u64),
-    /// A row group, with its first position in the segment, and the values that were read last: the row ids, and each column by its
-    /// position in the table.
-    Group { segment: Arc<SegmentMeta>, start: u32, ids: Option<Window>, columns: Vec<Option<Window>> },
+/// A table of a search.
+pub struct SearchedTable {
+    /// The number by which the caller knows the table.
+    pub number: usize,
+    pub table: Arc<OpenTable>,
+    pub index: SearchedIndex,
+    /// The positions of the columns that are read of each candidate.
+    pub tested: Arc<[usize]>,
+    /// The positions of the columns that are read of each result.
+    pub read: Arc<[usize]>,
 }
 
-/// The rows that one level of a search has yet to step through, by their numbers.
-struct Level {
-    /// The table positions of the columns that are read.
-    columns: Arc<[usize]>,
-    rows: VecDeque<u32>,
+/// What a search orders its rows by.
+#[derive(Clone, Copy)]
+pub enum Sought<'a> {
+    /// The distance from a stored vector of a dense kind, with the value of `hnsw.ef_search`. Without a vector, rows come in any order.
+    Vector { kind: VectorKind, stored: Option<&'a [u8]>, effort: u32 },
+    /// The score under the encoded [`Weights`] of a query. Rows without any of its words are left out.
+    Words(Option<&'a [u8]>),
 }
 
-pub struct NearestRows {
-    table: Arc<OpenTable>,
-    run: CodeRun,
-    parts: Vec<Part>,
-    reader: RowReader,
-    ranking: Ranking,
+/// The state of a search for a vector.
+struct VectorSearch {
+    target: Arc<Target>,
+    /// The kind of the rows' vectors.
+    kind: VectorKind,
+    lists: ListedSegments,
+    /// The lists that the next load reads.
+    wanted_lists: Vec<Ranked>,
+    round_lists: usize,
+}
+
+/// How far one search has come.
+#[derive(Default)]
+struct Progress {
+    frontier: Frontier,
+    /// `None` if the bounds are exact scores.
+    vectors: Option<VectorSearch>,
+    candidates: VecDeque<Ranked>,
+    /// The chosen candidates whose vectors must be fetched.
+    unscored: VecDeque<Ranked>,
+    results: VecDeque<Ranked>,
     chunk_rows: usize,
     round_rows: usize,
-    candidates: Level,
-    chosen: Level,
-    /// The number of the row that the last step has found, and its id if that was read.
-    current: (u32, Option<u64>),
-    values: Vec<RowValue>,
+    /// The number of all results so far.
+    result_count: usize,
+    is_finished: bool,
+}
+
+#[derive(Default)]
+pub struct NearestRows {
+    rows: NumberedRows,
+    progress: Progress,
+    /// The row that the last step has found.
+    current: Ranked,
 }
 
 impl NearestRows {
-    /// Creates a search that reads the columns at the positions `tested` of each candidate, and those at `read` of each chosen row.
-    pub fn new(table: Arc<OpenTable>, run: CodeRun, tested: Arc<[usize]>, read: Arc<[usize]>) -> Result<NearestRows, SqlError> {
-        let (mut parts, mut total) = (vec![], 0_u64);
-        let has_deleted = |segment: &SegmentMeta| {
-            let mut deleted = std::iter::once(&table.committed.view.deleted).chain(table.own.iter().map(|own| &own.deleted));
-            deleted.any(|rows| rows.count_in(segment.row_id_min..=segment.row_id_max) > 0)
-        };
-        let mut add = |rows: PartRows, count: u64| {
-            let has_deleted = if let PartRows::Group { segment, .. } = &rows { has_deleted(segment) } else { true };
-            parts.push(Part { first: total as u32, has_deleted, rows });
-            total += count;
-        };
-        for segment in scores::segments(&table) {
-            let mut start = 0;
-            for group in segment.row_groups.iter().filter(|group| group.rows > 0) {
-                let columns = vec![None; table.def().columns.len()];
-                add(PartRows::Group { segment: segment.clone(), start, ids: None, columns }, group.rows.into());
-                start += group.rows;
-            }
-        }
-        for run in &table.committed.delta {
-            add(PartRows::Batch(run.rows(), run.first().0), run.positions.len() as u64);
-        }
-        if let Some(own) = &table.own {
-            let mut id = OWN_BATCH_ROWS + own.used_up;
-            for batch in own.batches.as_slice() {
-                add(PartRows::Batch(batch.rows.clone(), id), batch.rows.num_rows() as u64);
-                id += batch.rows.num_rows() as u64;
-            }
-        }
-        if total > u64::from(u32::MAX) {
-            return Err(SqlError::new(quire_error::sqlstate::PROGRAM_LIMIT_EXCEEDED, "the table has too many rows for a vector index"));
-        }
-        let level = |columns| Level { columns, rows: VecDeque::new() };
-        Ok(NearestRows {
-            reader: RowReader::new(table.source.clone(), total),
-            table,
-            run,
-            parts,
-            ranking: Ranking::default(),
-            chunk_rows: FIRST_CANDIDATES,
-            round_rows: FIRST_CHOSEN,
-            candidates: level(tested),
-            chosen: level(read),
-            current: (0, None),
-            values: vec![],
-        })
+    /// Whether the table with this number has been added.
+    pub fn has_table(&self, number: usize) -> bool {
+        self.rows.place_of(number).is_some()
     }
 
-    /// Begins a search for the rows nearest to a stored vector of a dense kind. Without a vector, rows come in any order.
-    pub async fn seek(&mut self, kind: VectorKind, vector: Option<&[u8]>) -> Result<(), SqlError> {
-        let (target, fetched) = (Target::new(self.run.index.metric, kind, vector.unwrap_or_default()), ScanCounters::default());
-        let batches = self.parts.iter().filter_map(|part| if let PartRows::Batch(rows, _) = &part.rows { Some(rows) } else { None });
-        let batches: Vec<&RecordBatch> = batches.collect();
-        self.ranking = Ranking::new(scores::of_all_rows(&self.table, &self.run, &batches, Arc::new(target), &fetched).await?);
-        (self.chunk_rows, self.round_rows, self.reader.misses) = (FIRST_CANDIDATES, FIRST_CHOSEN, None);
-        self.candidates.rows.clear();
-        self.chosen.rows.clear();
-        self.reader.counts.seeks += 1;
-        self.reader.counts.add_fetched(&fetched);
+    pub fn add_table(&mut self, table: SearchedTable) -> Result<(), SqlError> {
+        self.rows.add(table)
+    }
+
+    /// Begins a search of the added tables with these numbers. The caller expects to need `wanted` results.
+    pub async fn seek(&mut self, numbers: &[usize], sought: Sought<'_>, wanted: usize) -> Result<(), SqlError> {
+        let places: Vec<usize> = numbers.iter().map(|number| self.rows.place_of(*number).expect("the table was added")).collect();
+        self.progress = Progress { chunk_rows: FIRST_CANDIDATES, round_rows: FIRST_ROUND_ROWS, ..Progress::default() };
+        self.rows.forget_fetched();
+        places.iter().for_each(|place| self.rows.tables[*place].reader.counts.seeks += 1);
+        match sought {
+            _ if places.is_empty() => {}
+            Sought::Vector { kind, stored, effort } => {
+                let index = self.rows.tables[places[0]].codes().index;
+                let target = Target::new(index.metric, kind, stored.unwrap_or_default()).with_effort(effort);
+                self.bound_vectors(&places, index.kind, Arc::new(target)).await?;
+            }
+            Sought::Words(Some(weights)) => self.progress.frontier = self.score_words(&places, &Weights::from_bytes(weights)?).await?,
+            Sought::Words(None) => {}
+        }
+        self.progress.frontier.aim_at(wanted.min(ROUND_ROWS_MAX));
         Ok(())
     }
 
-    /// Advances to the next live candidate.
-    pub fn step_candidate(&mut self) -> Result<Step, SqlError> {
-        loop {
-            let step = self.step(false)?;
-            if step != Step::End {
-                self.reader.counts.rows += u64::from(step == Step::Row);
-                return Ok(step);
+    async fn bound_vectors(&mut self, places: &[usize], kind: VectorKind, target: Arc<Target>) -> Result<(), SqlError> {
+        let (lists, list_bounds) = ListedSegments::open(&self.rows, places, &target).await?;
+        let (bounds, rows) = codes::of_unlisted_rows(&self.rows, places, &target).await?;
+        self.progress.frontier = Frontier::of_lists(list_bounds);
+        self.progress.frontier.add_rows(bounds, rows);
+        // The target's cluster has a list in each segment.
+        let round_lists = lists.segment_count().clamp(1, ROUND_LISTS_MAX);
+        self.progress.vectors = Some(VectorSearch { target, kind, lists, wanted_lists: vec![], round_lists });
+        Ok(())
+    }
+
+    async fn score_words(&self, places: &[usize], weights: &Weights) -> Result<Frontier, SqlError> {
+        let indexed = |place: &usize| {
+            let searched = &self.rows.tables[*place].searched;
+            let SearchedIndex::Words(path) = &searched.index else { unreachable!("a search for words has indexes of words") };
+            IndexedTable { table: searched.table.clone(), index: path.index.clone() }
+        };
+        let tables: Vec<IndexedTable> = places.iter().map(indexed).collect();
+        let matches = text_search::matching_rows(&tables, weights, &self.rows.tables[places[0]].fetched).await?;
+        let first_row = |found: &text_search::PartMatches| {
+            let table = &self.rows.tables[places[found.table]];
+            match found.part {
+                TablePart::Segment(number) => table.segments[number].first_row,
+                TablePart::Batch(number) => table.batches[number].first_row,
             }
-            self.candidates.rows.extend(self.ranking.by_ref().take(self.chunk_rows));
-            if self.candidates.rows.is_empty() {
+        };
+        let mut matches: Vec<_> = matches.into_iter().map(|found| (first_row(&found), found)).collect();
+        matches.sort_by_key(|(first_row, found)| found.positions.first().map(|position| first_row + position));
+        let count = matches.iter().map(|(_, found)| found.scores.len()).sum();
+        let mut scores = Vec::with_capacity(count);
+        let mut rows = Vec::with_capacity(count);
+        for (first_row, found) in matches {
+            scores.extend_from_slice(&found.scores);
+            rows.extend(found.positions.iter().map(|position| first_row + position));
+        }
+        Ok(Frontier::of_scores(scores, RowNumbers::Listed(rows)))
+    }
+
+    /// Advances to the next live candidate. [`Step::End`] means that none is left which could be among the next results.
+    pub fn step_candidate(&mut self) -> Result<Step, SqlError> {
+        let NearestRows { rows, progress, current } = self;
+        loop {
+            let Some(&next) = progress.candidates.front() else {
+                if let Some(step) = progress.take_candidates() {
+                    return Ok(step);
+                }
+                rows.forget_fetched();
+                continue;
+            };
+            if progress.frontier.is_beyond(next.key) {
                 return Ok(Step::End);
             }
-            (self.chunk_rows, self.reader.misses) = (CHOSEN_ROWS_MAX.min(2 * self.chunk_rows), None);
-        }
-    }
-
-    /// Chooses the current candidate. Returns whether the round is full, for a caller that still needs `wanted` rows.
-    pub fn choose(&mut self, wanted: usize) -> bool {
-        self.chosen.rows.push_back(self.current.0);
-        let is_full = self.chosen.rows.len() >= wanted.clamp(self.round_rows, CHOSEN_ROWS_MAX);
-        if is_full {
-            self.round_rows = CHOSEN_ROWS_MAX.min(2 * self.chosen.rows.len());
-        }
-        is_full
-    }
-
-    /// Advances to the next chosen row. After [`Step::End`] more candidates can be chosen.
-    pub fn step_chosen(&mut self) -> Result<Step, SqlError> {
-        self.step(true)
-    }
-
-    fn step(&mut self, is_chosen: bool) -> Result<Step, SqlError> {
-        let NearestRows { table, parts, reader, candidates, chosen, current, values, .. } = self;
-        let level = if is_chosen { chosen } else { candidates };
-        while let Some(&row) = level.rows.front() {
-            let Some(id) = read(table, reader, part_of(parts, row), (&level.columns, is_chosen), values)? else {
-                // The later rows record what they lack too, so that one request fetches all of it.
-                for later in level.rows.iter().skip(1) {
-                    read(table, reader, part_of(parts, *later), (&level.columns, is_chosen), values)?;
-                }
-                return Ok(Step::Load);
+            let Some(is_live) = rows.read(next.number, Columns::Tested)? else {
+                let needed = progress.candidates.iter().take_while(|row| !progress.frontier.is_beyond(row.key));
+                return rows.want(&mut needed.copied(), Columns::Tested);
             };
-            level.rows.pop_front();
-            if id.is_none_or(|id| !table.is_dead(id) && !table.is_deleted_by_transaction(id)) {
-                *current = (row, id);
+            progress.candidates.pop_front();
+            if is_live {
+                *current = next;
+                rows.count_row();
                 return Ok(Step::Row);
             }
         }
-        Ok(Step::End)
+    }
+
+    /// Chooses the current candidate. Returns whether a round is full, so that [`NearestRows::step_result`] should follow.
+    pub fn choose(&mut self) -> Result<bool, SqlError> {
+        let is_scored = self.score(self.current)?;
+        let progress = &mut self.progress;
+        if !is_scored {
+            progress.unscored.push_back(self.current);
+        }
+        let is_full = progress.unscored.len() >= progress.round_rows;
+        if is_full {
+            progress.round_rows = ROUND_ROWS_MAX.min(2 * progress.round_rows);
+        }
+        Ok(is_full)
+    }
+
+    /// Tells the frontier a chosen row's exact score. Returns false if the row's vector must be fetched first.
+    fn score(&mut self, row: Ranked) -> Result<bool, SqlError> {
+        let score = match &self.progress.vectors {
+            Some(VectorSearch { target, kind, .. }) if row.key != Key::INFINITE => {
+                if self.rows.read(row.number, Columns::Vector)?.is_none() {
+                    return Ok(false);
+                }
+                target.score(*kind, self.rows.values[0].as_bytes())
+            }
+            _ => row.key.score(),
+        };
+        self.progress.frontier.note_score(row, score);
+        Ok(true)
+    }
+
+    /// Advances to the next result. After [`Step::End`] more candidates must be chosen, unless the search [is finished](Self::is_finished).
+    pub fn step_result(&mut self) -> Result<Step, SqlError> {
+        while let Some(&row) = self.progress.unscored.front() {
+            if !self.score(row)? {
+                return self.rows.want(&mut self.progress.unscored.iter().copied(), Columns::Vector);
+            }
+            self.progress.unscored.pop_front();
+        }
+        let NearestRows { rows, progress, current } = self;
+        if progress.results.is_empty() {
+            progress.take_results();
+        }
+        let Some(&next) = progress.results.front() else { return Ok(Step::End) };
+        if rows.read(next.number, Columns::Read)?.is_none() {
+            return rows.want(&mut progress.results.iter().copied(), Columns::Read);
+        }
+        progress.results.pop_front();
+        *current = next;
+        Ok(Step::Row)
+    }
+
+    /// Whether all rows have been results.
+    pub fn is_finished(&self) -> bool {
+        self.progress.is_finished
     }
 
     /// Fetches the data that the last step did not find in memory.
     pub async fn load(&mut self) -> Result<(), SqlError> {
-        let fetched = ScanCounters::default();
-        self.reader.fetch(&self.table.committed.all_rows, &[], &fetched).await?;
-        self.reader.counts.add_fetched(&fetched);
-        Ok(())
+        let Progress { frontier, vectors, .. } = &mut self.progress;
+        match vectors {
+            Some(vectors) if !vectors.wanted_lists.is_empty() => {
+                let wanted = std::mem::take(&mut vectors.wanted_lists);
+                let (bounds, rows) = vectors.lists.bound_rows(&self.rows, &wanted).await?;
+                frontier.add_rows(bounds, rows);
+                Ok(())
+            }
+            _ => self.rows.fetch().await,
+        }
     }
 
-    /// Returns the row id of the current chosen row.
-    pub fn id(&self) -> u64 {
-        self.current.1.expect("the id of a chosen row is read")
+    /// Returns the number of the current result's table, and the result's row id.
+    pub fn origin(&self) -> (usize, u64) {
+        self.rows.origin()
+    }
+
+    /// Returns the score by which the current result is ordered. It grows with a distance, and equals a BM25 score.
+    pub fn rank(&self) -> f32 {
+        self.current.key.score()
     }
 
     /// Takes the values of the current row, in the order of the columns that its level reads.
     #[inline]
     pub fn values(&mut self) -> impl Iterator<Item = RowValue> {
-        self.values.iter_mut().map(std::mem::take)
+        self.rows.values.iter_mut().map(std::mem::take)
     }
 
+    /// Returns the sum of the counts of all tables.
     pub fn counts(&self) -> CursorCounts {
-        self.reader.counts
-    }
-
-    /// Adds the search's counts to the usage statistics of the table and of the index with this name.
-    pub fn note_usage(&self, index: &str) {
-        self.table.source.usage.sought(self.table.def().id, Some(index), &self.reader.counts);
-    }
-}
-
-/// Returns the part that has a row, and the row's offset in it.
-#[inline]
-fn part_of(parts: &mut [Part], row: u32) -> (&mut Part, u32) {
-    let part = &mut parts[parts.partition_point(|part| part.first <= row) - 1];
-    let offset = row - part.first;
-    (part, offset)
-}
-
-/// Reads a row's values in the columns at `positions`. Returns `None` if data must be fetched first, and otherwise the row's id, if that is
-/// wanted or the row may be deleted.
-#[inline]
-fn read(
-    table: &OpenTable,
-    reader: &mut RowReader,
-    (part, offset): (&mut Part, u32),
-    (positions, wants_id): (&[usize], bool),
-    values: &mut Vec<RowValue>,
-) -> Result<Option<Option<u64>>, SqlError> {
-    let defined = &table.def().columns;
-    values.clear();
-    match &mut part.rows {
-        PartRows::Batch(batch, first) => {
-            values.extend(positions.iter().map(|at| RowValue::from_array(batch.column(*at), offset as usize, defined[*at].ty)));
-            Ok(Some(Some(*first + u64::from(offset))))
+        let mut total = CursorCounts::default();
+        for table in &self.rows.tables {
+            let own = &table.reader.counts;
+            total.seeks += own.seeks;
+            total.rows += own.rows;
+            total.pages_memory += own.pages_memory;
+            total.add_fetched(&table.fetched);
         }
-        PartRows::Group { segment, start, ids, columns } => {
-            let position = *start + offset;
-            let id = if wants_id || part.has_deleted { reader.row_id(ids, segment, position).map(Some) } else { Some(None) };
-            for at in positions {
-                reader.reach(&mut columns[*at], segment, &defined[*at], position)?;
-                if let Some((page, row)) = columns[*at].as_ref().map(|window| window.cell(position)) {
-                    values.push(RowValue::from_array(page, row, defined[*at].ty));
-                }
-            }
-            Ok(id.filter(|_| values.len() == positions.len()))
+        total
+    }
+
+    /// Adds the search's counts to the usage statistics of its tables and indexes. `index_of` names a table's index by the table's number.
+    pub fn note_usage<'n>(&self, index_of: &dyn Fn(usize) -> &'n str) {
+        for numbered in &self.rows.tables {
+            let SearchedTable { number, table, .. } = &numbered.searched;
+            let mut counts = numbered.reader.counts;
+            counts.add_fetched(&numbered.fetched);
+            table.source.usage.sought(table.def().id, Some(index_of(*number)), &counts);
+        }
+    }
+}
+
+impl Progress {
+    /// Takes the next chunk of candidates. If there is none, returns the step that tells the caller why.
+    fn take_candidates(&mut self) -> Option<Step> {
+        self.frontier.take_rows(self.chunk_rows, &mut self.candidates);
+        if !self.candidates.is_empty() {
+            self.chunk_rows = ROUND_ROWS_MAX.min(2 * self.chunk_rows);
+            return None;
+        }
+        let Some(vectors) = &mut self.vectors else { return Some(Step::End) };
+        vectors.wanted_lists = self.frontier.take_lists(vectors.round_lists);
+        if vectors.wanted_lists.is_empty() {
+            return Some(Step::End);
+        }
+        vectors.round_lists = ROUND_LISTS_MAX.min(2 * vectors.round_lists);
+        Some(Step::Load)
+    }
+
+    /// Makes the best scored rows results, if no other row can beat them. Each later batch is as large as all before it.
+    fn take_results(&mut self) {
+        let is_settled = match self.candidates.front() {
+            Some(next) => self.frontier.is_beyond(next.key),
+            None => self.frontier.is_settled(),
+        };
+        if is_settled {
+            self.results = self.frontier.take_best().into();
+            self.result_count += self.results.len();
+            self.is_finished = self.results.is_empty();
+            self.frontier.aim_at(self.result_count.min(ROUND_ROWS_MAX));
         }
     }
 }

@@ -8,16 +8,15 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use quire_error::SqlError;
 use quire_kit::cancel;
-use quire_operators::errors::scan_error;
 use quire_scan::ScanCounters;
 use quire_segment::{Block, Leaf, Run};
 use quire_types::{PageRead, SegmentMeta};
 use quire_values::text_search::bm25::{Statistics, Weights};
 
 use crate::indexes::run_form::FAILED_KEY;
-use crate::page_reader::{PageColumns, decode_error, moved};
-use crate::row_fetch::cached_block;
-use crate::row_reader::{kept_bytes, run_error};
+use crate::page_reader::PageColumns;
+use crate::row_fetch::counted_block;
+use crate::row_reader::run_error;
 use crate::text_search::keys::KeyRange;
 use crate::text_search::lengths::{Lengths, LengthsBuilder};
 use crate::text_search::sums::{ScoredRows, Sums};
@@ -76,10 +75,7 @@ pub(super) struct StoredBlocks<'a> {
 
 impl StoredBlocks<'_> {
     pub(super) async fn block(self, read: PageRead) -> Result<Buffer, SqlError> {
-        let block = cached_block(self.source, self.segment, read).await;
-        let (block, tier, bytes) = moved(block.map_err(|error| scan_error(decode_error(format!("page {}", read.page), error)))?, read);
-        self.counters.page(tier, bytes, &block);
-        Ok(kept_bytes(&block))
+        counted_block(self.source, self.segment, read, self.counters).await
     }
 
     async fn leaf(self, number: usize, read: PageRead) -> Result<LeafOfRange, SqlError> {

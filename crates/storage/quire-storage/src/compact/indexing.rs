@@ -10,7 +10,7 @@ use quire_segment::{CODE_ROWS_MIN, CodeRun, Footer, KeySpan, RUN_ROWS_MIN};
 use quire_types::{SegmentId, SegmentMeta, TableDef, TableId, TableView};
 
 use super::choose::{Job, is_small};
-use super::runs::{NewRuns, lacking_codes, lacks_keys, span_in_order};
+use super::runs::{NewRuns, lacks_keys, span_in_order};
 use super::{CompactError, Compactor, overlap};
 
 /// How long one builder has the exclusive right to build a segment's index data. A builder that takes longer only risks wasted work.
@@ -87,7 +87,9 @@ impl Seen {
                 return Seen::Complete(None);
             }
         };
-        match lacks_keys(def, segment, &footer) || !is_indexed && !lacking_codes(def, segment, &footer).is_empty() {
+        let has_vector_runs =
+            || CodeRun::lacking_codes(def, segment, &footer).is_empty() && CodeRun::lacking_lists(def, segment, &footer).is_empty();
+        match lacks_keys(def, segment, &footer) || !is_indexed && !has_vector_runs() {
             true => Seen::Incomplete,
             false => Seen::Complete(span_in_order(def, segment, &footer).cloned()),
         }

@@ -4,7 +4,7 @@
 
 use arrow::array::ArrayRef;
 use bytes::Bytes;
-use quire_segment::{CodeRun, EncodedRun, Footer, KeySpan, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId, SegmentError, are_dense};
+use quire_segment::{EncodedRun, Footer, KeySpan, PlainRun, RUN_ROWS_MIN, Run, RunBuilder, RunId, SegmentError, are_dense};
 use quire_types::{ColumnId, Datum, ROW_ID_COLUMN, SegmentMeta, SqlType, TableDef};
 
 /// The index runs (an index's sorted keys) that a compute node has built for a segment, because they need SQL evaluation.
@@ -29,12 +29,6 @@ pub(super) fn lacks_keys(def: &TableDef, segment: &SegmentMeta, footer: &Footer)
     let lacks_order = || !stored_order(def, segment).is_empty() && span_in_order(def, segment, footer).is_none();
     let lacks_run = || PlainRun::wanted(def, segment.rows, footer.sorted_by()).iter().any(|run| footer.run(segment, run.id).is_none());
     segment.rows >= RUN_ROWS_MIN && (lacks_order() || lacks_run() || lacks_filters(def, segment, footer))
-}
-
-/// Returns the runs of vector indexes that a segment lacks. A segment from before the index's column was added needs none.
-pub(super) fn lacking_codes(def: &TableDef, segment: &SegmentMeta, footer: &Footer) -> Vec<CodeRun> {
-    let is_lacking = |run: &CodeRun| segment.column_ordinal(run.index.column).is_some() && footer.run(segment, run.id).is_none();
-    CodeRun::wanted(def, segment.rows).into_iter().filter(is_lacking).collect()
 }
 
 /// Whether a segment was written without Bloom filters, and has an index whose bounds cannot stand in for one.

@@ -21,7 +21,7 @@ use crate::pg_catalog::functions::udf::{argument, text_of};
 use crate::pg_catalog::row_cache::{RelationRef, system_relation};
 use crate::pg_catalog::server::may_read_all_stats;
 use crate::pg_catalog::visible_catalog::VisibleCatalog;
-use crate::planner::indexes::index_forms::{lacks_codes, run_forms};
+use crate::planner::indexes::index_forms::run_forms;
 use crate::postgres::oids::database_of_oid;
 use crate::transaction::scope::ScopeCell;
 
@@ -66,7 +66,7 @@ pub(super) fn index_data(seen: &VisibleCatalog<'_>, table: &TableDef, ordinal: u
     let forms = forms_of(seen, table)?;
     let codes = table.constraints.get(ordinal).and_then(|index| CodeRun::of(table, index.kind.index_form()?));
     let own = || forms.iter().filter(|form| form.ordinal as usize == ordinal);
-    let runs = own().map(|form| form.id).chain(codes.map(|codes| codes.id)).collect();
+    let runs = own().map(|form| form.id).chain(codes.into_iter().flat_map(|codes| [codes.id, codes.lists_id])).collect();
     let columns = own().flat_map(|form| form.reads.iter().copied()).collect();
     Ok(IndexData { runs, columns })
 }
@@ -100,7 +100,9 @@ pub(super) fn unindexed_rows(seen: &VisibleCatalog<'_>, oid: i64) -> Result<Opti
     let Some(table) = seen.catalog.tables.get(&id) else { return Ok(None) };
     let (forms, mut waiting) = (forms_of(seen, table)?, 0);
     each_footer(seen, table, &mut |segment, footer| {
-        if !lacking(&forms, segment, footer).is_empty() || lacks_codes(table, segment, footer) {
+        // A segment that is shared from another table is not copied only for its lists.
+        let awaits_lists = segment.table == id && !CodeRun::lacking_lists(table, segment, footer).is_empty();
+        if awaits_lists || !lacking(&forms, segment, footer).is_empty() || !CodeRun::lacking_codes(table, segment, footer).is_empty() {
             seen.cell.source().runs.missed(id);
             waiting += segment.rows.cast_signed();
         }

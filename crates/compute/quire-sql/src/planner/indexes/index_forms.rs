@@ -10,7 +10,6 @@ use quire_binder::tree::walk::Node;
 use quire_binder::tree::{Expr, ExprKind, Function};
 use quire_binder::{Clause, Type};
 use quire_functions::functions::SessionStyle;
-use quire_segment::{CodeRun, Footer};
 use quire_settings::definer::Definer;
 use quire_settings::settings::Settings;
 use quire_table::indexes::computed_indexes::{FormSource, SearchedForms};
@@ -111,12 +110,6 @@ pub(crate) fn all_indexes(catalog: &Catalog, table: &TableDef) -> Vec<(u32, Inde
         .zip(&table.constraints)
         .filter_map(|(ordinal, constraint)| Some((ordinal, collated_index_form(catalog, table, &constraint.kind)?)));
     declared_indexes(table).chain(collated).collect()
-}
-
-/// Whether a segment lacks the codes of a vector index. A segment from before the index's column was added needs none.
-pub(crate) fn lacks_codes(table: &TableDef, segment: &SegmentMeta, footer: &Footer) -> bool {
-    let is_lacking = |run: &CodeRun| segment.column_ordinal(run.index.column).is_some() && footer.run(segment, run.id).is_none();
-    CodeRun::wanted(table, segment.rows).iter().any(is_lacking)
 }
 
 /// Returns the compiled index definition with which this session computes the keys of a unique index.

@@ -15,8 +15,8 @@ impl Compiler<'_> {
             Operator::Row => Some(done),
             Operator::Scan(scan) => self.scan(scan, plan.estimate.is_single, done, demand),
             Operator::Candidates(search) => self.candidates(search, done),
-            Operator::Nearest { columns, row_id } => self.nearest(plan, (columns, *row_id), done, demand),
-            Operator::Shortlist { limit, counters } => self.shortlist(plan, [*limit, *counters], done),
+            Operator::Nearest(nearest) => self.nearest(plan, nearest, done, demand),
+            Operator::Shortlist { limit, counters, skips } => self.shortlist(plan, *limit, *counters, *skips, done),
             Operator::Keys { id, array, descending } => self.keys(*id, array, *descending, done),
             Operator::Functions(functions, ids) => self.functions(functions, ids, done),
             Operator::Ephemeral(number, columns) => {

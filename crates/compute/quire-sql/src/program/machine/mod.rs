@@ -233,7 +233,7 @@ impl<'a> Machine<'a> {
             Instruction::Seek(scan, empty) => return self.seek(*scan, *empty),
             Instruction::Step(scan, ended) => return self.step(*scan, *ended),
             Instruction::Nearest(search, step) => return self.step_nearest(*search, *step),
-            Instruction::Shortlist { limit, counters } => self.size_shortlist(*limit, *counters)?,
+            Instruction::Shortlist { limit, counters, skips } => self.size_shortlist(*limit, *counters, *skips)?,
             Instruction::Route { partitions, key, children } => return self.route(partitions, key.clone(), children),
             Instruction::JumpIfFew(lock, label) => return Ok(Flow::unless(self.has_candidates(lock), *label)),
             Instruction::Lock(_) | Instruction::Functions(..) | Instruction::Accumulate(_, _, false) => return Ok(Flow::Wait),

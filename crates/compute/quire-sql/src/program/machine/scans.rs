@@ -236,7 +236,7 @@ impl Machine<'_> {
         for (search, code) in self.searches.iter().zip(&self.program.searches).filter_map(|(search, code)| search.as_ref().zip(Some(code)))
         {
             add(search.counts());
-            search.note_usage(&code.name);
+            search.note_usage(&|number| code.tables[number].name.as_str());
         }
     }
 }

@@ -6,7 +6,7 @@ use quire_binder::tree::walk::replacing;
 use quire_binder::tree::{Column, Expr, ExprKind, HiddenColumn, Id, Purpose, Quantifier, Relation, RowLock, Source};
 use quire_binder::{Binder, Options, Type};
 use quire_table::access::{AccessPath, TableAccess};
-use quire_types::{IndexKey, KeyPart, TableDef};
+use quire_types::{ColumnId, IndexKey, KeyPart, TableDef};
 use quire_values::terms::Scheme;
 
 use super::{COST_MAX, Planner, ids_of, table_rows};
@@ -137,6 +137,11 @@ impl StoredTable {
 }
 
 impl StoredRelation {
+    /// Returns the id under which the relation has a column of its table or of one of the table's partitions.
+    pub(super) fn column_for(&self, table: &TableDef, column: ColumnId) -> Option<Id> {
+        Some(self.relation.columns.get(self.def.column_index(&table.column(column)?.name)?)?.id)
+    }
+
     pub(super) fn lock_target(&self, lock: RowLock) -> Option<LockTarget> {
         let locked = |table: &StoredTable| {
             let key = RowKey::locking(&table.access.def).ok()?;

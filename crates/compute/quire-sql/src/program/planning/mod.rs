@@ -88,7 +88,7 @@ enum WithSource {
 struct Goal<'g> {
     order: &'g [SortKey<Expr>],
     rows: f64,
-    /// Whether the consumer sorts a shortlist of the rows itself, so that an order by estimated distances is enough.
+    /// Whether the consumer sorts a shortlist of the rows itself, so that the order of a ranked search is enough.
     may_estimate: bool,
 }
 

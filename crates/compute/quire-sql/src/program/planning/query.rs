@@ -6,6 +6,7 @@ use quire_binder::Type;
 use quire_binder::tree::walk::NodeMut;
 use quire_binder::tree::{Body, Column, Distinct, Expr, ExprKind, Id, Query, Select, SetOperation, SetOperator, SortKey, TableFunction};
 
+use super::nearest::Cut;
 use super::{Goal, HELD_ROW_COST, Planner};
 use crate::lower::kernels::{Builtin, RowForm};
 use crate::program::conditions::{bare, conjuncts, converted, has_effects, integer_of, is_anonymous};
@@ -39,15 +40,16 @@ impl Planner<'_> {
             false => (&order, skipped + if goal.order.is_empty() { taken.min(goal.rows) } else { taken }),
         };
         let may_estimate = if order.is_empty() { goal.may_estimate && !is_limited } else { counts[1].is_some() };
+        let counters = [self.new_id(), self.new_id()];
+        let cut = (!order.is_empty()).then_some(Cut { counters, rows: skipped + taken });
         let mut rows = match body {
-            Body::Select(select) => self.select(*select, wanted_order, wanted_rows, may_estimate)?,
+            Body::Select(select) => self.select(*select, wanted_order, wanted_rows, may_estimate, cut)?,
             Body::Values(rows) => self.values(rows, &columns)?,
             Body::SetOperation(union) if union.operator == SetOperator::Union => self.union(union, &columns)?,
             Body::SetOperation(operation) => self.intersect_or_except(operation, &columns)?,
         };
-        let counters = [self.new_id(), self.new_id()];
-        if !order.is_empty() {
-            rows.plan = self.shortlist(rows.plan, counters, skipped + taken);
+        if let Some(cut) = cut {
+            rows.plan = self.shortlist(rows.plan, &mut rows.targets, &order, cut, true);
         }
         rows = self.arrange(rows, &order);
         let mut plan = rows.plan;
@@ -68,7 +70,7 @@ impl Planner<'_> {
         Some(correlated.into_iter().fold(plan, |plan, number| plan.then(Operator::Reset(number))))
     }
 
-    fn select(&mut self, select: Select, order: &[SortKey<usize>], rows: f64, may_estimate: bool) -> Option<BodyRows> {
+    fn select(&mut self, select: Select, order: &[SortKey<usize>], rows: f64, may_estimate: bool, cut: Option<Cut>) -> Option<BodyRows> {
         let Select { from, filter, grouping, having, mut targets, distinct, windows } = select;
         targets.iter_mut().try_for_each(|target| self.plan_subqueries(target))?;
         let (functions, ids) = self.take_set_calls(&mut targets)?;
@@ -79,16 +81,23 @@ impl Planner<'_> {
         let locks = self.lock_targets(&list)?;
         let mut plan = match grouping {
             Some(grouping) => self.group(list, grouping)?,
-            None if !windows.is_empty() => self.join(&list, vec![], Goal::ALL)?,
             None => {
-                let order: Vec<_> = order.iter().map(|key| with_key(key, bare(&targets[key.key], self.catalog).clone())).collect();
+                let keys: Vec<_> = order.iter().map(|key| with_key(key, bare(&targets[key.key], self.catalog).clone())).collect();
                 // DISTINCT and SKIP LOCKED may leave too few rows of a shortlist.
                 let may_estimate = may_estimate && distinct.is_none() && locks.is_empty();
-                self.join(
-                    &list,
-                    vec![],
-                    Goal { order: &order, rows: if distinct.is_some() { rows * UNKNOWN_ROWS } else { rows }, may_estimate },
-                )?
+                let goal = Goal { order: &keys, rows: if distinct.is_some() { rows * UNKNOWN_ROWS } else { rows }, may_estimate };
+                if windows.is_empty() {
+                    self.join(&list, vec![], goal)?
+                } else if let Some(cut) = cut
+                    && may_estimate
+                    && functions.is_empty()
+                    && self.number_ranked_rows(&windows, &keys)
+                    && let Some(plan) = self.join(&list, vec![], goal).filter(|plan| plan.estimate.is_nearly_sorted)
+                {
+                    self.shortlist(plan, &mut targets, order, cut, false)
+                } else {
+                    self.join(&list, vec![], Goal::ALL)?
+                }
             }
         };
         let mut having = conjuncts(having);
@@ -234,7 +243,7 @@ impl Planner<'_> {
     }
 }
 
-fn with_key<T, U>(order: &SortKey<T>, key: U) -> SortKey<U> {
+pub(super) fn with_key<T, U>(order: &SortKey<T>, key: U) -> SortKey<U> {
     SortKey { key, descending: order.descending, nulls_first: order.nulls_first }
 }
 

@@ -10,7 +10,6 @@ use quire_types::{KeyPart, TableDef};
 
 use super::index_search::IndexMatch;
 use super::indexes::{Index, StoredRelation, StoredTable, with_lists_as_or};
-use super::nearest::EXACT_COST_MAX;
 use super::restrictions::{KeyTest, Restriction};
 use super::{DEFAULT_SELECTIVITY, Goal, Planner, RELATION_COST, ids_of};
 use crate::program::conditions::{conjuncts, has_column, is_leakproof, is_text};
@@ -29,22 +28,23 @@ const CHANGED_PART_COST: f64 = 2_500.0;
 
 /// One table to scan, with the relation that it is a part of.
 #[derive(Clone, Copy)]
-struct ScannedTable<'s> {
-    stored: &'s StoredRelation,
-    table: &'s StoredTable,
+pub(super) struct ScannedTable<'s> {
+    pub(super) stored: &'s StoredRelation,
+    pub(super) table: &'s StoredTable,
 }
 
 impl Planner<'_> {
     pub(super) fn stored_rows(&mut self, stored: &StoredRelation, mut conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         conditions.splice(..0, stored.policy.iter().cloned());
         match &stored.tables[..] {
-            [table] => self.table_plan(ScannedTable { stored, table }, conditions, goal),
-            [_, ..] if stored.def.is_partitioned() => {
+            [_, _, ..] if stored.def.is_partitioned() => {
                 if self.finds_rows && !self.may_exclude_partitions(stored, &conditions) {
                     self.cost_max = self.cost_max.max(CHANGED_PART_COST * stored.tables.len() as f64);
                 }
                 self.partitions(stored, &stored.def, &conditions, goal)
             }
+            _ if let Some(plan) = self.ranked_search(stored, &stored.def, &conditions, goal) => Some(plan),
+            [table] => self.table_plan(ScannedTable { stored, table }, conditions, goal),
             tables => {
                 let plans = tables.iter().map(|table| self.table_plan(ScannedTable { stored, table }, conditions.clone(), Goal::ALL));
                 plans.collect::<Option<_>>().map(Plan::append)
@@ -68,16 +68,22 @@ impl Planner<'_> {
     fn partitions(&mut self, stored: &StoredRelation, def: &Arc<TableDef>, conditions: &[Expr], goal: Goal<'_>) -> Option<Plan> {
         if !def.is_partitioned() {
             let table = stored.tables.iter().find(|table| table.access.def.id == def.id)?;
-            return self.table_plan(ScannedTable { stored, table }, conditions.to_vec(), goal);
+            let search = self.ranked_search(stored, def, conditions, goal);
+            return search.or_else(|| self.table_plan(ScannedTable { stored, table }, conditions.to_vec(), goal));
         }
         let (catalog, restrictions) = (self.catalog, self.restrictions_of(stored, conditions));
         let partitions = self.context.engine.source.partitions.of(def, catalog).ok()?;
         let value_of = |id| {
-            let column = stored.relation.columns[stored.def.column_index(&def.column(id)?.name)?].id;
+            let column = stored.column_for(def, id)?;
             let mut own = restrictions.iter().filter(|restriction| restriction.key.as_column() == Some(column));
             own.find_map(|restriction| if let KeyTest::Equal(value) = &restriction.test { Some(Expr::clone(value)) } else { None })
         };
         let key: Option<Vec<Expr>> = partitions.columns().and_then(|columns| columns.into_iter().map(value_of).collect());
+        if key.is_none()
+            && let Some(plan) = self.ranked_search(stored, def, conditions, goal)
+        {
+            return Some(plan);
+        }
         let (children, goal) =
             (catalog.children(def).map(|child| child.id).collect::<Vec<_>>(), if key.is_some() { goal } else { Goal::ALL });
         let inputs = children.iter().map(|child| self.partitions(stored, catalog.tables.get(child)?, conditions, goal));
@@ -92,29 +98,20 @@ impl Planner<'_> {
         let estimate = Estimate {
             sorted: estimates().map(|input| input.sorted).min()?,
             is_nearly_sorted: estimates().any(|input| input.is_nearly_sorted),
+            rank: None,
             is_single: estimates().all(|input| input.is_single),
             ..worst
         };
         Some(Plan { operator: Operator::Route { partitions, key, children }, inputs, estimate, kept: vec![] })
     }
 
-    fn restrictions_of<'c>(&self, stored: &StoredRelation, conditions: &'c [Expr]) -> Vec<Restriction<'c>> {
+    pub(super) fn restrictions_of<'c>(&self, stored: &StoredRelation, conditions: &'c [Expr]) -> Vec<Restriction<'c>> {
         self.restrictions(conditions, &|id| ids_of(&stored.relation).any(|own| own == id))
     }
 
     fn table_plan(&mut self, scanned: ScannedTable<'_>, conditions: Vec<Expr>, goal: Goal<'_>) -> Option<Plan> {
         self.step()?;
         let (found, cost, shares) = self.best_match(scanned, &conditions, goal);
-        if goal.may_estimate
-            && !(found.narrows() && cost <= EXACT_COST_MAX)
-            && let Some(search) = self.vector_search(scanned.stored, scanned.table, self.source(scanned), goal)
-        {
-            let shares = self.selectivities(scanned.table, &self.restrictions_of(scanned.stored, &conditions), conditions.len());
-            let mut rest: Vec<(Expr, f64)> = conditions.into_iter().zip(shares).collect();
-            let plan = self.nearest_rows((scanned.stored, scanned.table), search, &mut rest);
-            let (rest, shares): (Vec<Expr>, Vec<f64>) = rest.into_iter().unzip();
-            return Some(self.filter_with(self.with_hidden_columns(plan, scanned), rest, &|place| shares[place]));
-        }
         let union = if found.is_unique { None } else { self.union_of_arms(scanned, &conditions) };
         if let Some(union) = union.filter(|union| goal.cost(&union.estimate) < cost || found.index.is_none()) {
             return Some(self.filter(self.with_hidden_columns(union, scanned), conditions));
@@ -127,8 +124,14 @@ impl Planner<'_> {
         Some(self.filter_with(plan, rest, &|place| shares[place]))
     }
 
+    /// Returns the cost of reading a table by its best index, or infinity if no index narrows the scan.
+    pub(super) fn narrowed_cost(&mut self, scanned: ScannedTable<'_>, conditions: &[Expr], goal: Goal<'_>) -> f64 {
+        let (found, cost, _) = self.best_match(scanned, conditions, goal);
+        if found.narrows() { cost } else { f64::INFINITY }
+    }
+
     /// Returns the share of rows that passes each of so many conditions.
-    fn selectivities(&self, table: &StoredTable, restrictions: &[Restriction<'_>], conditions: usize) -> Vec<f64> {
+    pub(super) fn selectivities(&self, table: &StoredTable, restrictions: &[Restriction<'_>], conditions: usize) -> Vec<f64> {
         let mut shares = vec![DEFAULT_SELECTIVITY; conditions];
         restrictions.iter().for_each(|restriction| shares[restriction.condition] = self.selectivity(table, restriction));
         shares
@@ -171,7 +174,7 @@ impl Planner<'_> {
     }
 
     /// Whether an index has all rows that meet the conditions.
-    fn has_rows_for(&mut self, index: &Index, conditions: &[Expr]) -> bool {
+    pub(super) fn has_rows_for(&mut self, index: &Index, conditions: &[Expr]) -> bool {
         let Some(predicate) = &index.predicate else { return true };
         let is_implied = with_lists_as_or(Expr::and(conditions.to_vec())).implies(predicate);
         let is_relevant = |condition: &Expr| self.reads_any(condition, &|id| predicate.any(&mut |part| part.as_column() == Some(id)));
@@ -207,7 +210,7 @@ impl Planner<'_> {
     }
 
     /// Returns the source of a scan of all rows in any order.
-    fn source(&self, ScannedTable { stored, table }: ScannedTable<'_>) -> ScanSource {
+    pub(super) fn source(&self, ScannedTable { stored, table }: ScannedTable<'_>) -> ScanSource {
         ScanSource {
             access: table.access.clone(),
             path: None,
@@ -237,7 +240,12 @@ impl Planner<'_> {
         plan.estimated(|estimate| estimate.sorted = found.sorted)
     }
 
-    fn with_hidden_columns(&self, plan: Plan, ScannedTable { stored, table }: ScannedTable<'_>) -> Plan {
+    fn with_hidden_columns(&self, plan: Plan, scanned: ScannedTable<'_>) -> Plan {
+        self.compute(plan, self.hidden_columns(scanned))
+    }
+
+    /// Returns the values of the hidden columns that the statement reads, and that no scan sets.
+    pub(super) fn hidden_columns(&self, ScannedTable { stored, table }: ScannedTable<'_>) -> Vec<(Id, Expr)> {
         let (relation, mut values) = (&stored.relation, Vec::from_iter(self.whole_row(&stored.relation)));
         for column in [HiddenColumn::TableOid, HiddenColumn::Xmax, HiddenColumn::Cmin, HiddenColumn::Cmax] {
             if self.survey.reads_hidden(relation.id, column) || stored.lock.is_some() && stored.tables.len() > 1 {
@@ -245,11 +253,11 @@ impl Planner<'_> {
                 values.push((column.id(relation.id), Expr::integer(value, column.ty(relation.row_type))));
             }
         }
-        self.compute(plan, values)
+        values
     }
 }
 
-/// Sorts a partition that is read without its vector index, so that a search of the other partitions can still end early.
+/// Sorts a partition that is read without a ranked search, so that a search of the other partitions can still end early.
 fn sorted_by_first_key(plan: Plan, goal: Goal<'_>) -> Plan {
     if plan.estimate.sorted > 0 {
         return plan;
