@@ -20,7 +20,7 @@ use quire_table::indexes::run_forms::Forms;
 use quire_table::page_reader::PageColumns;
 use quire_types::function_properties::Property;
 use quire_types::text_search::builtin_configurations;
-use quire_types::{Catalog, FunctionDef, IndexForm, IndexMethod, KeyPart, SegmentMeta, SqlType, TableDef};
+use quire_types::{Catalog, FunctionDef, IndexForm, IndexMethod, KeyPart, SqlType, TableDef};
 use quire_values::text_search::Config;
 
 use crate::SqlError;

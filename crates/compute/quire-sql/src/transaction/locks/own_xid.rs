@@ -1,13 +1,35 @@
 //! The id that `txid_current()` gives a transaction. It lives with the transaction's locks, since no savepoint takes it back.
 
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use quire_client::{OpenXid, StorageClient};
+use quire_kit::clock;
 use quire_types::{Incarnation, Xid, XidRequest};
 use tokio::sync::OnceCell;
 use tokio::task::JoinHandle;
 
 use crate::SqlError;
 use crate::base::errors::{client_error, outcome_error};
+
+/// The feature level from which the log has transaction ids.
+const XIDS_LEVEL: u32 = 11;
+/// How long a node that has just started waits for the log to list it: longer than an election and the pause between two reports.
+const LISTING_MAX: Duration = Duration::from_secs(3);
+const LISTING_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Returns the node's incarnation, and waits for it if the node serves before its first report is answered. Returns `None` if the log has
+/// no ids to give, or does not list the node.
+pub(super) async fn first_incarnation(client: &StorageClient) -> Result<Option<Incarnation>, SqlError> {
+    let is_standby = client.known_view().is_some_and(|view| view.standby_at.is_some());
+    if client.incarnation().is_none() && !is_standby && Box::pin(client.level()).await.map_err(client_error)? >= XIDS_LEVEL {
+        let began = clock::now();
+        while client.incarnation().is_none() && clock::since(began) < LISTING_MAX {
+            clock::sleep(LISTING_INTERVAL).await;
+        }
+    }
+    Ok(client.incarnation())
+}
 
 /// A transaction's id, once it has asked for one.
 #[derive(Default)]

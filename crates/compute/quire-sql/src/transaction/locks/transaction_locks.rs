@@ -28,7 +28,7 @@ use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::transaction::locks::drawn_keys::DrawnKeys;
 use crate::transaction::locks::locked_rows::LockedRows;
-use crate::transaction::locks::own_xid::OwnXid;
+use crate::transaction::locks::own_xid::{OwnXid, first_incarnation};
 use crate::transaction::locks::postponed_locks::{BackOff, PostponedLocks, PostponedRequest, rerun_error};
 use crate::transaction::referenced_keys::{ForeignKey, ReferencedKeys};
 use crate::transaction::row_keys::KeyParts;
@@ -287,7 +287,12 @@ impl Locks {
 
     /// Returns the transaction's id, which the first call opens in the log. Returns `None` if the log does not list the node.
     pub(crate) async fn take_xid(&self) -> Result<Option<Xid>, SqlError> {
-        let (Some(held), Some(incarnation)) = (&self.0, self.incarnation()) else { return Ok(None) };
+        let Some(held) = &self.0 else { return Ok(None) };
+        let incarnation = match held.incarnation {
+            None => first_incarnation(&held.locker.client).await?,
+            known => known,
+        };
+        let Some(incarnation) = incarnation else { return Ok(None) };
         held.xid.take(&held.locker.client, incarnation).await.map(Some)
     }
 
