@@ -6,9 +6,12 @@ use std::pin::pin;
 use anyhow::{Result, ensure};
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, TryStreamExt};
-use quire_tests::{Quire, Random, lines, sqlstate, until_lines};
+use quire_tests::{Cluster, Quire, Random, connect_with, lines, program, sqlstate, until_lines};
 use tokio_postgres::Client;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+
+use crate::archive::archived;
+use crate::undo;
 
 const ROWS: u64 = 20_000;
 const DIMENSIONS: usize = 128;
@@ -296,10 +299,8 @@ async fn a_window_that_ranks_by_the_distance_keeps_the_index() -> Result<()> {
     Ok(())
 }
 
-/// Loads so many rows in 20 tight clusters, whose rows a code around the mean of all cannot order.
-async fn near_duplicates(rows: u64) -> Result<(Quire, Client)> {
-    let quire = Quire::dev().await?;
-    let client = quire.connect().await?;
+/// Makes the table `doc` with so many rows in 20 tight clusters, whose rows a code around the mean of all cannot order.
+async fn load_near_duplicates(client: &Client, rows: u64) -> Result<()> {
     client.batch_execute("CREATE EXTENSION vector; CREATE TABLE doc (id int PRIMARY KEY, tenant int, embedding vector(128))").await?;
     let line = |id: u64| {
         let mut own = Random::new(SEED + 1, id);
@@ -307,9 +308,24 @@ async fn near_duplicates(rows: u64) -> Result<(Quire, Client)> {
         format!("{id}\t{}\t{}\n", id % 97, text(&elements))
     };
     client.batch_execute(INDEX).await?;
-    ensure!(copy_in(&client, "COPY doc FROM STDIN", (1..=rows).map(line).collect::<String>().into_bytes()).await? == rows);
+    ensure!(copy_in(client, "COPY doc FROM STDIN", (1..=rows).map(line).collect::<String>().into_bytes()).await? == rows);
+    Ok(())
+}
+
+async fn near_duplicates(rows: u64) -> Result<(Quire, Client)> {
+    let quire = Quire::dev().await?;
+    let client = quire.connect().await?;
+    load_near_duplicates(&client, rows).await?;
     until_lines(&client, UNINDEXED, &["0"]).await?;
     Ok((quire, client))
+}
+
+/// Checks that searches among [`ROWS`] near duplicates read lists, and find their rows.
+async fn finds_by_lists(client: &Client) -> Result<()> {
+    // A cluster has 1,000 rows, all of which a search without lists compares.
+    let compared = counted(client, NEAREST, "rows_scanned").await?;
+    ensure!(compared < 300, "the search compares {compared} rows");
+    finds(client, "SELECT id FROM doc ORDER BY embedding <-> $q, id LIMIT 10", 10).await
 }
 
 #[tokio::test]
@@ -334,15 +350,70 @@ async fn near_duplicates_are_ordered_and_their_pages_do_not_overlap() -> Result<
 #[tokio::test]
 async fn lists_spare_most_exact_distances_also_after_a_rewrite_and_in_a_branch() -> Result<()> {
     let (quire, client) = near_duplicates(ROWS).await?;
-    // A cluster has 1,000 rows, all of which a search without lists compares.
-    ensure!(counted(&client, NEAREST, "rows_scanned").await? < 300);
+    finds_by_lists(&client).await?;
     client.batch_execute("DELETE FROM doc WHERE id % 1000 < 20; ALTER TABLE doc ALTER tenant TYPE bigint").await?;
     until_lines(&client, UNINDEXED, &["0"]).await?;
     client.batch_execute("CREATE DATABASE other TEMPLATE quire").await?;
-    for client in [client, quire.connect_in(0, "other").await?] {
-        ensure!(counted(&client, NEAREST, "rows_scanned").await? < 300);
-        finds(&client, "SELECT id FROM doc ORDER BY embedding <-> $q, id LIMIT 10", 10).await?;
-    }
+    finds_by_lists(&client).await?;
+    finds_by_lists(&quire.connect_in(0, "other").await?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_and_words_of_one_table_outlast_a_paused_leader_a_rewind_and_a_restore() -> Result<()> {
+    const WORDS: &str =
+        "CREATE EXTENSION pg_textsearch; CREATE INDEX ON doc USING bm25 (('t' || tenant::text)) WITH (text_config = 'simple')";
+    const BEST: &str = "SELECT id, ('t' || tenant::text) <@> 't7 t8' AS score FROM doc ORDER BY score, id LIMIT 10";
+    let mut cluster = Cluster::builder().compute_nodes(1).allow_log("\"level\":\"WARN\"").start().await?;
+    let admin = connect_with(&cluster.addresses()[0], "dbname=postgres").await?;
+    let client = cluster.connect(0).await?;
+    let (leader, _) = cluster.leader_and_follower().await?;
+    load_near_duplicates(&client, ROWS).await?;
+    client.batch_execute(WORDS).await?;
+    cluster.storage(leader).pause()?;
+    until_lines(&client, UNINDEXED, &["0"]).await?;
+    cluster.storage(leader).resume()?;
+    finds_by_lists(&client).await?;
+    let best = lines(&client, BEST).await?;
+    ensure!(best.len() == 10, "{best:?}");
+
+    let rewind = undo::point(&client).await?.replace("AS OF", "REWIND DATABASE quire TO");
+    client.batch_execute("TRUNCATE doc").await?;
+    drop(client);
+    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'quire'", &["0"]).await?;
+    admin.batch_execute(&rewind).await?;
+    let client = cluster.connect(0).await?;
+    finds_by_lists(&client).await?;
+    assert_eq!(lines(&client, BEST).await?, best);
+
+    archived(&cluster.storage_addresses()).await?;
+    cluster.kill9_all()?;
+    (0..3).try_for_each(|node| std::fs::remove_dir_all(cluster.data_dir(node)))?;
+    std::fs::remove_dir_all(cluster.cache_dir(0))?;
+    let from = format!("file://{}", cluster.object_dir().display());
+    program::run(&["restore", "--from", &from, "--data-dir", &cluster.data_dir(1).to_string_lossy(), "--old-is-gone"]).await?.ok()?;
+    cluster.restart_all().await?;
+    let client = cluster.connect(0).await?;
+    finds_by_lists(&client).await?;
+    assert_eq!(lines(&client, BEST).await?, best);
+    cluster.stop().await
+}
+
+#[tokio::test]
+async fn vectors_of_ten_times_the_memory_limit_are_indexed_and_searched() -> Result<()> {
+    let quire = Quire::builder().flag("--memory-limit", "32MiB").start().await?;
+    let client = quire.connect().await?;
+    load_near_duplicates(&client, ROWS).await?;
+    // Zeros change no distance.
+    let padded = |vector: &str| format!("({vector} || array_fill(0, ARRAY[1872])::vector)::vector(2000)");
+    client.batch_execute("CREATE TABLE wide (id int, embedding vector(2000)); CREATE INDEX ON wide USING hnsw (embedding vector_l2_ops)").await?;
+    let fill = format!("INSERT INTO wide SELECT id, {} FROM doc, generate_series(1, 2)", padded("embedding"));
+    undo::each(&client, &["SET quire.batch_rows = 128", &fill, "RESET quire.batch_rows"]).await?;
+    until_lines(&client, "SELECT quire_unindexed_rows('wide')", &["0"]).await?;
+    let sql = at(ROWS + 1, &format!("SELECT id FROM wide ORDER BY embedding <-> {} LIMIT 10", padded("$q::vector")));
+    ensure!(plan(&client, &sql).await?.contains("Nearest Rows"));
+    let right = exact(&client, &at(ROWS + 1, NEAREST)).await?;
+    let found = lines(&client, &sql).await?;
+    ensure!(found.len() == 10 && found.iter().all(|id| right.contains(id)), "{found:?} are not among {right:?}");
     Ok(())
 }
 
