@@ -20,7 +20,7 @@ use crate::text_search::parts::RunRows;
 pub use crate::text_search::parts::{IndexedTable, TablePart};
 use crate::text_search::runs::Scoring;
 
-/// The most runs that are read at once. Each holds a sum for each of its rows, and one that is not stored holds all its leaves.
+/// The most runs that are read at once. Each holds up to 16 bytes for each of its rows, and one that is not stored holds all its leaves.
 const RUNS_MAX: usize = 8;
 
 /// Some rows of one segment or batch that have any word of a query.

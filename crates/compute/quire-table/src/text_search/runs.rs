@@ -47,20 +47,25 @@ impl<'a> Scoring<'a> {
     /// rows are left out.
     fn add_leaf(&self, number: usize, leaf: &Block, first_position: u32, lengths: &[u8], sums: &mut Sums) {
         let range = &self.ranges[number];
-        let mut positions = vec![];
-        let with_length = |position: u32| {
-            let offset = position.wrapping_sub(first_position);
-            lengths.get(offset as usize).map(|length| (offset, *length))
+        let mut offsets = vec![];
+        let read_offsets = |at: usize, offsets: &mut Vec<u32>| {
+            offsets.clear();
+            leaf.write_positions(at, offsets);
+            offsets.retain_mut(|position| {
+                *position = position.wrapping_sub(first_position);
+                (*position as usize) < lengths.len()
+            });
         };
         let Some(weight) = self.weights.words().get(number).map(|word| word.1) else {
-            range.entries(leaf).for_each(|at| leaf.write_positions(at, &mut positions));
-            sums.add(positions.into_iter().filter_map(with_length).map(|(offset, _)| (offset, f32::INFINITY)));
+            for at in range.entries(leaf) {
+                read_offsets(at, &mut offsets);
+                sums.add(&offsets, |_| f32::INFINITY);
+            }
             return;
         };
         for (at, frequency) in range.frequencies(leaf) {
-            leaf.write_positions(at, &mut positions);
-            let part = |length: u8| self.weights.part(weight, frequency, self.norms[usize::from(length)]);
-            sums.add(positions.drain(..).filter_map(with_length).map(|(offset, length)| (offset, part(length))));
+            read_offsets(at, &mut offsets);
+            sums.add(&offsets, |offset| self.weights.part(weight, frequency, self.norms[usize::from(lengths[offset as usize])]));
         }
     }
 }
@@ -181,7 +186,6 @@ mod tests {
 
     const ROWS: u32 = 6000;
     const INDEX: TextIndex = TextIndex { config: 0, k1: 1.2, b: 0.75 };
-    /// The first two are rare enough for listed parts, and the others need dense sums.
     const QUERIES: [&str; 6] = ["w7", "w7 w8 rare rare", "wing", "wings w3 flutter rare", "absent", "the"];
 
     fn english() -> Arc<Config> {

@@ -2,9 +2,11 @@
 //!
 //! A row's parts are added to 0.0 in the order in which they come, as the operator `<@>` adds them. So both agree in each bit.
 
-/// With more than one part for so many rows, clearing a sum for each row is faster than sorting the parts.
-const ROWS_PER_LISTED_PART: usize = 64;
+use std::ops::Range;
+
 const WORD_BITS: usize = u64::BITS as usize;
+/// The number of consecutive rows that are added up together. Their sums stay in the processor's first cache.
+const WINDOW_ROWS: usize = WORD_BITS * WORD_BITS;
 
 /// Rows with their negative scores, by ascending position.
 pub(super) struct ScoredRows {
@@ -12,87 +14,135 @@ pub(super) struct ScoredRows {
     pub(super) scores: Vec<f32>,
 }
 
-impl ScoredRows {
-    fn with_capacity(rows: usize) -> ScoredRows {
-        ScoredRows { positions: Vec::with_capacity(rows), scores: Vec::with_capacity(rows) }
-    }
-
-    #[inline]
-    fn push(&mut self, position: u32, sum: f32) {
-        self.positions.push(position);
-        self.scores.push(0.0 - sum);
-    }
-}
-
-/// The sums of consecutive rows. Parts are listed while they are few, so that a search for rare words costs nothing for each row.
+/// The parts of consecutive rows. The time to add them up depends on their number, and not on that of the rows.
 pub(super) struct Sums {
-    rows: usize,
-    listed: Vec<(u32, f32)>,
-    dense: Option<DenseSums>,
+    /// The number of parts from which they are added up before more are taken. So memory grows with the rows, and not with the words.
+    parts_max: usize,
+    offsets: Vec<u32>,
+    parts: Vec<f32>,
+    /// The stretches of `offsets` that ascend, in the order in which they came.
+    lists: Vec<Range<usize>>,
 }
 
 impl Sums {
     pub(super) fn new(rows: usize) -> Sums {
-        Sums { rows, listed: vec![], dense: None }
+        Sums { parts_max: 2 * rows, offsets: vec![], parts: vec![], lists: vec![] }
     }
 
-    /// Adds parts, each with the offset of its row. The offsets are below the number of rows.
+    /// Adds a part for the row at each of the offsets.
     #[inline]
-    pub(super) fn add(&mut self, parts: impl Iterator<Item = (u32, f32)>) {
-        if let Some(dense) = &mut self.dense {
-            dense.add(parts);
-            return;
+    pub(super) fn add(&mut self, offsets: &[u32], part_of: impl Fn(u32) -> f32) {
+        if self.offsets.len() > self.parts_max {
+            self.add_up();
         }
-        self.listed.extend(parts);
-        if self.listed.len() > self.rows / ROWS_PER_LISTED_PART {
-            let mut dense = DenseSums { sums: vec![0.0; self.rows], has_part: vec![0; self.rows.div_ceil(WORD_BITS)] };
-            dense.add(self.listed.drain(..));
-            self.dense = Some(dense);
+        for ascending in offsets.chunk_by(|one, next| one <= next) {
+            let start = self.offsets.len();
+            match self.lists.last_mut() {
+                Some(last) if self.offsets[start - 1] <= ascending[0] => last.end += ascending.len(),
+                _ => self.lists.push(start..start + ascending.len()),
+            }
+            self.offsets.extend_from_slice(ascending);
         }
+        self.parts.extend(offsets.iter().map(|offset| part_of(*offset)));
     }
 
     /// Returns the rows that have any part. The row at offset 0 gets `first_position`.
     pub(super) fn finish(mut self, first_position: u32) -> ScoredRows {
-        if let Some(dense) = self.dense {
-            return dense.finish(first_position);
+        self.add_up();
+        self.offsets.iter_mut().for_each(|offset| *offset += first_position);
+        self.parts.iter_mut().for_each(|sum| *sum = 0.0 - *sum);
+        ScoredRows { positions: self.offsets, scores: self.parts }
+    }
+
+    /// Replaces all lists by one that has each row's sum.
+    fn add_up(&mut self) {
+        let mut window = Window { sums: [0.0; WINDOW_ROWS], has_part: [0; WORD_BITS], used_words: 0 };
+        let mut offsets = Vec::with_capacity(self.offsets.len());
+        let mut sums = Vec::with_capacity(self.offsets.len());
+        while let Some(first) = self.lists.iter().map(|list| self.offsets[list.start]).min() {
+            self.lists.retain_mut(|list| {
+                list.start += window.add(first, &self.offsets[list.start..list.end], &self.parts[list.start..list.end]);
+                list.start < list.end
+            });
+            window.take(first, &mut offsets, &mut sums);
         }
-        // A stable sort keeps the order of a row's parts, and merges the ascending lists that it is given.
-        self.listed.sort_by_key(|part| part.0);
-        let mut scored = ScoredRows::with_capacity(self.listed.len());
-        for parts in self.listed.chunk_by(|one, next| one.0 == next.0) {
-            scored.push(first_position + parts[0].0, parts.iter().fold(0.0, |sum, part| sum + part.1));
-        }
-        scored
+        self.lists.extend(Some(0..offsets.len()).filter(|all| !all.is_empty()));
+        self.offsets = offsets;
+        self.parts = sums;
     }
 }
 
-struct DenseSums {
-    sums: Vec<f32>,
-    /// A bit for each row, which spares reading all sums at the end.
-    has_part: Vec<u64>,
+struct Window {
+    sums: [f32; WINDOW_ROWS],
+    /// A bit for each row that has a part.
+    has_part: [u64; WORD_BITS],
+    /// A bit for each word of `has_part` that is not zero.
+    used_words: u64,
 }
 
-impl DenseSums {
+impl Window {
+    /// Adds the parts at the start of a list that lie in the window, which begins at the offset `first`. Returns their number.
     #[inline]
-    fn add(&mut self, parts: impl Iterator<Item = (u32, f32)>) {
-        let sums = self.sums.as_mut_slice();
-        let has_part = self.has_part.as_mut_slice();
-        for (offset, part) in parts {
-            let offset = offset as usize;
-            sums[offset] += part;
-            has_part[offset / WORD_BITS] |= 1 << (offset % WORD_BITS);
+    fn add(&mut self, first: u32, offsets: &[u32], parts: &[f32]) -> usize {
+        for (count, (offset, part)) in offsets.iter().zip(parts).enumerate() {
+            let at = (offset - first) as usize;
+            if at >= WINDOW_ROWS {
+                return count;
+            }
+            self.sums[at] += part;
+            self.has_part[at / WORD_BITS] |= 1 << (at % WORD_BITS);
+            self.used_words |= 1 << (at / WORD_BITS);
         }
+        offsets.len()
     }
 
-    fn finish(self, first_position: u32) -> ScoredRows {
-        let mut scored = ScoredRows::with_capacity(self.has_part.iter().map(|bits| bits.count_ones() as usize).sum());
-        for (number, mut bits) in self.has_part.into_iter().enumerate() {
-            while bits != 0 {
-                let offset = number * WORD_BITS + bits.trailing_zeros() as usize;
-                scored.push(first_position + offset as u32, self.sums[offset]);
-                bits &= bits - 1;
+    /// Appends the rows that have a part, and leaves the window empty.
+    #[inline]
+    fn take(&mut self, first: u32, offsets: &mut Vec<u32>, sums: &mut Vec<f32>) {
+        for word in set_bits(std::mem::take(&mut self.used_words)) {
+            for bit in set_bits(std::mem::take(&mut self.has_part[word])) {
+                let at = word * WORD_BITS + bit;
+                offsets.push(first + at as u32);
+                sums.push(std::mem::take(&mut self.sums[at]));
             }
         }
-        scored
+    }
+}
+
+#[inline]
+fn set_bits(mut bits: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let lowest = (bits != 0).then_some(bits.trailing_zeros() as usize);
+        bits &= bits.wrapping_sub(1);
+        lowest
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::Sums;
+
+    proptest! {
+        #[test]
+        fn parts_are_added_in_their_order(
+            lists in prop::collection::vec((prop::collection::vec(0..40_u32, 0..30), 0.0..9.0_f32), 0..20),
+            step in prop::sample::select(vec![1_u32, 300, 5000]),
+            rows in prop::sample::select(vec![10_usize, 200_000]),
+        ) {
+            let mut sums = Sums::new(rows);
+            let mut expected: BTreeMap<u32, f32> = BTreeMap::new();
+            for (offsets, part) in &lists {
+                let offsets: Vec<u32> = offsets.iter().map(|offset| offset * step).collect();
+                sums.add(&offsets, |_| *part);
+                offsets.iter().for_each(|offset| *expected.entry(offset + 7).or_default() += part);
+            }
+            let scored = sums.finish(7);
+            prop_assert_eq!(scored.positions, expected.keys().copied().collect::<Vec<_>>());
+            prop_assert_eq!(scored.scores, expected.values().map(|sum| 0.0 - sum).collect::<Vec<_>>());
+        }
     }
 }
