@@ -38,7 +38,12 @@ MAIN_BARS = [
     Bar("Time as a multiple of the earlier", 1.3),
     Bar("Four partitions as a multiple", 1.5),
 ]
-GROWTH_BARS = [*BARS, Bar("Query, no filter", 3, is_ratio=True), Bar("First query of a new node, no filter", 20)]
+GROWTH_BARS = [
+    *BARS,
+    Bar("Query, no filter", 3, is_ratio=True),
+    Bar("New queries", 3, is_ratio=True),
+    Bar("First query of a new node, no filter", 20),
+]
 
 
 @dataclass(frozen=True)

@@ -27,6 +27,8 @@ PAGED_SEARCHES_MAX = 50
 PARTITIONS = 4
 # Two tables that are compared take turns so often, so that a slow moment of the machine hits both.
 TURNS = 3
+# So many rounds of new queries visit most of the thousand clusters.
+NEW_ROUNDS = 20
 # From pgvector's default to its maximum.
 EF_SEARCHES = (40, 50, 60, 80, 100, 125, 150, 200, 250, 300, 400, 500, 700, 1000)
 COPY_CHUNK_BYTES = 1 << 20
@@ -158,6 +160,13 @@ class Session:
                 incomplete += sum(len(set(answer)) != LIMIT for answer in answers)
         yield "Answers without ten rows", incomplete
 
+    def new_searches(self, work: Streamed) -> Figures:
+        """Times queries that were never asked. Unlike repeated ones, they need vectors that no earlier query has left in a cache."""
+        self.choose(work, 100)
+        rounds = [self.timed(work.with_other_queries(number), 100)[0] for number in range(NEW_ROUNDS)]
+        yield "New queries, first round, ms", rounds[0]
+        yield "New queries, last round, ms", rounds[-1]
+
     def pages(self, work: Work) -> Figures:
         self.choose(work, 100)
         pages = [f"{self.search(work, 100, '%b')} OFFSET {page * LIMIT}" for page in range(PAGES)]
@@ -265,6 +274,8 @@ def quire(args: argparse.Namespace, name: str, work: Work, parts: set[str]) -> F
             yield "Rows that the load left in no segment", cluster.storage_metrics().largest("quire_storage_delta_rows")
             settle(cluster, session, args.timeout)
             yield from session.index_size(work)
+            if isinstance(work, Streamed):
+                yield from session.new_searches(work)
             yield from session.searches(work)
             yield from session.pages(work)
             if "before" in parts:
@@ -290,6 +301,8 @@ def peer(args: argparse.Namespace, name: str, work: Work, parts: set[str], wante
         session.run("VACUUM ANALYZE items")
         session.run("CHECKPOINT")
         yield from session.index_size(work)
+        if isinstance(work, Streamed):
+            yield from session.new_searches(work)
         yield from session.searches(work)
         yield from session.pages(work)
         if wanted_recall is not None:

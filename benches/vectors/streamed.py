@@ -41,11 +41,12 @@ class Nearest:
 class Streamed:
     count: int
     searches: int
+    query_seed: int = 8
     metric = L2
 
     @cached_property
     def queries(self) -> Vectors:
-        return around(cluster_centres(CLUSTERS), CLUSTER_NOISE, min(self.searches, SEARCHES_MAX), np.random.default_rng(8))
+        return around(cluster_centres(CLUSTERS), CLUSTER_NOISE, min(self.searches, SEARCHES_MAX), np.random.default_rng(self.query_seed))
 
     def chunks(self) -> Iterator[tuple[NDArray[np.int64], NDArray[np.int64], Vectors]]:
         """Yields the columns id, bucket and embedding."""
@@ -74,6 +75,9 @@ class Streamed:
     def recall(self, percent: int, answers: Sequence[Sequence[int]]) -> float:
         found = (right.intersection(answer) for right, answer in zip(self.right_rows[percent], answers, strict=True))
         return sum(map(len, found)) / (LIMIT * len(answers))
+
+    def with_other_queries(self, number: int) -> "Streamed":
+        return replace(self, query_seed=self.query_seed + 1 + number)
 
     def tenfold(self) -> "Streamed":
         return replace(self, count=10 * self.count)

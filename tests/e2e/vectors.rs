@@ -405,7 +405,9 @@ async fn vectors_of_ten_times_the_memory_limit_are_indexed_and_searched() -> Res
     load_near_duplicates(&client, ROWS).await?;
     // Zeros change no distance.
     let padded = |vector: &str| format!("({vector} || array_fill(0, ARRAY[1872])::vector)::vector(2000)");
-    client.batch_execute("CREATE TABLE wide (id int, embedding vector(2000)); CREATE INDEX ON wide USING hnsw (embedding vector_l2_ops)").await?;
+    client
+        .batch_execute("CREATE TABLE wide (id int, embedding vector(2000)); CREATE INDEX ON wide USING hnsw (embedding vector_l2_ops)")
+        .await?;
     let fill = format!("INSERT INTO wide SELECT id, {} FROM doc, generate_series(1, 2)", padded("embedding"));
     undo::each(&client, &["SET quire.batch_rows = 128", &fill, "RESET quire.batch_rows"]).await?;
     until_lines(&client, "SELECT quire_unindexed_rows('wide')", &["0"]).await?;
