@@ -261,6 +261,8 @@ const NAMED_ONLY_IN: &[(&str, &[&str])] = &[
     ("object_store", &["quire-objects", "quire-import"]),
     ("foyer", &["quire-cache", "quire-sql"]),
     ("pgwire", &["quire-pg"]),
+    ("hyper", &["quire-pg"]),
+    ("tokio-tungstenite", &["quire-pg"]),
     ("parquet", &["quire-segment", "quire-iceberg", "quire-files", "quire-copy", "quire-lake", "quire-import"]),
     ("rand", &["quire-kit"]),
     ("tonic", &["quire-proto", "quire-link", "quire-client", "quire-storage", "quire-distributed"]),
