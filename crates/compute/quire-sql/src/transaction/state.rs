@@ -358,7 +358,9 @@ impl Transaction {
         self.writes.retain(|id| !tables.contains(id));
         let catalog = Arc::make_mut(&mut self.catalog);
         catalog.tables.retain(|id, _| !tables.contains(id));
-        catalog.access.grants.retain(|on, _| !matches!(on, RightsTarget::Relation(id) if tables.contains(id)));
+        for id in tables {
+            catalog.access.grants.remove(&RightsTarget::Relation(*id));
+        }
         catalog.tables.extend(back.into_iter().map(|table| (table.id, table)));
         if and_schema && !catalog.tables.values().any(|table| table.schema == TEMP_SCHEMA) {
             catalog.schemas.remove(&TEMP_SCHEMA);
@@ -380,8 +382,12 @@ impl Transaction {
         if !temp.functions.is_empty() {
             Arc::make_mut(&mut catalog.functions).0.retain(|id, _| !temp.functions.contains_key(id));
         }
-        catalog.access.owners.retain(|of, _| !temp.owners.contains_key(of));
-        catalog.access.grants.retain(|on, _| !temp.grants.contains_key(on));
+        for of in temp.owners.keys() {
+            catalog.access.owners.remove(of);
+        }
+        for on in temp.grants.keys() {
+            catalog.access.grants.remove(on);
+        }
         self.writes.retain(|id| !temp.tables.contains_key(id));
     }
 

@@ -70,11 +70,12 @@ impl TempObjects {
         let sequences = catalog.sequences.iter().filter(|(_, sequence)| sequence.schema == TEMP_SCHEMA);
         let views = catalog.views.iter().filter(|(_, view)| view.schema == TEMP_SCHEMA);
         let comments = catalog.comments.iter().filter(|(target, _)| is_temporary_comment(target, catalog));
-        let is_of_temporary = |target: &RightsTarget| is_temporary_object(*target, catalog);
-        let (owners, grants) = (catalog.access.owners.iter(), catalog.access.grants.iter());
+        let objects: Vec<RightsTarget> = catalog.objects().filter(|object| is_temporary_object(*object, catalog)).collect();
+        let owners = objects.iter().flat_map(|object| catalog.access.owners.of(*object));
+        let grants = objects.iter().flat_map(|object| catalog.access.grants.of(*object));
         TempObjects {
-            owners: owners.filter(|(of, _)| is_of_temporary(of)).map(|(of, owner)| (*of, *owner)).collect(),
-            grants: grants.filter(|(on, _)| is_of_temporary(on)).map(|(on, grants)| (*on, grants.clone())).collect(),
+            owners: owners.map(|(of, owner)| (*of, *owner)).collect(),
+            grants: grants.map(|(on, grants)| (*on, grants.clone())).collect(),
             comments: comments.map(|(target, text)| (target.clone(), text.clone())).collect(),
             schema: Some(schema.clone()),
             functions: temporary_functions(catalog).map(|function| (function.id, function.clone())).collect(),

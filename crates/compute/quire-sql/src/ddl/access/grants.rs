@@ -155,8 +155,8 @@ fn revoke_of_columns(
     transaction: &mut Transaction,
 ) -> Result<(), SqlError> {
     let rights = rights & ObjectKind::Column.rights();
-    let columns = transaction.catalog().access.grants.keys().filter(|on| matches!(on, RightsTarget::Column(of, _) if *of == id));
-    let columns: Vec<RightsTarget> = columns.copied().collect();
+    let targets = transaction.catalog().access.grants.of(RightsTarget::Relation(id)).map(|(on, _)| *on);
+    let columns: Vec<RightsTarget> = targets.filter(|on| matches!(on, RightsTarget::Column(..))).collect();
     for column in columns {
         regrant(cx, column, rights, grant, to, transaction)?;
     }

@@ -58,7 +58,7 @@ pub(super) fn set_owner(what: &str, of: RightsTarget, now: RoleId, transaction: 
         return Ok(());
     }
     record_access_change(transaction, what, AccessChange::Owner { of, was, now })?;
-    let columns = catalog.access.grants.iter().filter(|(on, _)| match (on, of) {
+    let columns = catalog.access.grants.of(of).filter(|(on, _)| match (on, of) {
         (RightsTarget::Column(id, _), RightsTarget::Relation(of)) => *id == of,
         (on, of) => **on == of,
     });
