@@ -65,6 +65,9 @@ pub(crate) fn outcome_error(outcome: &Outcome, tables: impl Fn(quire_types::Tabl
             given_up("quire_txn_status has reported that the transaction did not commit, while its compute node did not answer.")
         }
         Outcome::ReadOnly => during_recovery("COMMIT"),
+        Outcome::OverLimit { bytes_max } => SqlError::new(sqlstate::DISK_FULL, "the database would exceed its size limit")
+            .with_detail(format!("quire.size_limit is {bytes_max} bytes."))
+            .with_hint("Drop or truncate tables, or have a superuser raise the limit. Deleted rows count until they are compacted."),
         Outcome::FutureSnapshot => SqlError::internal("the snapshot is not in the log's past"),
         Outcome::Denied(why) => SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, why.clone()),
         Outcome::Refused(why) => SqlError::internal(format!("the log refused the transaction: {why}")),

@@ -55,6 +55,7 @@ impl Transaction {
             needs: self.needs.clone(),
             notifications: self.notifications.iter().cloned().collect(),
             lacks_locks: false,
+            over_limit: None,
             incarnation: self.locks().incarnation(),
             stream: self.stream.clone(),
         };
