@@ -1,6 +1,7 @@
 //! The check that nobody uses a database which is dropped, renamed or rewound.
 //!
-//! A client of the proxy cannot choose its node, so its statement looks at all nodes. On a node's own port, only that node decides.
+//! A client of the proxy cannot choose its node, so its statement looks at all nodes, as the drop of an expired database does. On a
+//! node's own port, only that node decides.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Fails with 55006 if sessions are connected to a database, or ends them with `force`.
 pub(super) async fn check_no_users(cx: &mut StatementContext, database: &str, force: bool) -> Result<(), SqlError> {
-    let is_relayed = cx.cell.own_session().is_some_and(|session| session.proxy.is_some());
-    let count = if is_relayed { users_of_all_nodes(cx, database, force).await } else { users_of_this_node(cx, database, force).await };
+    let asks_all = cx.options.is_bookkeeping() || cx.cell.own_session().is_some_and(|session| session.proxy.is_some());
+    let count = if asks_all { users_of_all_nodes(cx, database, force).await } else { users_of_this_node(cx, database, force).await };
     if count == 0 {
         return Ok(());
     }

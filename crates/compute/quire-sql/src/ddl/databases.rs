@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use quire_error::sqlstate;
+use quire_kit::clock;
 use quire_settings::locale::{self, Category};
-use quire_settings::public_owner;
+use quire_settings::{limits, public_owner};
 use quire_syntax::identifiers::fold;
 use quire_syntax::option_values::parse_boolean;
 use quire_syntax::statements::access::{RoleName, RoleSetting};
@@ -22,6 +23,7 @@ use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::{check_may_give_to, record_access_change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
+use crate::ddl::database_limits::{change_limit, check_template, limits_of};
 use crate::ddl::database_users::check_no_users;
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::ddl::{publications, text_objects};
@@ -150,7 +152,12 @@ pub(crate) async fn create_database(
         (None, Some(_)) => return Err(SqlError::syntax("AS OF needs a TEMPLATE")),
     };
     let of_source = source.as_ref().and_then(|source| source.catalog.databases.get(&source.catalog.database));
-    set_locale(&mut def, create, of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)))?;
+    // An empty template is no source, but has a locale and limits too.
+    let copied = of_source.or_else(|| transaction.catalog().database_named(template.as_ref()?)).cloned();
+    set_locale(&mut def, create, copied.as_ref())?;
+    if let Some(copied) = &copied {
+        def.set_limits(Box::pin(limits_of(cx, copied)).await?);
+    }
     fit_locale_to_level(cx, &mut def).await?;
     let rules = |database: &DatabaseDef| (database.collation(), database.builtin_locale() == Some(BuiltinLocale::UnicodeFast));
     if of_source.is_some_and(|source| rules(source) != rules(&def)) {
@@ -219,7 +226,12 @@ pub(crate) async fn drop_database(
         return Ok(done);
     };
     cx.require(RightsTarget::Database(database.id), Rights::OWNERSHIP, transaction)?;
-    check_no_active_slots(cx, &database).await?;
+    if !cx.options.is_bookkeeping() {
+        check_no_active_slots(cx, &database).await?;
+    } else if database.expires_at().is_none_or(|at| at.0 > clock::wall().as_micros() as u64) {
+        // The node drops only what has expired. The expiry, or the database of this name, may have changed since it looked.
+        return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("database \"{name}\" has not expired")));
+    }
     drop_contents(cx, WHAT, &database, drop.force, transaction).await?;
     transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(database), now: None }))?;
     Ok(done)
@@ -299,6 +311,12 @@ pub(crate) async fn alter_database(
         DatabaseAction::Setting(RoleSetting::Reset(parameter) | RoleSetting::Set(parameter, _)) if locale::is_stored_name(parameter) => {
             return Err(SqlError::new(sqlstate::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{parameter}\" cannot be changed")));
         }
+        DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if limits::is_limit_or_expiry(parameter) => {
+            change_limit(cx, &mut now, parameter, Some(value.as_str()), &transaction.catalog().access)?;
+        }
+        DatabaseAction::Setting(RoleSetting::Reset(parameter)) if limits::is_limit_or_expiry(parameter) => {
+            change_limit(cx, &mut now, parameter, None, &transaction.catalog().access)?;
+        }
         DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if parameter.eq_ignore_ascii_case(ICEBERG_SETTING) => {
             // No privilege check applies to readers of the bucket.
             if !transaction.catalog().access.is_superuser(cx.cell.identity()?.current) {
@@ -311,11 +329,15 @@ pub(crate) async fn alter_database(
             now.settings.extend(boolean(parameter, value)?.then(|| (ICEBERG_SETTING.into(), "on".into())));
         }
         DatabaseAction::Setting(change) => {
-            let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !locale::is_stored_name(name)).collect();
+            // The owner's RESET ALL leaves the limits.
+            let is_superuser = transaction.catalog().access.is_superuser(cx.cell.identity()?.current);
+            let stays = |name: &str| locale::is_stored_name(name) || !is_superuser && limits::limit_named(name).is_some();
+            let mut others: Vec<_> = now.settings.extract_if(.., |(name, _)| !stays(name)).collect();
             change_stored_settings(cx, &mut others, change, SettingTime::AtLogin, &transaction.catalog().access)?;
             now.settings.append(&mut others);
         }
     }
+    check_template(&now)?;
     transaction.change(WHAT, CatalogChange::Database(DatabaseChange { was: Some(was), now: Some(Arc::new(now)) }))?;
     Ok(Response::Complete(WHAT.into()))
 }

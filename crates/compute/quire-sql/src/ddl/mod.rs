@@ -4,6 +4,7 @@ pub(crate) mod access;
 mod branching;
 mod collation_level;
 pub(crate) mod comment;
+mod database_limits;
 mod database_users;
 pub(crate) mod databases;
 pub(crate) mod dropping;

@@ -346,6 +346,8 @@ pub(crate) fn create_schema(
             cx.notice("NOTICE", sqlstate::DUPLICATE_SCHEMA, format!("{}, skipping", error.message));
             return Ok(Response::Complete("CREATE SCHEMA".into()));
         }
+        // The node keeps usage in a system schema.
+        Err(error) if error.code == sqlstate::RESERVED_NAME && cx.options.is_bookkeeping() => {}
         free => free?,
     }
     let id = SchemaId(oids::new_oid());

@@ -9,7 +9,7 @@ use datafusion::common::ScalarValue;
 use datafusion::prelude::SessionContext;
 use quire_error::{quoted, sqlstate};
 use quire_settings::postgres_version::PostgresVersion;
-use quire_settings::{locale, public_owner, stored_settings};
+use quire_settings::{limits, locale, public_owner, stored_settings};
 use quire_types::{
     Access, Catalog, ColumnId, FIRST_ROLE, FunctionId, Grant, MAINTAINER, ObjectKind, PUBLIC, Reg, Rights, RightsTarget, RoleDef, RoleId,
     SchemaId, ServerId, TableId,
@@ -188,7 +188,7 @@ pub(super) fn role_settings(catalog: &Catalog) -> Vec<Row> {
     };
     let roles = catalog.access.roles.values().filter_map(|role| row(oid(0), oid(role.id.0), &role.settings));
     let databases = catalog.databases.values().filter_map(|database| {
-        let settings: Vec<(String, String)> = locale::other_settings(database).cloned().collect();
+        let settings: Vec<_> = locale::other_settings(database).map(|(name, value)| (name.clone(), limits::shown(name, value))).collect();
         row(oid(database_oid(database.id)), oid(0), &settings)
     });
     roles.chain(databases).collect()
@@ -221,14 +221,18 @@ pub(super) fn visible_to(role: RoleId, catalog: &Catalog) -> Catalog {
     let mut visible = catalog.clone();
     let sees = |id: TableId, kind: ObjectKind| {
         let on = RightsTarget::Relation(id);
-        let of_column = |on: &RightsTarget| matches!(on, RightsTarget::Column(of, _) if *of == id);
         !catalog.rights_of(role, on, kind.rights() & !Rights::MAINTAIN | Rights::OWNERSHIP).is_empty()
-            || catalog.access.grants.keys().any(|on| of_column(on) && !catalog.rights_of(role, *on, ObjectKind::Column.rights()).is_empty())
+            || granted_columns(catalog, id).any(|on| !catalog.rights_of(role, on, ObjectKind::Column.rights()).is_empty())
     };
     visible.tables.retain(|id, _| sees(*id, ObjectKind::Table));
     visible.views.retain(|id, _| sees(*id, ObjectKind::Table));
     visible.sequences.retain(|id, _| sees(*id, ObjectKind::Sequence));
     visible
+}
+
+/// Lists the columns of a relation that have grants of their own.
+fn granted_columns(catalog: &Catalog, id: TableId) -> impl Iterator<Item = RightsTarget> {
+    catalog.access.grants.of(RightsTarget::Relation(id)).map(|(on, _)| *on).filter(|on| matches!(on, RightsTarget::Column(..)))
 }
 
 // --- information_schema -------------------------------------------------------------------------
@@ -500,7 +504,7 @@ fn on_relations(cell: &ScopeCell, args: &[ArrayRef], rows: usize, kind: ObjectKi
         };
         let mut targets = vec![RightsTarget::Relation(id)];
         if any_column {
-            targets.extend(seen.catalog.access.grants.keys().filter(|on| matches!(on, RightsTarget::Column(of, _) if *of == id)));
+            targets.extend(granted_columns(seen.catalog, id));
         }
         out.push(Some(targets.into_iter().any(|target| holds(seen.catalog, role, target, &wanted) == Some(true))));
     }

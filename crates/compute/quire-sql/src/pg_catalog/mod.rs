@@ -40,7 +40,7 @@ use self::functions::{
     advisory_functions, catalog_functions, connection, exploded, object_names, sequence_functions, session_control, session_functions,
     type_functions,
 };
-use self::monitoring::{branches, cluster_views, holds, iceberg, locks, slots, statements, usage};
+use self::monitoring::{branches, cluster_views, holds, iceberg, locks, metered, slots, statements, usage};
 use self::objects::{
     classes, comments, constraints, dependencies, domains, extensions, foreign, indexes, not_nulls, partitions, policies, ranges, routines,
     rules, sequences, text_objects, triggers, types,
@@ -100,6 +100,11 @@ impl SystemRelations for SystemSchema {
             let schema = relation.arrow();
             if let Some(refusal) = secrets_refusal(name).filter(|_| !self.cell.permits.has_secrets()) {
                 return Ok(Some(Arc::new(RefusedRelation { schema, refusal }) as Arc<dyn TableProvider>));
+            }
+            if name == "quire_usage"
+                && let Some(table) = Box::pin(metered::table(&self.client, &self.cell)).await.map_err(sql_error)?
+            {
+                return Ok(Some(Arc::new(table) as Arc<dyn TableProvider>));
             }
             let from_others = match name {
                 "quire_holds" => Some(holds::rows(&self.client, &self.cell).await),

@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn every_relation_is_read() {
-        assert_eq!(all(PostgresVersion::V15).iter().filter(|r| r.schema == "pg_catalog").count(), 154);
+        assert_eq!(all(PostgresVersion::V15).iter().filter(|r| r.schema == "pg_catalog").count(), 155);
         let class = find("pg_catalog", "pg_class").expect("it is there");
         assert_eq!((class.oid, class.kind, class.columns.len()), (1259, "r", 33));
         assert_eq!(class.columns[1].name, "relname");

@@ -13,7 +13,7 @@ use quire_settings::as_of;
 use quire_types::{
     AccessChange, Catalog, CatalogChange, CommentTarget, DEFAULT_SCHEMA, DatabaseId, DefaultsFor, EventKind, EventTrigger, ExtensionDef,
     FIRST_ROLE, FunctionId, Grant, PUBLIC, PolicyDef, PublicationDef, RequiredPrivilege, Rights, RightsTarget, RoleId, RowSecurity,
-    SchemaDef, SchemaId, SequenceDef, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
+    SchemaDef, SchemaId, SequenceDef, TEMPLATE_DATABASE, TableDef, TextObject, ViewDef, ViewOptions, ViewRead,
 };
 
 use crate::SqlError;
@@ -58,10 +58,14 @@ pub(crate) async fn branch_source(
         let when = if as_of.is_some() { format!("did not exist at LSN {}", then.lsn) } else { "does not exist".into() };
         return Err(SqlError::new(sqlstate::INVALID_CATALOG_NAME, format!("template database \"{name}\" {when}")));
     };
+    // `template1` has only the tables of usage, which no copy gets.
+    if id == TEMPLATE_DATABASE.0 {
+        return Ok(None);
+    }
     let catalog = then.catalog.of_database(id);
     let is_owner = owns(role, RightsTarget::Database(id), &catalog, &now.catalog);
     let may_copy = is_owner || as_of.is_none() && present.is_some_and(|database| database.is_template);
-    let has_others = catalog.extensions.keys().any(|(database, _)| *database == id)
+    let has_others = catalog.extensions_in(id).next().is_some()
         || catalog.publications_in(id).next().is_some()
         || catalog.own_servers().next().is_some()
         || catalog.builtin_grants(id).next().is_some();
@@ -227,7 +231,7 @@ pub(super) fn apply_current_privileges(cx: &mut StatementContext, objects: &mut 
     }
     for (of, grants) in objects.own_defaults().filter(|(of, _)| is_role(of.owner)) {
         if of.schema.map(RightsTarget::Schema).or(of.database.map(RightsTarget::Database)).is_some_and(|place| !now.has_target(place)) {
-            access.defaults.insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
+            Arc::make_mut(&mut access.defaults).insert(*of, grants.iter().filter(|grant| is_role(grant.to)).copied().collect());
         }
     }
     if !now.databases.contains_key(&objects.database) {

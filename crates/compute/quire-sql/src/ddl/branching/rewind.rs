@@ -1,7 +1,7 @@
 //! REWIND DATABASE: one commit drops a database's contents, and fills the same database with a branch of an earlier point.
 //!
 //! The database itself does not change, so its owner, grants, settings and comment stay. A dropped database is created again, with the
-//! owner, grants, settings and comment that it had at that point.
+//! owner, grants, settings and comment that it had at that point, the limits that it had at its drop, and no expiry.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use quire_error::sqlstate;
 use quire_settings::parameters::superusers_parameter;
 use quire_syntax::identifiers::fold;
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, FIRST_ROLE, ICEBERG_SETTING, PUBLIC,
-    Rights, RightsTarget, RoleId, SlotChange, SlotLoss,
+    AccessChange, Catalog, CatalogChange, CommentTarget, DatabaseChange, DatabaseDef, DatabaseId, DatabaseLimits, EXPIRY_SETTING,
+    FIRST_ROLE, ICEBERG_SETTING, PUBLIC, Rights, RightsTarget, RoleId, SlotChange, SlotLoss,
 };
 use sqlparser::ast::Ident;
 
@@ -20,6 +20,7 @@ use crate::ddl::access::role_access::record_access_change;
 use crate::ddl::branching::branches::{branch, earlier_source, now_and_then};
 use crate::ddl::branching::event_triggers;
 use crate::ddl::branching::rewound_sequences::advance_sequences;
+use crate::ddl::database_limits::limits_of;
 use crate::ddl::databases::{check_creates_databases, drop_contents, missing, set_owner};
 use crate::dml::response::Response;
 use crate::planner::statement_context::StatementContext;
@@ -76,23 +77,30 @@ pub(crate) async fn rewind_database(
             }
             database.id
         }
-        None => create_again(cx, earlier, &then.catalog, role, transaction)?,
+        None => {
+            let limits = Box::pin(limits_of(cx, earlier)).await?;
+            create_again(cx, earlier, limits, &then.catalog, role, transaction)?
+        }
     };
     advance_sequences(cx, &mut source, &then, &now).await?;
     branch(cx, &source, database, transaction).await?;
     Ok(Response::Complete(WHAT.into()))
 }
 
-/// Creates an empty database with the settings, owner, grants and comment that a dropped database had in the catalog `then`.
+/// Creates an empty database with the settings, owner, grants and comment that a dropped database had in the catalog `then`. It gets these
+/// limits, and no expiry.
 fn create_again(
     cx: &mut StatementContext,
     dropped: &DatabaseDef,
+    limits: DatabaseLimits,
     then: &Catalog,
     role: RoleId,
     transaction: &mut Transaction,
 ) -> Result<DatabaseId, SqlError> {
     let roles = transaction.catalog().access.clone();
     let mut database = DatabaseDef { id: DatabaseId(new_oid()), ..dropped.clone() };
+    database.set_limits(limits);
+    database.set_number(EXPIRY_SETTING, None);
     if !roles.is_superuser(role) {
         // A superuser may have reset such a parameter between the point and the drop.
         let restricted = database.settings.extract_if(.., |(name, _)| name == ICEBERG_SETTING || superusers_parameter(name).is_some());

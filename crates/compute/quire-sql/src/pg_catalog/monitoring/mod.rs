@@ -7,6 +7,7 @@ pub(super) mod hidden_rows;
 pub(super) mod holds;
 pub(super) mod iceberg;
 pub(super) mod locks;
+pub(super) mod metered;
 mod resets;
 pub(super) mod slots;
 pub(super) mod statements;

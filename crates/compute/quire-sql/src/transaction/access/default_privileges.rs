@@ -1,7 +1,8 @@
 //! The owner and the default privileges of a new object.
 
 use quire_types::{
-    AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, ServerChange, TypeChange,
+    AccessChange, Catalog, CatalogChange, FIRST_ROLE, FunctionChange, ObjectKind, RightsTarget, RoleId, SchemaId, ServerChange,
+    TEMPLATE_DATABASE, TypeChange,
 };
 
 /// Returns the object that a catalog change creates, with its kind and schema.
@@ -30,7 +31,8 @@ fn created_object(change: &CatalogChange, before: &Catalog) -> Option<(RightsTar
 pub(crate) fn initial_privileges(change: &CatalogChange, before: &Catalog, role: RoleId) -> Vec<CatalogChange> {
     let Some((target, kind, schema)) = created_object(change, before) else { return vec![] };
     let owner = (role != FIRST_ROLE.0).then_some(AccessChange::Owner { of: target, was: FIRST_ROLE.0, now: role });
-    let grants = before.grants_for_new(role, schema, kind);
+    // Default privileges that hold in all databases must not open the tables of usage in `template1`.
+    let grants = if before.database == TEMPLATE_DATABASE.0 { None } else { before.grants_for_new(role, schema, kind) };
     let grants = grants.map(|grants| AccessChange::Grants { on: target, was: None, now: Some(grants.into()) });
     owner.into_iter().chain(grants).map(CatalogChange::Access).collect()
 }
