@@ -10,6 +10,7 @@ use quire_client::{Peer, Peers};
 use quire_functions::functions::Functions;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
+use quire_operators::database_memory::DatabaseMemories;
 use tokio::sync::watch;
 
 use crate::calls::NODES_MAX;
@@ -29,6 +30,7 @@ pub struct Node {
     /// The version and function fingerprint that another node must share to exchange tasks with this one.
     pub(crate) version: String,
     pub(crate) runtime: Arc<RuntimeEnv>,
+    pub(crate) memories: Arc<DatabaseMemories>,
     pub(crate) functions: Registry,
     /// The running tasks of each query on this node, by query id.
     pub(crate) works: Mutex<HashMap<u128, Weak<Work>>>,
@@ -40,8 +42,15 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node's state for distributed queries. Tasks account for their memory in the pool of `runtime`.
-    pub fn new(host: impl Host, peers: Arc<Peers>, runtime: Arc<RuntimeEnv>, functions: &Functions) -> Arc<Node> {
+    /// Creates a node's state for distributed queries. Tasks account for their memory in the pool of `runtime`, and in `memories` if their
+    /// database has a limit.
+    pub fn new(
+        host: impl Host,
+        peers: Arc<Peers>,
+        runtime: Arc<RuntimeEnv>,
+        functions: &Functions,
+        memories: Arc<DatabaseMemories>,
+    ) -> Arc<Node> {
         let functions = Registry::new(functions);
         Arc::new(Node {
             version: format!("{}+{:x}", peers.own().version, functions.fingerprint()),
@@ -50,6 +59,7 @@ impl Node {
             known: peers.watch(),
             peers,
             runtime,
+            memories,
             functions,
             works: Mutex::default(),
             guests: watch::Sender::new(0),

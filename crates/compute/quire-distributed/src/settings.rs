@@ -5,6 +5,7 @@ use datafusion::config::{ConfigOptions, ExtensionOptions};
 use datafusion::execution::TaskContext;
 use http::HeaderValue;
 use quire_functions::functions::{SessionStyle, StartTimes};
+use quire_operators::database_memory::DatabaseMemory;
 use quire_optimizer::OptimizerOptions;
 use quire_values::Style;
 use serde::{Deserialize, Serialize};
@@ -25,12 +26,22 @@ pub(crate) struct Settings {
     rules_off: Vec<String>,
     /// The session's `temp_file_limit`, in bytes.
     temp_file_limit: Option<u64>,
+    /// The id of the session's database and its `quire.memory_limit` in bytes, if it has one.
+    memory_limit: Option<(u32, u64)>,
+}
+
+/// The limits under which the tasks of another node's query run.
+pub(crate) struct TaskLimits {
+    pub(crate) temp_file_bytes: Option<u64>,
+    /// The id of the query's database, and the bytes that its queries may hold on this node.
+    pub(crate) memory: Option<(u32, u64)>,
 }
 
 impl Settings {
     pub(crate) fn header(context: &TaskContext) -> Result<HeaderValue> {
         let options = context.session_config().options();
         let rules = options.extensions.get::<OptimizerOptions>().map(OptimizerOptions::entries).unwrap_or_default();
+        let memory = context.session_config().get_extension::<DatabaseMemory>();
         let settings = Settings {
             time_zone: options.execution.time_zone.clone(),
             style: options.extensions.get::<SessionStyle>().map(|style| style.0).unwrap_or_default(),
@@ -39,15 +50,16 @@ impl Settings {
             partitions: options.execution.target_partitions,
             rules_off: rules.into_iter().filter(|rule| rule.value.as_deref() == Some("false")).map(|rule| rule.key).collect(),
             temp_file_limit: Some(context.runtime_env().disk_manager.max_temp_directory_size()).filter(|bytes| *bytes < u64::MAX),
+            memory_limit: memory.and_then(|memory| Some((memory.database.0, memory.limit()? as u64))),
         };
         let text = serde_json::to_vec(&settings).expect("settings are plain data");
         HeaderValue::from_bytes(&text).map_err(|error| internal_datafusion_err!("settings cannot be sent: {error}"))
     }
 
-    /// Applies the settings in a request header to a task's options. Returns the size limit of the query's spill files, if it has one.
-    pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<Option<u64>> {
+    /// Applies the settings in a request header to a task's options. Returns the limits that its runtime must enforce.
+    pub(crate) fn apply(header: Option<&HeaderValue>, options: &mut ConfigOptions) -> Result<TaskLimits> {
         let settings = serde_json::from_slice(header.map_or(&[][..], HeaderValue::as_bytes));
-        let Settings { time_zone, style, began, batch_rows, partitions, rules_off, temp_file_limit } =
+        let Settings { time_zone, style, began, batch_rows, partitions, rules_off, temp_file_limit, memory_limit } =
             settings.map_err(|error| internal_datafusion_err!("a task's settings are malformed: {error}"))?;
         if batch_rows > BATCH_ROWS_MAX || !(1..=PARTITIONS_MAX).contains(&partitions) {
             return Err(internal_datafusion_err!("a task's settings are out of range"));
@@ -61,6 +73,6 @@ impl Settings {
         options.extensions.insert(SessionStyle(style));
         options.extensions.insert(moments);
         options.extensions.insert(rules);
-        Ok(temp_file_limit)
+        Ok(TaskLimits { temp_file_bytes: temp_file_limit, memory: memory_limit })
     }
 }

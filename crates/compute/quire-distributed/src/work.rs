@@ -16,13 +16,15 @@ use datafusion_distributed::{
     BroadcastExec, DistributedConfig, DistributedExt, DistributedTaskContext, Worker, WorkerPlanRewriteEvent,
     WorkerPlanRewriteEventResponse, WorkerPlanRewriteHandler, WorkerQueryContext, WorkerSessionBuilder,
 };
+use quire_functions::functions::count_memory_in;
 use quire_kit::Shutdown;
 use quire_kit::cancel::Cancel;
+use quire_types::DatabaseId;
 
 use crate::channels::{Channels, SETTINGS_HEADER};
 use crate::codec::Codec;
 use crate::cut::as_it_runs;
-use crate::settings::Settings;
+use crate::settings::{Settings, TaskLimits};
 use crate::task::TaskExec;
 use crate::{Arc, Node, Plan};
 
@@ -122,7 +124,7 @@ struct Sessions {
     node: Arc<Node>,
     work: Weak<Work>,
     session: Option<Arc<TaskContext>>,
-    /// The runtime that the tasks of another node's query share, if its session has a `temp_file_limit`.
+    /// The runtime that the tasks of another node's query share, if its session has a `temp_file_limit` or its database a memory limit.
     limited: OnceLock<Arc<RuntimeEnv>>,
 }
 
@@ -135,8 +137,10 @@ impl WorkerSessionBuilder for Sessions {
             Some(session) => session.session_config().clone(),
             None => {
                 let mut config = self.node.host.config();
-                if let Some(bytes_max) = Settings::apply(headers.get(SETTINGS_HEADER), config.options_mut())? {
-                    self.limited.get_or_init(|| Arc::new(self.node.host.with_temp_file_limit(&self.node.runtime, bytes_max)));
+                let limits = Settings::apply(headers.get(SETTINGS_HEADER), config.options_mut())?;
+                if limits.temp_file_bytes.is_some() || limits.memory.is_some() {
+                    let runtime = self.limited.get_or_init(|| Arc::new(limited_runtime(&self.node, &limits)));
+                    count_memory_in(config.options_mut(), runtime.memory_pool.clone());
                 }
                 config
             }
@@ -151,6 +155,20 @@ impl WorkerSessionBuilder for Sessions {
             .with_distributed_worker_plan_rewrite_handler(TaskPlanRules(self.node.clone()));
         let runtime = self.limited.get().or(builder.runtime_env().as_ref()).cloned().unwrap_or_else(|| self.node.runtime.clone());
         Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).build())
+    }
+}
+
+/// Returns a copy of the node's runtime that enforces the limits of another node's query.
+fn limited_runtime(node: &Node, limits: &TaskLimits) -> RuntimeEnv {
+    let mut runtime = RuntimeEnv::clone(&node.runtime);
+    if let Some((database, bytes)) = limits.memory {
+        let memory = node.memories.of(DatabaseId(database));
+        memory.set_limit(Some(bytes));
+        runtime = memory.runtime(&runtime);
+    }
+    match limits.temp_file_bytes {
+        Some(bytes_max) => node.host.with_temp_file_limit(&runtime, bytes_max),
+        None => runtime,
     }
 }
 

@@ -3,6 +3,7 @@
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 use quire_error::{SqlError, sqlstate};
+use quire_functions::functions::out_of_memory;
 use quire_scan::ScanError;
 use quire_types::PageError;
 
@@ -73,9 +74,7 @@ fn shared_error(error: &DataFusionError) -> SqlError {
             ArrowError::IoError(_, error) if let Some(error) = within_io_error(error) => error,
             error => arrow_message(&error.to_string()),
         },
-        DataFusionError::ResourcesExhausted(message) => SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory")
-            .with_detail(message.clone())
-            .with_hint("Raise --memory-limit, or ask for less at once."),
+        DataFusionError::ResourcesExhausted(message) => out_of_memory(message.clone()),
         DataFusionError::NotImplemented(message) => SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, strip(message)),
         // Operators that evaluate expressions by themselves cannot await a function that runs a plan.
         DataFusionError::Internal(message) if message.starts_with("async functions should not be called directly") => {

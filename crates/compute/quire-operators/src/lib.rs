@@ -9,7 +9,8 @@
 //!
 //! `guarded_operators` wraps a finished plan's operators, so that they yield, count their memory, end when their statement is cancelled,
 //! and keep PostgreSQL's order of calls and of a union's rows. `task_context` gives a run its limits, the tasks of a run carry their
-//! statement's cancellation and `phases`, and `errors` converts a run's failure to PostgreSQL's error.
+//! statement's cancellation and `phases`, and `errors` converts a run's failure to PostgreSQL's error. `database_memory` limits what the
+//! queries of one database hold together.
 #![forbid(unsafe_code)]
 
 mod allowance;
@@ -43,6 +44,7 @@ pub mod fresh_operators;
 pub mod guarded_operators;
 
 pub mod cancellable_rules;
+pub mod database_memory;
 pub mod errors;
 pub mod held_rows;
 pub mod key_memory;

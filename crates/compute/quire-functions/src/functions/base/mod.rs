@@ -20,7 +20,7 @@ mod typed;
 pub use long_constant::{is_long, shared_constant};
 pub use native::{shown_type, sql_error};
 pub use overloads::matching_forms;
-pub use result_limits::count_memory_in;
+pub use result_limits::{count_memory_in, out_of_memory};
 pub use session::{SessionStyle, SessionTypes, StartTimes, time_context_of};
 pub use session_random::SessionRandom;
 pub use typed::TypedCall;

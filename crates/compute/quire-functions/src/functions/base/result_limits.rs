@@ -7,6 +7,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use quire_error::{SqlError, sqlstate};
+use quire_types::MEMORY_LIMIT_SETTING;
 
 use super::session_config::in_configuration;
 pub(crate) use quire_values::VALUE_BYTES_MAX;
@@ -165,7 +166,17 @@ fn no_room(error: DataFusionError) -> SqlError {
         DataFusionError::ResourcesExhausted(message) => message.clone(),
         other => other.to_string(),
     };
-    SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(message).with_hint("Raise --memory-limit, or ask for less at once.")
+    out_of_memory(message)
+}
+
+/// Builds the error 53200 from the text of a memory pool's denial. Its hint depends on whether the node's or the database's limit is hit.
+pub fn out_of_memory(denial: String) -> SqlError {
+    let hint = if denial.contains(MEMORY_LIMIT_SETTING) {
+        "Ask for less at once, or have a superuser raise the limit."
+    } else {
+        "Raise --memory-limit, or ask for less at once."
+    };
+    SqlError::new(sqlstate::OUT_OF_MEMORY, "out of memory").with_detail(denial).with_hint(hint)
 }
 
 #[cfg(test)]
