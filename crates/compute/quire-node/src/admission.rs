@@ -1,4 +1,6 @@
-//! Admission control: a few large queries run at once, and the others wait in order of arrival.
+//! Admission control: a few large queries run at once, and the others wait.
+//!
+//! Databases take turns. The queue is sorted by rounds, and a database has one query in each round, in the order of their arrival.
 //!
 //! A query holds its slot only while it computes. One that waits for a lock, sleeps, or waits for its client to fetch rows yields the slot
 //! to the next in the queue, and later continues beside that query. So the queue never closes a cycle of waits, with locks or through a
@@ -46,6 +48,8 @@ pub struct Admission {
 struct Queue {
     waiting: VecDeque<Arc<AdmissionEntry>>,
     running: Vec<Arc<AdmissionEntry>>,
+    /// The round of the last query that has entered from the front.
+    round: u64,
 }
 
 /// A large query that is queued or running.
@@ -53,6 +57,8 @@ struct AdmissionEntry {
     session: Option<Arc<OpenSession>>,
     /// Whether the query must run without any other large query computing.
     is_alone: bool,
+    /// The round in which the query has its turn.
+    round: u64,
     /// Since when the query has been waiting for its client to fetch rows.
     rests_since: Mutex<Option<Instant>>,
 }
@@ -107,7 +113,7 @@ impl Admission {
         RunningQuery { admission: self.clone(), number, began_alone: self.ended.load(Ordering::Relaxed) >= number }
     }
 
-    /// Admits a large query at once if a slot is free and no other query is queued.
+    /// Admits a large query at once if a slot is free and no other query has its turn first.
     pub fn try_admit(self: &Arc<Self>, session: Option<Arc<OpenSession>>) -> Option<Ticket> {
         Some(self.enqueue(session, false)).filter(Ticket::enter)
     }
@@ -131,9 +137,11 @@ impl Admission {
     }
 
     fn enqueue(self: &Arc<Self>, session: Option<Arc<OpenSession>>, is_alone: bool) -> Ticket {
-        let applicant = Arc::new(AdmissionEntry { session, is_alone, rests_since: Mutex::default() });
         let mut queue = self.queue.lock();
-        let place = if is_alone { queue.waiting.iter().take_while(|other| other.is_alone).count() } else { queue.waiting.len() };
+        // A query that must run alone has had its turn.
+        let round = if is_alone { 0 } else { queue.next_round(session.as_ref().map(|session| session.database.as_str())) };
+        let applicant = Arc::new(AdmissionEntry { session, is_alone, round, rests_since: Mutex::default() });
+        let place = queue.waiting.partition_point(|other| other.round <= round);
         queue.waiting.insert(place, applicant.clone());
         Ticket { admission: self.clone(), applicant }
     }
@@ -148,6 +156,13 @@ impl Admission {
 }
 
 impl Queue {
+    /// Returns the first round after the current one and after a database's queued queries. If a query could join the current round,
+    /// databases with one client each would starve the others.
+    fn next_round(&self, database: Option<&str>) -> u64 {
+        let last = self.waiting.iter().rfind(|other| other.session.as_ref().map(|session| session.database.as_str()) == database);
+        last.map_or(0, |last| last.round).max(self.round) + 1
+    }
+
     fn show(&self) {
         metrics::gauge!("quire_sql_queries_running").set(self.running.len() as f64);
         metrics::gauge!("quire_sql_queries_queued").set(self.waiting.len() as f64);
@@ -169,6 +184,10 @@ impl Ticket {
         // A query nested in an admitted query of the same session shares its slot.
         let enters = has_room && is_first || computing.iter().any(|other| other.shares_session(own));
         if enters {
+            // A nested query that passes the queue does not end the round.
+            if is_first {
+                queue.round = queue.round.max(own.round);
+            }
             queue.waiting.retain(|other| !Arc::ptr_eq(other, own));
             queue.running.push(own.clone());
             self.set_idle(true);
@@ -256,6 +275,47 @@ mod tests {
         drop(alone);
         assert!(third.enter());
         assert_eq!(admission.counts(), (1, 0));
+    }
+
+    fn enqueue_in(admission: &Arc<Admission>, database: &str) -> Ticket {
+        let options = SessionOptions { database: database.into(), ..SessionOptions::default() };
+        let session = OpenSession::new(&options, Arc::default(), CancelHandle::default());
+        session.runs(&Arc::<str>::from("SELECT").into(), 1, false);
+        admission.enqueue(Some(Arc::new(session)), false)
+    }
+
+    /// Runs the next query to its end, and returns its database.
+    fn run_next(tickets: &mut Vec<Ticket>) -> String {
+        let next = tickets.iter().position(Ticket::enter).expect("the place is free");
+        tickets.remove(next).applicant.session.as_ref().expect("each query has a session").database.clone()
+    }
+
+    #[test]
+    fn a_query_waits_for_two_of_another_databases_fifty() {
+        let admission = queue_of(1);
+        let running = enqueue_in(&admission, "a");
+        assert!(running.enter());
+        running.set_idle(false);
+        let mut tickets: Vec<Ticket> = (0..50).map(|_| enqueue_in(&admission, "a")).collect();
+        tickets.push(enqueue_in(&admission, "b"));
+        assert!(!tickets.iter().any(Ticket::enter));
+        drop(running);
+        assert_eq!([(); 3].map(|()| run_next(&mut tickets)), ["a", "b", "a"]);
+    }
+
+    #[test]
+    fn databases_with_one_client_each_do_not_starve_another() {
+        let admission = queue_of(1);
+        let mut tickets = Vec::from(["a", "a", "a", "b", "c"].map(|database| enqueue_in(&admission, database)));
+        let mut order = String::new();
+        for _ in 0..9 {
+            let database = run_next(&mut tickets);
+            if database != "a" {
+                tickets.push(enqueue_in(&admission, &database));
+            }
+            order.push_str(&database);
+        }
+        assert_eq!(order, "abcabcabc");
     }
 
     #[test]
