@@ -148,7 +148,9 @@ impl OpenSessions {
             ClusterRequest::Profiles => answer.profiles = self.profiles.all(),
             ClusterRequest::Freshness => answer.freshness = self.freshness.lock().values().cloned().collect(),
             ClusterRequest::Users(database) => {
-                let is_user = |session: &&Arc<OpenSession>| session.database == *database && !session.is_background && !session.is_monitor;
+                let is_user = |session: &&Arc<OpenSession>| {
+                    session.database == *database && !session.is_background && !session.is_monitor && !session.is_spare()
+                };
                 answer.users.extend(self.all().iter().filter(is_user).map(|session| session.pid));
                 answer.users.extend(self.relayed.lock().iter().filter(|(_, (of, _))| of == database).map(|(pid, _)| *pid));
             }

@@ -3,7 +3,8 @@
 //! `open_sessions` records each session's activity, `cancel` stops its statements, and `admission` queues large queries. `statement_totals` and
 //! `profiles` collect statistics, `notifications` delivers NOTIFY, and `cluster` asks the other nodes. `statement_events` logs and traces
 //! statements, also those without a client (`background_statement`). `outcomes` says whether a transaction has committed.
-//! `statistics` has the node's part in the cluster's cumulative counters. This crate knows no SQL beyond the words of a text.
+//! `statistics` has the node's part in the cluster's cumulative counters, and `usage` meters each database. This crate knows no SQL
+//! beyond the words of a text.
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -26,4 +27,5 @@ pub mod statistics;
 mod trace_queue;
 mod traceparent;
 pub mod turns;
+pub mod usage;
 pub mod work;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ use crate::statement_events::Reporter;
 use crate::statement_totals::StatementTotals;
 use crate::statistics::Statistics;
 use crate::statistics::session_counts::{DatabaseCounter, SessionCounts};
+use crate::usage::Meter;
 
 /// The most bytes of a statement's text that are shown: PostgreSQL's `track_activity_query_size` of 1 KiB, less the terminating zero.
 const SHOWN_BYTES_MAX: usize = 1023;
@@ -61,6 +62,7 @@ pub struct OpenSessions {
     /// The open transactions whose clients know their ids.
     pub(crate) shown_transactions: Mutex<BTreeSet<quire_types::TxnId>>,
     pub counters: Counters,
+    pub meter: Meter,
     pub background: Background,
     /// The node's name.
     pub node: String,
@@ -88,6 +90,10 @@ pub struct Background {
     pub jobs_running: AtomicU64,
     /// For each database with pg_cron, when this node's next job is due, in microseconds since 1970; `u64::MAX` if none is.
     pub next_jobs_us: Mutex<BTreeMap<DatabaseId, u64>>,
+    /// When the next database expires, in microseconds since 1970; 0 if none does.
+    pub next_expiry_us: AtomicU64,
+    /// How long the usage of databases is kept. With zero, none is written.
+    pub usage_history: OnceLock<Duration>,
 }
 
 /// The costs of a statement's queries that their plans' metrics do not include, such as time in the queue.
@@ -121,6 +127,7 @@ impl OpenSessions {
             freshness,
             shown_transactions,
             counters,
+            meter: Meter::default(),
             background,
             node,
             peers,
@@ -171,6 +178,10 @@ pub struct OpenSession {
     pub is_replication: bool,
     /// Whether a client has just connected. A session that has moved here was counted on its first node.
     is_new_client: bool,
+    /// Whether the session or one of its functions has prepared a named statement.
+    pub has_prepared: AtomicBool,
+    /// Whether the session is between two requests over HTTP, and so has no client.
+    is_spare: AtomicBool,
     pub costs: Mutex<Costs>,
     pub counts: SessionCounts,
     /// The roles that the session's committed temporary objects name as owners, in grants or in policies. DROP ROLE refuses them.
@@ -361,6 +372,8 @@ impl OpenSession {
             is_background: options.is_background,
             is_replication: asks_for_replication(&options.parameters),
             is_new_client: !options.is_background && options.began.is_none(),
+            has_prepared: AtomicBool::new(false),
+            is_spare: AtomicBool::new(false),
             costs: Mutex::default(),
             counts: SessionCounts::default(),
             temporary_roles: Mutex::default(),
@@ -408,8 +421,19 @@ impl OpenSession {
         self.counts.hand_in();
     }
 
+    /// Records that the session has no client until its next statement.
+    pub fn mark_spare(&self) {
+        self.is_spare.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the session waits for another request over HTTP. It then counts as no user of its database or role.
+    pub fn is_spare(&self) -> bool {
+        self.is_spare.load(Ordering::Relaxed)
+    }
+
     /// Records that the session starts a statement. A transaction begins with it, unless the session is in a block.
     pub fn runs(&self, text: &SourceText, now: i64, is_in_block: bool) {
+        self.is_spare.store(false, Ordering::Relaxed);
         // A statement that was cancelled may not have noticed yet, on its thread.
         *self.waits_for.lock() = None;
         let is_text_cut = text.len() > KEPT_BYTES_MAX;
@@ -649,6 +673,7 @@ mod tests {
     use quire_syntax::source_text::SourceText;
 
     use super::{OpenSession, OpenSessions, State, Wait};
+    use crate::cluster::ClusterRequest;
     use quire_settings::options::SessionOptions;
 
     fn session(pid: i32) -> OpenSession {
@@ -704,6 +729,17 @@ mod tests {
             drop(entered);
             assert_eq!(session.wait(), None);
         }
+    }
+
+    #[test]
+    fn a_spare_session_is_no_user_until_its_next_statement() {
+        let all = Arc::new(OpenSessions::default());
+        let listed = all.enter(session(1));
+        let users = || all.answer(&ClusterRequest::Users(listed.database.clone())).users.len();
+        listed.mark_spare();
+        assert_eq!(users(), 0);
+        listed.runs(&Arc::<str>::from("SELECT").into(), 1, false);
+        assert_eq!(users(), 1);
     }
 
     #[test]

@@ -28,6 +28,11 @@ impl SessionRandom {
         self.draw(Generator::fraction)
     }
 
+    /// Undoes `setseed`, so that the next numbers cannot be foretold.
+    pub fn forget_seed(&self) {
+        *self.0.lock() = None;
+    }
+
     /// Calls `draw` with the session's generator. Without a seed, each call has a new one, so that a query's threads do not wait.
     pub(crate) fn draw<T>(&self, draw: impl FnOnce(&mut Generator) -> T) -> T {
         let mut seeded = self.0.lock();
@@ -107,5 +112,8 @@ mod tests {
         assert_eq!([random.fraction(), random.fraction()], [0.9851677175347999, 0.825301858027981]);
         random.set_seed(-1.0);
         assert_eq!(random.fraction(), 0.725656831544149);
+        random.set_seed(-1.0);
+        random.forget_seed();
+        assert_ne!(random.fraction(), 0.725656831544149);
     }
 }
