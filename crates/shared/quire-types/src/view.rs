@@ -1,9 +1,10 @@
 //! The state of the database at one LSN, and the changes that lead from one to the next.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 
 use crate::{
     Catalog, CatalogChange, DatabaseChange, Delta, DeltaMeta, FunctionChange, LogTime, Lsn, PublicationChange, RowId, RowSet, SegmentId,
@@ -146,7 +147,7 @@ pub struct View<M = Segments> {
 
 /// One table's rows in a snapshot: its segments and the committed batches not yet in segments, less the deleted rows. Cheap to clone, and
 /// cheap to change after that: each commit makes a new version while readers keep the old one.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub struct TableView<M = Segments> {
     /// The next row id that the table will assign.
     pub next_row_id: RowId,
@@ -156,6 +157,20 @@ pub struct TableView<M = Segments> {
     pub delta: Delta,
     /// Deleted rows that are still in segments or delta.
     pub deleted: RowSet,
+}
+
+/// Shared parts are equal without a look at them: [`View::changed_tables`] also compares the unchanged neighbours of a changed table.
+impl<M: PartialEq> PartialEq for TableView<M> {
+    fn eq(&self, other: &TableView<M>) -> bool {
+        if std::ptr::eq(self, other) {
+            return true;
+        }
+        let TableView { next_row_id, segments, delta, deleted } = self;
+        *next_row_id == other.next_row_id
+            && *deleted == other.deleted
+            && (Arc::ptr_eq(segments, &other.segments) || *segments == other.segments)
+            && *delta == other.delta
+    }
 }
 
 impl<M> Default for View<M> {
@@ -184,6 +199,25 @@ impl<M> View<M> {
             standby_at: self.standby_at,
         }
     }
+}
+
+impl<M: PartialEq> View<M> {
+    /// Returns the tables whose rows or definitions differ from those in `earlier`, also the created and the dropped ones. If this snapshot
+    /// was made from that one, the time depends only on the changes.
+    pub fn changed_tables(&self, earlier: &View<M>) -> BTreeSet<TableId> {
+        let mut changed = differing_tables(&earlier.tables, &self.tables);
+        changed.extend(differing_tables(&earlier.catalog.tables, &self.catalog.tables));
+        changed
+    }
+}
+
+fn differing_tables<V: PartialEq>(earlier: &OrdMap<TableId, V>, now: &OrdMap<TableId, V>) -> BTreeSet<TableId> {
+    let mut tables = BTreeSet::new();
+    for difference in earlier.diff(now) {
+        let (DiffItem::Add(table, _) | DiffItem::Remove(table, _) | DiffItem::Update { new: (table, _), .. }) = difference;
+        tables.insert(*table);
+    }
+    tables
 }
 
 impl<M: Manifest> TableView<M> {
@@ -288,7 +322,7 @@ impl<M: Manifest> View<M> {
         let initial = Catalog::initial();
         let mut changes = Vec::new();
         let mut catalog = |change| changes.push(Change::catalog(change));
-        let databases = self.catalog.databases.iter().filter(|(id, now)| initial.databases.get(id) != Some(now));
+        let databases = self.catalog.databases.iter().filter(|(id, now)| initial.databases.get(*id) != Some(now));
         databases.for_each(|(id, now)| {
             catalog(CatalogChange::Database(DatabaseChange { was: initial.databases.get(id).cloned(), now: Some(now.clone()) }));
         });
@@ -298,7 +332,7 @@ impl<M: Manifest> View<M> {
             .values()
             .filter(|s| initial.schemas.get(&s.id) != Some(s))
             .for_each(|s| catalog(CatalogChange::CreateSchema(s.as_ref().clone())));
-        let dropped = initial.databases.iter().filter(|(id, _)| !self.catalog.databases.contains_key(id));
+        let dropped = initial.databases.iter().filter(|(id, _)| !self.catalog.databases.contains_key(*id));
         dropped.for_each(|(_, was)| catalog(CatalogChange::Database(DatabaseChange { was: Some(was.clone()), now: None })));
         self.catalog.types.0.values().for_each(|ty| catalog(CatalogChange::Type(TypeChange { was: None, now: Some(ty.clone()) })));
         let text_objects = self.catalog.text_objects.values().cloned();
@@ -332,5 +366,85 @@ impl<M: Manifest> View<M> {
             }
         }
         changes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ColumnId, DEFAULT_SCHEMA, RowIds, TableDef, Term};
+
+    fn definition(id: TableId, version: u64) -> TableDef {
+        TableDef {
+            id,
+            schema: DEFAULT_SCHEMA.0,
+            name: format!("t{id}"),
+            version,
+            columns: vec![],
+            next_column_id: ColumnId(1),
+            earlier: Default::default(),
+            constraints: vec![],
+            clustering: vec![],
+            row_security: Default::default(),
+            inheritance: Default::default(),
+            replica_identity: Default::default(),
+            foreign: None,
+            arrow: Default::default(),
+        }
+    }
+
+    fn segment(table: TableId, id: u64) -> Arc<SegmentMeta> {
+        Arc::new(SegmentMeta {
+            id: SegmentId(id),
+            table,
+            term: Term(1),
+            rows: 1,
+            bytes: 10,
+            row_ids: RowIds::Base(RowId(0)),
+            row_id_min: RowId(0),
+            row_id_max: RowId(0),
+            footer: Default::default(),
+            columns: vec![],
+            row_groups: vec![],
+        })
+    }
+
+    fn batch(first: u64) -> DeltaMeta {
+        DeltaMeta { first: RowId(first), rows: 1, bytes: 10, version: 1, lsn: Lsn(1) }
+    }
+
+    #[test]
+    fn only_changed_tables_are_listed() {
+        let mut view: View = View::default();
+        for table in (0..1000).map(TableId) {
+            let changes = [
+                Change::catalog(CatalogChange::CreateTable(definition(table, 1))),
+                Change::SegmentAdded(segment(table, 1)),
+                Change::DeltaAdded { table, delta: batch(1) },
+                Change::RowLimit { table, next: RowId(2) },
+            ];
+            view.apply(Lsn(1), &changes);
+        }
+        let check = |table: TableId, change: Change| {
+            let mut later = view.clone();
+            later.apply(Lsn(2), std::slice::from_ref(&change));
+            assert_eq!(later.changed_tables(&view), BTreeSet::from([table]), "{change:?}");
+            assert_eq!(view.changed_tables(&later), BTreeSet::from([table]), "{change:?}");
+        };
+        for table in [0, 15, 16, 500, 999].map(TableId) {
+            check(table, Change::RowLimit { table, next: RowId(3) });
+            check(table, Change::RowsDeleted { table, rows: [RowId(0)].into_iter().collect() });
+            check(table, Change::DeltaAdded { table, delta: batch(2) });
+            check(table, Change::DeltaSealed { table, first: RowId(1), end: RowId(2) });
+            check(table, Change::SegmentAdded(segment(table, 2)));
+            check(table, Change::SegmentRemoved { table, segment: SegmentId(1) });
+            check(table, Change::Truncated(table));
+            check(table, Change::catalog(CatalogChange::ReplaceTable(definition(table, 2))));
+            check(table, Change::catalog(CatalogChange::DropTable { id: table, version: 1 }));
+        }
+        check(TableId(1000), Change::catalog(CatalogChange::CreateTable(definition(TableId(1000), 1))));
+        let untouched = view.clone();
+        assert!(untouched.changed_tables(&view).is_empty());
+        assert_eq!(view.changed_tables(&View::default()).len(), 1000);
     }
 }

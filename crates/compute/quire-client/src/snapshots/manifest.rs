@@ -51,6 +51,13 @@ impl Clone for Manifest {
     }
 }
 
+/// Segments never change, so their ids decide.
+impl PartialEq for Manifest {
+    fn eq(&self, other: &Manifest) -> bool {
+        self.ids().eq(other.ids())
+    }
+}
+
 impl quire_types::Manifest for Manifest {
     fn add(&mut self, segment: &Arc<SegmentMeta>) {
         self.begin_change();
