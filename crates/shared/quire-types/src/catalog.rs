@@ -19,7 +19,7 @@ pub const DEFAULT_SCHEMA: (SchemaId, &str) = (SchemaId(2200), "public");
 /// All definitions at one LSN. Cheap to clone: definitions are shared.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
-    pub databases: BTreeMap<DatabaseId, Arc<DatabaseDef>>,
+    pub databases: GroupedMap<DatabaseId, Arc<DatabaseDef>>,
     /// The current database of the sessions that use this catalog. The catalog of all databases has the first database here; see
     /// [`Catalog::of_database`].
     pub database: DatabaseId,

@@ -55,6 +55,9 @@ pub struct Commit {
     pub notifications: Vec<Notification>,
     /// Set by the leader if the transaction lacks a required lock. Such a commit only records that outcome under its id.
     pub lacks_locks: bool,
+    /// Set by the leader to the size limit, in bytes, that the commit would make its database exceed. Such a commit only records that
+    /// outcome under its id. Requires feature level 11.
+    pub over_limit: Option<u64>,
     /// The incarnation of the compute node in which the transaction ran. The log refuses the commit unless it lists that incarnation.
     pub incarnation: Option<crate::Incarnation>,
     /// The commit's changes of replication slots, and its logical messages.
@@ -77,6 +80,7 @@ impl Commit {
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            over_limit: None,
             incarnation,
             stream,
         }
@@ -96,6 +100,13 @@ impl Commit {
         let regions = self.writes.iter().flat_map(|w| &w.footprint).chain(self.reads.iter().flat_map(|r| &r.regions));
         let regions: usize = regions.map(|region| 8 + region.intervals.len() * 20).sum();
         written + told + regions + self.reads.iter().map(|r| rows_read(r) * 8 + r.absent.len() * 12).sum::<usize>()
+    }
+
+    /// Returns the bytes of the rows and segments that the commit adds. Shared segments do not count.
+    pub fn written_bytes(&self) -> u64 {
+        let rows = self.writes.iter().map(|write| write.rows.len() as u64);
+        let segments = self.writes.iter().flat_map(|write| &write.segments).map(|segment| segment.bytes);
+        rows.chain(segments).fold(0, u64::saturating_add)
     }
 
     /// Removes the regions, hints and logical messages, for a log below feature level 10. That log certifies the reads without regions,
@@ -295,6 +306,8 @@ pub enum Outcome {
     Abandoned,
     /// The database is a standby, or has been demoted. SQLSTATE 25006.
     ReadOnly,
+    /// The commit would make its database larger than `quire.size_limit`. SQLSTATE 53100.
+    OverLimit { bytes_max: u64 },
 }
 
 impl Outcome {

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{Catalog, DEFAULT_SCHEMA, DatabaseId, Lsn, RightsTarget, SchemaDef, SchemaId, TableId, UserFunctions, UserTypes};
+use crate::{
+    Catalog, DEFAULT_SCHEMA, DatabaseId, LogTime, Lookup, Lsn, RightsTarget, SchemaDef, SchemaId, TableId, UserFunctions, UserTypes,
+};
 
 /// The id and name of the default database for user objects.
 pub const FIRST_DATABASE: (DatabaseId, &str) = (DatabaseId(0), "quire");
@@ -17,6 +19,27 @@ pub(crate) const INITIAL: [((DatabaseId, &str), SchemaId); 3] =
 
 /// The name of the database setting that turns on publishing as Iceberg tables.
 pub const ICEBERG_SETTING: &str = "quire.iceberg";
+/// The name of the database setting that limits its size. It is stored in bytes.
+pub const SIZE_LIMIT_SETTING: &str = "quire.size_limit";
+/// The name of the database setting that limits its queries' memory on each node. It is stored in bytes.
+pub const MEMORY_LIMIT_SETTING: &str = "quire.memory_limit";
+/// The name of the database setting that limits the time of a statement. It is stored in milliseconds.
+pub const TIME_LIMIT_SETTING: &str = "quire.time_limit";
+/// The name of the database setting that says when the database is dropped. It is stored in microseconds since 1970.
+pub const EXPIRY_SETTING: &str = "quire.expires_at";
+/// The names of a database's limits. A limit is stored as a decimal number above zero, or not at all. Requires feature level 11.
+pub const LIMIT_SETTINGS: [&str; 3] = [SIZE_LIMIT_SETTING, MEMORY_LIMIT_SETTING, TIME_LIMIT_SETTING];
+
+/// The limits of a database; `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseLimits {
+    /// The size that no commit may make the database exceed.
+    pub size_bytes: Option<u64>,
+    /// The memory of all its queries together, on each compute node.
+    pub memory_bytes: Option<u64>,
+    /// The time of one statement.
+    pub time_ms: Option<u64>,
+}
 
 /// The definition of a database, which contains its own schemas. Roles are shared by all databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +75,40 @@ impl DatabaseDef {
     pub fn is_published(&self) -> bool {
         self.settings.iter().any(|(name, value)| name == ICEBERG_SETTING && value == "on")
     }
+
+    /// Returns the limits that the database stores.
+    pub fn limits(&self) -> DatabaseLimits {
+        DatabaseLimits {
+            size_bytes: self.number(SIZE_LIMIT_SETTING),
+            memory_bytes: self.number(MEMORY_LIMIT_SETTING),
+            time_ms: self.number(TIME_LIMIT_SETTING),
+        }
+    }
+
+    /// Replaces all limits.
+    pub fn set_limits(&mut self, limits: DatabaseLimits) {
+        self.set_number(SIZE_LIMIT_SETTING, limits.size_bytes);
+        self.set_number(MEMORY_LIMIT_SETTING, limits.memory_bytes);
+        self.set_number(TIME_LIMIT_SETTING, limits.time_ms);
+    }
+
+    /// Returns the time from which the database is dropped.
+    pub fn expires_at(&self) -> Option<LogTime> {
+        self.number(EXPIRY_SETTING).map(LogTime)
+    }
+
+    /// Stores or removes a limit or the expiry. A stored entry keeps its place, so an unchanged value leaves the definition equal.
+    pub fn set_number(&mut self, name: &str, value: Option<u64>) {
+        let Some(value) = value else { return self.settings.retain(|(known, _)| known != name) };
+        match self.settings.iter_mut().find(|(known, _)| known == name) {
+            Some((_, stored)) => *stored = value.to_string(),
+            None => self.settings.push((name.to_string(), value.to_string())),
+        }
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.setting(name)?.parse().ok()
+    }
 }
 
 impl DatabaseChange {
@@ -64,7 +121,22 @@ impl DatabaseChange {
 impl Catalog {
     /// The database with this name.
     pub fn database_named(&self, name: &str) -> Option<&Arc<DatabaseDef>> {
-        self.databases.values().find(|database| database.name == name)
+        self.databases.candidates([Lookup::DatabaseName(name.into())]).into_iter().find(|database| database.name == name)
+    }
+
+    /// Returns the databases that store a setting of this name, ordered by id.
+    pub fn databases_with(&self, setting: &str) -> Vec<&Arc<DatabaseDef>> {
+        self.databases.candidates([Lookup::Setting(setting.into())])
+    }
+
+    /// Lists the databases that have an expiry.
+    pub fn expiries(&self) -> impl Iterator<Item = (&Arc<DatabaseDef>, LogTime)> {
+        self.databases_with(EXPIRY_SETTING).into_iter().filter_map(|database| Some((database, database.expires_at()?)))
+    }
+
+    /// Returns the ids of a database's tables.
+    pub fn tables_in(&self, database: DatabaseId) -> impl Iterator<Item = TableId> {
+        self.schemas.of(database).flat_map(move |(schema, _)| self.tables.of(*schema)).map(|(table, _)| *table)
     }
 
     /// Returns a database's name, or its id as text if the database no longer exists.
@@ -150,5 +222,59 @@ impl SchemaId {
     /// Whether this is the schema `public` of an initial database.
     pub fn is_initial(self) -> bool {
         INITIAL.iter().any(|(_, schema)| *schema == self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::CatalogChange;
+
+    const ID: DatabaseId = DatabaseId(20_000);
+
+    fn define(catalog: &mut Catalog, now: Option<&DatabaseDef>) {
+        let was = catalog.databases.get(&ID).cloned();
+        catalog.apply(&CatalogChange::Database(DatabaseChange { was, now: now.cloned().map(Arc::new) }));
+    }
+
+    #[test]
+    fn databases_are_found_by_their_present_names_and_settings() {
+        let named = |catalog: &Catalog, name: &str| catalog.database_named(name).map(|database| database.id);
+        let expiries = |catalog: &Catalog| catalog.expiries().map(|(database, at)| (database.id, at)).collect::<Vec<_>>();
+        let mut catalog = Catalog::initial();
+        let mut database = DatabaseDef::new(ID, "a");
+        define(&mut catalog, Some(&database));
+        assert_eq!([named(&catalog, "a"), named(&catalog, "b"), named(&catalog, "quire")], [Some(ID), None, Some(FIRST_DATABASE.0)]);
+        assert!(expiries(&catalog).is_empty());
+
+        database.name = "b".to_string();
+        database.set_number(EXPIRY_SETTING, Some(7));
+        database.set_number(SIZE_LIMIT_SETTING, Some(9));
+        define(&mut catalog, Some(&database));
+        assert_eq!([named(&catalog, "a"), named(&catalog, "b")], [None, Some(ID)]);
+        assert_eq!(expiries(&catalog), [(ID, LogTime(7))]);
+
+        database.set_number(EXPIRY_SETTING, None);
+        define(&mut catalog, Some(&database));
+        assert!(catalog.databases_with(EXPIRY_SETTING).is_empty());
+        assert_eq!(catalog.databases_with(SIZE_LIMIT_SETTING).len(), 1);
+
+        define(&mut catalog, None);
+        assert_eq!(named(&catalog, "b"), None);
+        assert!(catalog.databases_with(SIZE_LIMIT_SETTING).is_empty());
+    }
+
+    #[test]
+    fn limits_are_replaced_and_leave_other_settings_alone() {
+        let mut database = DatabaseDef::new(ID, "a");
+        let limits = DatabaseLimits { size_bytes: Some(1), memory_bytes: Some(2), time_ms: Some(3) };
+        database.set_limits(limits);
+        database.set_number(EXPIRY_SETTING, Some(4));
+        assert_eq!(database.limits(), limits);
+        let before = database.clone();
+        database.set_limits(limits);
+        assert_eq!(database, before);
+        database.set_limits(DatabaseLimits::default());
+        assert_eq!(database.settings, [(EXPIRY_SETTING.to_string(), "4".to_string())]);
     }
 }

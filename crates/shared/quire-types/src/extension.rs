@@ -33,7 +33,7 @@ impl Catalog {
 
     /// Lists the extensions of a database with their names.
     pub fn extensions_in(&self, database: DatabaseId) -> impl Iterator<Item = (&str, ExtensionDef)> {
-        let own = self.extensions.iter().filter(move |((of, _), _)| *of == database);
+        let own = self.extensions.range((database, String::new())..).take_while(move |((of, _), _)| *of == database);
         own.map(|((_, name), extension)| (name.as_str(), *extension))
     }
 

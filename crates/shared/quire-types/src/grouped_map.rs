@@ -9,8 +9,8 @@ use imbl::OrdMap;
 
 use crate::sql_type::COMPOSITE;
 use crate::{
-    CommentTarget, DatabaseId, FunctionDef, FunctionId, RightsTarget, SchemaDef, SchemaId, SequenceDef, TableDef, TableId, TriggerDef,
-    TypeDef, TypeId, ViewDef,
+    CommentTarget, DatabaseDef, DatabaseId, FunctionDef, FunctionId, RightsTarget, SchemaDef, SchemaId, SequenceDef, TableDef, TableId,
+    TriggerDef, TypeDef, TypeId, ViewDef,
 };
 
 /// The key of an entry that belongs to a group: a table to its schema, a comment to its object.
@@ -27,7 +27,7 @@ pub trait GroupedKey<V>: Ord + Clone {
     }
 }
 
-/// A secondary key of a table, view, sequence or function.
+/// A secondary key of a definition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lookup {
     /// A name that the object, or one of its indexes, takes in a schema.
@@ -36,6 +36,12 @@ pub enum Lookup {
     Uses(TableId),
     /// An expression of a table names a composite type, which may be the row type of a relation.
     NamesComposite,
+    /// The name of a database.
+    DatabaseName(Arc<str>),
+    /// The name of a setting that a database stores.
+    Setting(Arc<str>),
+    /// A materialized view has the option `refresh_every`.
+    Refreshes,
 }
 
 /// An ordered map with indexes by group and by secondary key. A clone shares all entries.
@@ -194,6 +200,18 @@ grouped_by_field! {
     (TableId, String) => TriggerDef, table: TableId;
 }
 
+/// All databases are one group.
+impl GroupedKey<Arc<DatabaseDef>> for DatabaseId {
+    type Group = ();
+
+    fn group(&self, _: &Arc<DatabaseDef>) {}
+
+    fn lookups(database: &Arc<DatabaseDef>) -> Vec<Lookup> {
+        let settings = database.settings.iter().map(|(name, _)| Lookup::Setting(name.as_str().into()));
+        settings.chain([Lookup::DatabaseName(database.name.as_str().into())]).collect()
+    }
+}
+
 impl GroupedKey<Arc<TableDef>> for TableId {
     type Group = SchemaId;
 
@@ -218,7 +236,8 @@ impl GroupedKey<Arc<ViewDef>> for TableId {
     }
 
     fn lookups(view: &Arc<ViewDef>) -> Vec<Lookup> {
-        vec![Lookup::Name(view.schema, view.name.as_str().into())]
+        let refreshes = view.options.refresh_every_ms.map(|_| Lookup::Refreshes);
+        refreshes.into_iter().chain([Lookup::Name(view.schema, view.name.as_str().into())]).collect()
     }
 }
 

@@ -58,7 +58,10 @@ pub use catalog::{
 };
 
 mod database;
-pub use database::{DatabaseChange, DatabaseDef, FIRST_DATABASE, ICEBERG_SETTING, TEMPLATE_DATABASE};
+pub use database::{
+    DatabaseChange, DatabaseDef, DatabaseLimits, EXPIRY_SETTING, FIRST_DATABASE, ICEBERG_SETTING, LIMIT_SETTINGS, MEMORY_LIMIT_SETTING,
+    SIZE_LIMIT_SETTING, TEMPLATE_DATABASE, TIME_LIMIT_SETTING,
+};
 
 mod extension;
 pub use extension::{ExtensionDef, PG_CRON};

@@ -425,8 +425,7 @@ impl Catalog {
             self.access.grants.remove(&gone);
         }
         if !self.has_target(object) {
-            self.access
-                .defaults
+            Arc::make_mut(&mut self.access.defaults)
                 .retain(|of, _| ![of.schema.map(RightsTarget::Schema), of.database.map(RightsTarget::Database)].contains(&Some(object)));
         }
     }

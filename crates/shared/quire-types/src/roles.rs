@@ -1,6 +1,6 @@
 //! Definitions of roles and their memberships.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -106,18 +106,18 @@ pub struct DefaultsFor {
     pub kind: ObjectKind,
 }
 
-/// The access control state: roles, memberships, owners, grants and default privileges.
+/// The access control state: roles, memberships, owners, grants and default privileges. A clone shares all of it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Access {
-    pub roles: BTreeMap<RoleId, Arc<RoleDef>>,
+    pub roles: Arc<BTreeMap<RoleId, Arc<RoleDef>>>,
     /// Role memberships, keyed by (group, member).
-    pub members: BTreeMap<(RoleId, RoleId), Membership>,
+    pub members: Arc<BTreeMap<(RoleId, RoleId), Membership>>,
     /// The owner of each object. An object without an entry belongs to the bootstrap superuser.
     pub owners: GroupedMap<RightsTarget, RoleId>,
     /// The access control lists changed by GRANT or REVOKE. An object without an entry has the default grants of its kind.
     pub grants: GroupedMap<RightsTarget, Arc<[Grant]>>,
     /// The entries of ALTER DEFAULT PRIVILEGES.
-    pub defaults: BTreeMap<DefaultsFor, Arc<[Grant]>>,
+    pub defaults: Arc<BTreeMap<DefaultsFor, Arc<[Grant]>>>,
 }
 
 /// A change of roles, owners or privileges, as old and new values. The old value must still be current at commit. `None` means absent.
@@ -225,10 +225,10 @@ impl Access {
         };
         let predefined = PREDEFINED.map(|(id, name)| RoleDef::new(RoleId(id), name));
         for role in std::iter::once(first).chain(predefined) {
-            access.roles.insert(role.id, Arc::new(role));
+            Arc::make_mut(&mut access.roles).insert(role.id, Arc::new(role));
         }
         for group in MONITORED {
-            access.members.insert((group, RoleId(3373)), Membership::granted_by(id));
+            Arc::make_mut(&mut access.members).insert((group, RoleId(3373)), Membership::granted_by(id));
         }
         access
     }
@@ -273,13 +273,27 @@ impl Access {
             }
             next += 1;
             let Some(def) = self.roles.get(&role) else { continue };
-            for ((group, member), membership) in &self.members {
+            for ((group, member), membership) in self.members.iter() {
                 if *member == role && passes((def.as_ref(), membership)) && !reached.contains(group) {
                     reached.push(*group);
                 }
             }
         }
         false
+    }
+
+    /// Returns a role and all roles that it is a direct or indirect member of.
+    pub fn groups_of(&self, role: RoleId) -> BTreeSet<RoleId> {
+        let mut groups = BTreeSet::from([role]);
+        let mut unvisited = vec![role];
+        while let Some(visited) = unvisited.pop() {
+            for (group, member) in self.members.keys() {
+                if *member == visited && groups.insert(*group) {
+                    unvisited.push(*group);
+                }
+            }
+        }
+        groups
     }
 
     /// Whether the old value recorded in an access change is still current.
@@ -298,7 +312,8 @@ impl Access {
 
     /// Applies an access change that has already been validated.
     pub(crate) fn apply(&mut self, change: &AccessChange) {
-        fn set<K: Ord + Copy, V: Clone>(map: &mut BTreeMap<K, V>, key: K, now: Option<&V>) {
+        fn set<K: Ord + Copy, V: Clone>(map: &mut Arc<BTreeMap<K, V>>, key: K, now: Option<&V>) {
+            let map = Arc::make_mut(map);
             match now {
                 Some(now) => map.insert(key, now.clone()),
                 None => map.remove(&key),
@@ -378,5 +393,31 @@ impl<'a> RoleReferences<'a> {
 
     fn is_in(role: RoleId, grants: &[Grant]) -> bool {
         grants.iter().any(|grant| grant.to == role || grant.by == role)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_role_is_in_the_groups_that_its_memberships_lead_to() {
+        let mut access = Access::initial();
+        for id in 101..=108 {
+            access.apply(&AccessChange::Role { was: None, now: Some(Arc::new(RoleDef::new(RoleId(id), format!("r{id}")))) });
+        }
+        let before = access.clone();
+        let chain = [(102, 101), (103, 102)];
+        let diamond = [(105, 104), (106, 104), (107, 105), (107, 106)];
+        for (group, member) in chain.into_iter().chain(diamond) {
+            let now = Some(Membership::granted_by(FIRST_ROLE.0));
+            access.apply(&AccessChange::Member { group: RoleId(group), member: RoleId(member), was: None, now });
+        }
+        for role in access.roles.keys().copied() {
+            let reached: BTreeSet<RoleId> = access.roles.keys().copied().filter(|to| access.leads_to(role, *to, |_| true)).collect();
+            assert_eq!(access.groups_of(role), reached);
+        }
+        assert_eq!(access.groups_of(RoleId(104)).len(), 4);
+        assert_eq!(before.groups_of(RoleId(104)).len(), 1, "a clone keeps its memberships");
     }
 }

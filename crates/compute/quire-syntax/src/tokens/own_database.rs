@@ -18,7 +18,7 @@ impl OwnDatabase {
     pub fn of(catalog: &Catalog, database: DatabaseId) -> OwnDatabase {
         let name = catalog.database_name(database);
         let schemas = match catalog.schema_in(database, &name) {
-            Some(_) => catalog.schemas.values().filter(|schema| schema.database == database).map(|schema| schema.name.clone()).collect(),
+            Some(_) => catalog.schemas.values_of(database).map(|schema| schema.name.clone()).collect(),
             None => vec![],
         };
         OwnDatabase { name, schemas }
