@@ -814,6 +814,7 @@ impl From<&t::Commit> for p::Commit {
             needs: commit.needs.iter().map(Into::into).collect(),
             notifications: commit.notifications.iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            over_limit: commit.over_limit,
             incarnation: commit.incarnation.unwrap_or_default().0,
             slots: commit.stream.slots.iter().map(Into::into).collect(),
             messages: commit.stream.messages.iter().map(Into::into).collect(),
@@ -842,6 +843,7 @@ impl TryFrom<p::Commit> for t::Commit {
             needs: all(commit.needs)?,
             notifications: commit.notifications.into_iter().map(Into::into).collect(),
             lacks_locks: commit.lacks_locks,
+            over_limit: commit.over_limit,
             incarnation: t::Incarnation::from_wire(commit.incarnation),
             stream: t::StreamRequest {
                 slots: all(commit.slots)?,
@@ -931,6 +933,7 @@ pub fn decode_entry(bytes: Bytes) -> Result<t::LogEntry> {
 impl From<&t::Outcome> for p::Outcome {
     fn from(outcome: &t::Outcome) -> Self {
         use p::outcome::{Conflict, Outcome};
+        let over_limit = if let t::Outcome::OverLimit { bytes_max } = outcome { Some(*bytes_max) } else { None };
         let outcome = match outcome {
             t::Outcome::Committed(lsn) => Outcome::Committed(lsn.0),
             t::Outcome::RowConflict { table, row } => Outcome::RowConflict(Conflict { table: table.0, row: row.0, constraint: None }),
@@ -949,8 +952,12 @@ impl From<&t::Outcome> for p::Outcome {
             t::Outcome::Expelled => Outcome::Expelled(true),
             t::Outcome::Abandoned => Outcome::Abandoned(true),
             t::Outcome::ReadOnly => Outcome::ReadOnly(true),
+            // A compute node of an earlier version would fail its whole request at an outcome that it does not know.
+            t::Outcome::OverLimit { bytes_max } => {
+                Outcome::Refused(format!("the database would exceed its size limit of {bytes_max} bytes"))
+            }
         };
-        p::Outcome { outcome: Some(outcome) }
+        p::Outcome { outcome: Some(outcome), over_limit }
     }
 }
 
@@ -959,6 +966,9 @@ impl TryFrom<p::Outcome> for t::Outcome {
 
     fn try_from(outcome: p::Outcome) -> Result<Self> {
         use p::outcome::Outcome;
+        if let Some(bytes_max) = outcome.over_limit {
+            return Ok(t::Outcome::OverLimit { bytes_max });
+        }
         Ok(match required(outcome.outcome, "outcome.outcome")? {
             Outcome::Committed(lsn) => t::Outcome::Committed(t::Lsn(lsn)),
             Outcome::RowConflict(c) => t::Outcome::RowConflict { table: t::TableId(c.table), row: t::RowId(c.row) },

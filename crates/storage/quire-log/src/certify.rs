@@ -31,6 +31,9 @@ impl State {
         if commit.lacks_locks {
             return Some(Outcome::LacksLocks);
         }
+        if let Some(bytes_max) = commit.over_limit {
+            return Some(Outcome::OverLimit { bytes_max });
+        }
         let of_writes = commit.writes.iter().flat_map(|write| write.checked_at.lsns());
         let of_reads = commit.reads.iter().flat_map(|read| read.checked_at.lsns());
         if of_writes.chain(of_reads).fold(commit.snapshot, Lsn::max) > self.view().lsn {

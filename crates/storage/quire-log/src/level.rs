@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use quire_types::{
     AccessChange, AttributeDef, BuiltinLocale, CatalogChange, Collation, ColumnDef, CommentTarget, Commit, ConstraintDef, ConstraintKind,
-    DEFAULT_SCHEMA, EarlierVersions, FIRST_DATABASE, FunctionType, Grant, IndexKey, IndexMethod, Inheritance, KeyPart, LogEntry,
-    MAINTAINER, Plugin, RangeOver, Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SlotChange, SqlType, TableWrite,
-    TypeDef, TypeId, TypeKind, ViewOptions, WriteHints, is_system_domain,
+    DEFAULT_SCHEMA, DatabaseLimits, EarlierVersions, FIRST_DATABASE, FunctionType, Grant, IndexKey, IndexMethod, Inheritance, KeyPart,
+    LogEntry, MAINTAINER, Plugin, RangeOver, Reg, ReplicaIdentity, Rights, RightsTarget, RowSecurity, SchemaId, SlotChange, SqlType,
+    TableWrite, TypeDef, TypeId, TypeKind, ViewOptions, WriteHints, is_system_domain,
 };
 
 /// A feature level that all storage nodes of a group support. A log entry raises the level once every node can.
@@ -57,7 +57,7 @@ impl Level {
     /// commit moves the stream's position by at least the bytes of its messages. A log may be a standby, or be demoted.
     /// Adds foreign servers, foreign tables, event triggers, and definitions that use a domain of `information_schema`.
     /// A slot may have another plugin than `pgoutput`. The log keeps the transaction ids that clients see.
-    /// Adds the index method `bm25`.
+    /// Adds the index method `bm25`, limits and expiry of databases, and the refusal of a commit that exceeds a size limit.
     pub const ELEVENTH: Level = Level(11);
     /// The highest feature level that this version supports.
     pub const NEWEST: Level = Level::ELEVENTH;
@@ -81,7 +81,11 @@ impl Level {
                 let needed = commit.catalog.iter().map(needed).fold(if is_newest { Level::TENTH } else { shares }, Level::max);
                 let needed = if has_later_plugin(commit) { Level::ELEVENTH } else { needed };
                 let needs_server = commit.needs.iter().any(|need| matches!(need.on, RightsTarget::Server(..)));
-                if commit.incarnation.is_some() || commit.stream.xid != quire_types::XidRequest::None || needs_server {
+                if commit.incarnation.is_some()
+                    || commit.stream.xid != quire_types::XidRequest::None
+                    || needs_server
+                    || commit.over_limit.is_some()
+                {
                     needed.max(Level::ELEVENTH)
                 } else {
                     needed
@@ -190,6 +194,11 @@ impl Level {
                 Level::ELEVENTH
             }
             CatalogChange::Extension { .. } => Level::THIRD,
+            CatalogChange::Database(change)
+                if change.now.iter().any(|now| now.limits() != DatabaseLimits::default() || now.expires_at().is_some()) =>
+            {
+                Level::ELEVENTH
+            }
             CatalogChange::Database(change) => {
                 let now = change.now.as_deref();
                 let leaves_first = change.id() == Some(FIRST_DATABASE.0) && now.is_none_or(|now| now.name != FIRST_DATABASE.1);

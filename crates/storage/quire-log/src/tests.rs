@@ -54,6 +54,7 @@ fn commit(txn: u128, snapshot: u64, catalog: Vec<CatalogChange>, writes: Vec<Tab
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: Default::default(),
     })
@@ -1119,4 +1120,20 @@ fn changes_alone_rebuild_the_view() {
     dumped.apply(view.lsn, &view.dump());
     assert_eq!(dumped, view);
     assert!(matches!(view.dump().first(), Some(Change::Catalog(_))));
+}
+
+#[test]
+fn limits_and_expiry_wait_for_level_eleven() {
+    use quire_types::{DatabaseChange, DatabaseDef, DatabaseId, EXPIRY_SETTING, LIMIT_SETTINGS};
+    let needed = |was: &DatabaseDef, now: &DatabaseDef| {
+        let change = DatabaseChange { was: Some(was.clone().into()), now: Some(now.clone().into()) };
+        Level::needed_by(&commit(1, 0, vec![CatalogChange::Database(change)], vec![]))
+    };
+    let plain = DatabaseDef::new(DatabaseId(20_000), "shop");
+    for name in LIMIT_SETTINGS.into_iter().chain([EXPIRY_SETTING]) {
+        let mut limited = plain.clone();
+        limited.set_number(name, Some(1));
+        assert_eq!(needed(&plain, &limited), Level::ELEVENTH, "{name}");
+        assert_eq!(needed(&limited, &plain), Level::FOURTH, "{name}");
+    }
 }

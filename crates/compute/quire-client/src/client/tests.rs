@@ -32,6 +32,7 @@ fn commit(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: Default::default(),
     }

@@ -435,6 +435,7 @@ fn log_entries_round_trip() {
         }],
         notifications: vec![Notification { database: DatabaseId(7), channel: "jobs".into(), payload: String::new(), pid: -1 }],
         lacks_locks: true,
+        over_limit: Some(5 << 30),
         incarnation: Some(quire_types::Incarnation(7)),
     };
     commit.catalog.extend(comments());
@@ -448,6 +449,12 @@ fn log_entries_round_trip() {
     for entry in [LogEntry::Commit(commit), LogEntry::Seal(seal), LogEntry::Compact(compact), LogEntry::Compact(vanished)] {
         assert_eq!(decode_entry(encode_entry(&entry)), Ok(entry));
     }
+}
+
+#[test]
+fn an_earlier_version_reads_an_exceeded_size_limit_as_a_refusal() {
+    let without_field = v1::Outcome { over_limit: None, ..v1::Outcome::from(&Outcome::OverLimit { bytes_max: 7 }) };
+    assert_eq!(Outcome::try_from(without_field), Ok(Outcome::Refused("the database would exceed its size limit of 7 bytes".into())));
 }
 
 #[test]
@@ -468,6 +475,7 @@ fn outcomes_and_changes_round_trip() {
         Outcome::Expelled,
         Outcome::Abandoned,
         Outcome::ReadOnly,
+        Outcome::OverLimit { bytes_max: 7 },
         Outcome::Denied("why".into()),
     ];
     for outcome in outcomes {
@@ -554,6 +562,7 @@ fn slots_and_the_stream_round_trip() {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: StreamRequest { slots, messages, xid: quire_types::XidRequest::Commit(quire_types::Xid(5)) },
     });

@@ -85,6 +85,16 @@ fn a_commit_that_lacks_its_locks_only_gets_its_outcome() {
 }
 
 #[test]
+fn a_commit_over_its_size_limit_only_gets_its_outcome() {
+    let marked = |txn| changed(insert(txn, 1, &[txn as u64]), |commit| commit.over_limit = Some(9));
+    check(
+        &[marked(2), insert(2, 1, &[2]), insert(3, 1, &[3]), marked(3)],
+        "OverLimit { bytes_max: 9 }, OverLimit { bytes_max: 9 }, Committed(Lsn(2)), Committed(Lsn(2))",
+    );
+    assert_eq!(Level::needed_by(&marked(2)), Level::ELEVENTH);
+}
+
+#[test]
 fn a_fenced_or_abandoned_transaction_never_commits() {
     let of_unlisted = changed(insert(2, 1, &[2]), |commit| commit.incarnation = Some(quire_types::Incarnation(7)));
     let abandon = |txn| LogEntry::Abandon(TxnId(txn));
