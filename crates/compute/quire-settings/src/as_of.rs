@@ -38,9 +38,7 @@ pub(crate) fn point(kept: &str) -> Option<PastPoint> {
 /// Parses the argument of AS OF: a value of `quire.as_of`, or a negative interval relative to `now`, which is in microseconds since 1970.
 pub fn of_clause(text: &str, time_context: &TimeContext<'_>, now: i64) -> Result<PastPoint, SqlError> {
     let ago = || {
-        let interval = parse_text(SqlType::Interval, text, time_context).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
-        let days = i64::from(interval.months) * 30 + i64::from(interval.days);
-        let micros = days.checked_mul(DAY_MICROS)?.checked_add(interval.nanoseconds / 1000).filter(|micros| *micros < 0)?;
+        let micros = read_interval(text, time_context).filter(|micros| *micros < 0)?;
         Some(PastPoint::Time(LogTime(u64::try_from(now + micros).ok()?)))
     };
     let invalid = || {
@@ -75,9 +73,21 @@ fn read(text: &str, time_context: &TimeContext<'_>) -> Option<PastPoint> {
     if let Some(number) = text.get(..LSN.len()).filter(|word| word.eq_ignore_ascii_case(LSN)).map(|_| text[LSN.len()..].trim()) {
         return number.parse().ok().map(|lsn| PastPoint::Lsn(Lsn(lsn)));
     }
+    read_time(text, time_context).map(PastPoint::Time)
+}
+
+/// Parses a finite time that is not before 1970.
+pub(crate) fn read_time(text: &str, time_context: &TimeContext<'_>) -> Option<LogTime> {
     let read = parse_text(SqlType::Timestamptz, text, time_context).ok()?;
     let at = read.as_primitive_opt::<TimestampMicrosecondType>()?.value(0);
-    u64::try_from(at).ok().filter(|at| *at < i64::MAX as u64).map(|at| PastPoint::Time(LogTime(at)))
+    u64::try_from(at).ok().filter(|at| *at < i64::MAX as u64).map(LogTime)
+}
+
+/// Parses an interval to microseconds, with 30 days for a month.
+pub(crate) fn read_interval(text: &str, time_context: &TimeContext<'_>) -> Option<i64> {
+    let interval = parse_text(SqlType::Interval, text, time_context).ok()?.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(0);
+    let days = i64::from(interval.months) * 30 + i64::from(interval.days);
+    days.checked_mul(DAY_MICROS)?.checked_add(interval.nanoseconds / 1000)
 }
 
 #[cfg(test)]

@@ -1,13 +1,15 @@
 //! Run-time parameters, as SET and SHOW see them, and the startup options of the engine and of a session.
 //!
 //! `parameters` lists the parameters, `parameter` checks and formats their values, and `settings` holds the values of one session.
-//! `definer` chooses the values for stored definitions. This crate runs no statement, and checks no privilege on an object.
+//! `definer` chooses the values for stored definitions, and `limits` parses a database's limits and expiry. This crate runs no statement,
+//! and checks no privilege on an object.
 #![forbid(unsafe_code)]
 
 pub mod as_of;
 pub mod definer;
 pub mod extension_parameters;
 pub mod keepalive;
+pub mod limits;
 pub mod locale;
 pub mod named_role;
 pub mod options;

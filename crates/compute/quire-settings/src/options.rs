@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quire_client::Peer;
 use quire_link::Trust;
@@ -40,6 +41,8 @@ pub struct EngineOptions {
     pub spill_limit_bytes: u64,
     /// Worker threads that one query spreads over; normally the number of cores.
     pub target_partitions: usize,
+    /// How long `quire_usage` keeps the use of each database; zero counts nothing.
+    pub usage_history: Duration,
 }
 
 /// The role that a client wants to log in as, with what authentication needs to know about it.
@@ -57,9 +60,9 @@ impl Login {
     /// Looks up the role `name` and its memberships for a login.
     pub fn new(name: &str, access: &Access) -> Login {
         let role = access.role_named(name).cloned();
-        let is_member = |of: &&Arc<RoleDef>| role.as_ref().is_some_and(|role| access.leads_to(role.id, of.id, |_| true));
+        let groups = role.as_ref().map(|role| access.groups_of(role.id)).unwrap_or_default();
         Login {
-            groups: access.roles.values().filter(is_member).map(|group| group.name.clone()).collect(),
+            groups: groups.into_iter().map(|group| access.name_of(group)).collect(),
             first_password: access.roles.get(&FIRST_ROLE.0).and_then(|first| first.password.clone()),
             role,
         }
@@ -162,5 +165,10 @@ impl SessionOptions {
     /// Whether the role that logs in is a superuser. A session without a login belongs to the bootstrap role.
     pub fn is_superuser(&self) -> bool {
         self.login.as_ref().is_none_or(|login| login.role.as_ref().is_some_and(|role| role.superuser))
+    }
+
+    /// Whether the node does its own bookkeeping in the session. No client's or owner's SQL runs there.
+    pub fn is_bookkeeping(&self) -> bool {
+        self.is_background && self.is_monitor
     }
 }

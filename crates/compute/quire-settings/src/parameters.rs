@@ -6,6 +6,7 @@ use crate::parameter::{Context, INT_MAX, Kind, Parameter, Support, Unit};
 use crate::postgres_parameters;
 use crate::postgres_version::{POSTGRES_VERSION, PostgresVersion};
 
+const BYTES: Kind = Kind::Int(0, 1_000_000_000_000_000, Unit::Bytes);
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
 const MESSAGE_LEVELS: &[&str] = &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 const SHARE: Kind = Kind::Real(0.0, 1.0, Unit::None);
@@ -122,6 +123,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
         Kind::Bool,
         "Rows are grouped below joins, DISTINCT aggregates in two steps, and texts that a primary key determines are fetched later.",
     ),
+    p("quire.expires_at", "", Kind::ReadOnly, "When the database is dropped; empty is never. Its owner sets it by ALTER DATABASE."),
     p("quire.explain_operators", "off", Kind::Bool, "EXPLAIN shows every operator of the engine, in the place of PostgreSQL's nodes."),
     p("quire.filtered_builds", "on", Kind::Bool, "Joins keep in memory the side that is smaller after other joins' keys filter it."),
     Parameter {
@@ -136,6 +138,11 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("quire.join_reordering", "on", Kind::Bool, "Joins run in the order of least estimated cost."),
     p("quire.late_columns", "on", Kind::Bool, "Columns that no sort key reads are computed after ORDER BY and LIMIT."),
     p("quire.magic_sets", "on", Kind::Bool, "Grouped subqueries compute only the keys that the outer query asks for."),
+    of_database(
+        "quire.memory_limit",
+        BYTES,
+        "Memory of the database's queries on each node; 0 is no limit. A superuser sets it by ALTER DATABASE.",
+    ),
     p(
         "quire.merged_aggregates",
         "on",
@@ -164,6 +171,11 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     p("quire.searching_joins", "on", Kind::Bool, "Joins without an equality search one side for ranges, overlaps and arrays."),
     p("quire.semi_join_pushdown", "on", Kind::Bool, "IN and EXISTS filter a relation before it is joined."),
     p("quire.shared_subplans", "on", Kind::Bool, "A part that occurs twice in a query is computed once."),
+    of_database(
+        "quire.size_limit",
+        BYTES,
+        "Size from which the database takes no new rows; 0 is no limit. A superuser sets it by ALTER DATABASE.",
+    ),
     p(
         "quire.strict_sql",
         "off",
@@ -172,6 +184,7 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     ),
     p("quire.tabulated_conditions", "on", Kind::Bool, "Scans remember the answers of joins' conditions."),
     p("quire.target_partitions", "0", Kind::Int(0, 1024, Unit::None), "Partitions of a query; 0 is the number of processors."),
+    of_database("quire.time_limit", TIMEOUT, "Longest statement in the database; 0 is no limit. A superuser sets it by ALTER DATABASE."),
     p("role", "none", Kind::Role, "Role whose rights the session has instead of its user's."),
     p("row_security", "on", Kind::Bool, "Off: a statement fails that would not see all rows because of a policy."),
     p(
@@ -261,6 +274,11 @@ const fn for_superusers(name: &'static str, default: &'static str, kind: Kind, a
 /// Defines a parameter that describes the compute node and that no session can set.
 const fn of_server(name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> Parameter {
     Parameter { context: Context::Postmaster, ..p(name, default, kind, about) }
+}
+
+/// Defines a limit of the database, which only ALTER DATABASE changes.
+const fn of_database(name: &'static str, kind: Kind, about: &'static str) -> Parameter {
+    Parameter { context: Context::Internal, ..p(name, "0", kind, about) }
 }
 
 /// Defines a parameter that every role may set and that has no effect.

@@ -16,7 +16,7 @@ use quire_kit::clock;
 use quire_operators::spill_limits::TempFileLimit;
 use quire_optimizer::OptimizerOptions;
 use quire_scan::Pushdown;
-use quire_types::{Access, DatabaseDef, FIRST_ROLE, ICEBERG_SETTING, Isolation, RoleId};
+use quire_types::{Access, DatabaseDef, EXPIRY_SETTING, FIRST_ROLE, ICEBERG_SETTING, Isolation, LIMIT_SETTINGS, RoleId};
 use quire_values::encodings::Encoding;
 use quire_values::{BytesForm, IntervalForm, Style, TimeContext};
 
@@ -24,6 +24,7 @@ use self::definitions::{PathAuthor, SEARCH_PATH, TEMP_ALIAS};
 use crate::as_of;
 use crate::extension_parameters::{TrigramThresholds, is_of_extension};
 use crate::keepalive::Keepalive;
+use crate::limits;
 use crate::locale::Category;
 use crate::named_role::{NamedRole, add_id, split_value};
 use crate::options::SessionOptions;
@@ -200,7 +201,9 @@ impl Settings {
         let address = |at: &SocketAddr| [("listen_addresses", at.ip().to_canonical().to_string()), ("port", at.port().to_string())];
         let locale = Category::ALL.map(|category| (category.name(), category.of(database).to_string()));
         let iceberg = (ICEBERG_SETTING, if database.is_published() { "on" } else { "off" }.to_string());
-        let fixed = node.into_iter().chain([iceberg]).chain(options.local.iter().flat_map(address)).chain(locale).collect();
+        let stored = |name: &'static str| Some((name, limits::shown(name, database.setting(name)?)));
+        let limited = LIMIT_SETTINGS.into_iter().chain([EXPIRY_SETTING]).filter_map(stored);
+        let fixed = node.into_iter().chain([iceberg]).chain(limited).chain(options.local.iter().flat_map(address)).chain(locale).collect();
         let login = options.login.as_ref().and_then(|login| login.role.as_ref()).map(|role| role.id);
         Settings { keepalive: options.keepalive, fixed: Some(fixed), login, in_force: OnceLock::new(), ..self }
     }

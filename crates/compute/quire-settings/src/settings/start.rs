@@ -8,6 +8,7 @@ use quire_types::{Catalog, DatabaseDef, ICEBERG_SETTING, RightsTarget};
 
 use super::Settings;
 use crate::extension_parameters::is_of_extension;
+use crate::limits;
 use crate::locale;
 use crate::options::SessionOptions;
 use crate::parameter::{Context, Parameter, Support};
@@ -37,7 +38,8 @@ impl Settings {
         let is_superuser = options.is_superuser();
         if let Some(database) = database {
             let is_superusers = catalog.access.is_superuser(catalog.owner_of(RightsTarget::Database(database.id)));
-            let stored: Vec<Entry> = locale::other_settings(database).filter(|(name, _)| name != ICEBERG_SETTING).cloned().collect();
+            let is_for_sessions = |name: &str| name != ICEBERG_SETTING && !limits::is_limit_or_expiry(name);
+            let stored: Vec<Entry> = locale::other_settings(database).filter(|(name, _)| is_for_sessions(name)).cloned().collect();
             settings.start_with_stored(&stored, is_superusers)?;
         }
         if let Some(role) = options.login.as_ref().and_then(|login| login.role.as_ref()) {
@@ -195,8 +197,10 @@ fn startup_options(options: &str) -> Vec<(String, String)> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use quire_types::{DatabaseId, DatabaseLimits, EXPIRY_SETTING, LIMIT_SETTINGS};
+
     use super::super::{Settings, SettingsState};
-    use super::{Catalog, Entry, POSTGRES_VERSION, PostgresVersion, SessionOptions};
+    use super::{Catalog, DatabaseDef, Entry, POSTGRES_VERSION, PostgresVersion, SessionOptions};
 
     fn entry(name: &str, value: &str) -> Entry {
         (name.to_string(), value.to_string())
@@ -218,6 +222,22 @@ mod tests {
         assert_eq!(login(&[replica()], true), (true, 0));
         assert_eq!(login(&[replica(), replica()], false), (true, 0));
         assert_eq!(login(&[entry("pg_trgm.similarity_threshold", "7")], false), (false, 1));
+    }
+
+    #[test]
+    fn a_session_shows_the_limits_of_its_database_and_cannot_change_them() {
+        let mut database = DatabaseDef::new(DatabaseId(20_000), "shop");
+        database.set_limits(DatabaseLimits { size_bytes: Some(5 << 30), memory_bytes: Some(64 << 20), time_ms: Some(2000) });
+        database.set_number(EXPIRY_SETTING, Some(86_400_000_000));
+        let options = SessionOptions::default();
+        let mut settings = Settings::at_login(&options, Some(&database), &Catalog::initial()).unwrap().of_session(&options, &database);
+        assert_eq!(LIMIT_SETTINGS.map(|name| settings.shown(name).unwrap()), ["5GB", "64MB", "2s"]);
+        assert_eq!(settings.shown(EXPIRY_SETTING).unwrap(), "1970-01-02 00:00:00+00");
+        for name in LIMIT_SETTINGS.into_iter().chain([EXPIRY_SETTING]) {
+            assert_eq!(settings.set(name, "0").unwrap_err().code, "55P02", "{name}");
+            let options = SessionOptions { parameters: vec![entry("options", &format!("-c {name}=0"))], ..SessionOptions::default() };
+            assert_eq!(Settings::at_login(&options, Some(&database), &Catalog::initial()).unwrap_err().code, "55P02", "{name}");
+        }
     }
 
     #[test]
