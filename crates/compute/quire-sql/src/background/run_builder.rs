@@ -2,7 +2,7 @@
 //!
 //! Each compute node inspects the read views that its sessions fetch anyway. The leader lets one node at a time work on a segment.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -56,16 +56,24 @@ enum Progress {
     Failed(Instant, Backoff),
 }
 
+/// What the builder knows from its last look. The next one visits only the tables that differ from `seen`, and the unfinished ones.
+#[derive(Default)]
+struct Watch {
+    seen: Arc<View>,
+    unfinished: BTreeSet<TableId>,
+    tables: HashMap<TableId, Progress>,
+}
+
 async fn run(engine: Weak<Engine>) {
-    let mut tables = HashMap::new();
+    let mut watch = Watch::default();
     loop {
         clock::sleep(TICK).await;
         let Some(engine) = engine.upgrade() else { return };
-        look(&engine, &mut tables).boxed().await;
+        look(&engine, &mut watch).boxed().await;
     }
 }
 
-async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
+async fn look(engine: &Arc<Engine>, watch: &mut Watch) {
     // A standby's segments come from its primary.
     if engine.client.standby_at().is_some() {
         return;
@@ -73,15 +81,26 @@ async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
     let missed = engine.source.runs.take_missed();
     let view = if missed.is_empty() { engine.client.known_view() } else { engine.newest_view().await.ok() };
     let Some(view) = view else { return };
-    tables.retain(|table, _| view.tables.contains_key(table));
-    let rows_min = |id: &TableId| if missed.contains(id) { CODE_ROWS_MIN } else { RUN_ROWS_MIN };
-    let large: Vec<TableId> = view.tables.iter().filter(|(id, rows)| rows.segments.rows() >= rows_min(id)).map(|(id, _)| *id).collect();
-    for id in large {
-        let (Some(table), Some(rows), is_missed) = (view.catalog.tables.get(&id), view.tables.get(&id), missed.contains(&id)) else {
+    let Watch { seen, unfinished, tables } = watch;
+    let mut visited = view.changed_tables(seen);
+    visited.append(unfinished);
+    visited.extend(&missed);
+    *seen = view.clone();
+    for id in visited {
+        let is_missed = missed.contains(&id);
+        let Some((table, rows)) = view.catalog.tables.get(&id).zip(view.tables.get(&id)) else {
+            tables.remove(&id);
             continue;
         };
+        let rows_min = if is_missed { CODE_ROWS_MIN } else { RUN_ROWS_MIN };
+        if rows.segments.rows() < rows_min {
+            continue;
+        }
         match tables.get(&id) {
-            Some(Progress::Failed(retry, _)) if clock::now() < *retry => continue,
+            Some(Progress::Failed(retry, _)) if clock::now() < *retry => {
+                unfinished.insert(id);
+                continue;
+            }
             Some(Progress::Done(known, ids)) if !is_missed && Arc::ptr_eq(known, table) && rows.segments.ids().eq(ids.iter().copied()) => {
                 continue;
             }
@@ -89,6 +108,9 @@ async fn look(engine: &Arc<Engine>, tables: &mut HashMap<TableId, Progress>) {
         }
         let job = Job { engine: engine.clone(), table: id, is_missed };
         let outcome = if is_missed || has_computed_index(&view.catalog, table) { job.run_on_worker().await } else { Ok(true) };
+        if !matches!(outcome, Ok(true)) {
+            unfinished.insert(id);
+        }
         let progress = match (outcome, tables.remove(&id)) {
             (Ok(true), _) => Progress::Done(table.clone(), rows.segments.ids().collect()),
             (Ok(false), _) => continue,

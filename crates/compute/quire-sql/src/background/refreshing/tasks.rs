@@ -13,7 +13,7 @@ use quire_node::freshness::Freshness;
 use quire_node::open_sessions::{self, OpenSessions};
 use quire_node::turns::Turns;
 use quire_settings::as_of::SNAPSHOT_LOCKS;
-use quire_types::{Catalog, DatabaseId, TableId};
+use quire_types::{Catalog, DatabaseId, Lookup, TableId};
 use quire_views::{INTERVAL_TOO_LONG, KEPT_INTERVAL_MAX, Way};
 
 use crate::SqlError;
@@ -88,7 +88,7 @@ pub(crate) async fn keep_fresh(engine: Weak<Engine>) {
 }
 
 fn schedules(catalog: &Catalog) -> impl Iterator<Item = Schedule> {
-    catalog.views.values().filter(|query| !query.options.unpopulated).filter_map(|query| {
+    catalog.views.candidates([Lookup::Refreshes]).into_iter().filter(|query| !query.options.unpopulated).filter_map(|query| {
         let (every, table) = (Duration::from_millis(query.options.refresh_every_ms?), catalog.tables.get(&owner(query)?)?);
         Some(Schedule { database: catalog.schemas.get(&table.schema)?.database, table: table.id, every })
     })
