@@ -30,6 +30,7 @@ mod session;
 mod background;
 
 pub use background::jobs::supervisor::{JobWatch, run_jobs};
+pub use background::metering::leave_usage;
 pub use background::replication::commands::{ReplicationResponse, replicate};
 pub use background::replication::sender::Sender;
 pub use background::startup::start_engine;
@@ -73,4 +74,5 @@ pub use session::engine::startup::open_session;
 pub use session::handover::{Handover, is_handed_over, resume_session};
 pub use session::moving::{STATEMENT_KEY, StateEntry, lost_transaction, statement_text};
 pub use session::prepared::{Prepared, Request};
+pub use session::reuse::FirstSettings;
 pub use session::transactions::transaction_block::{ImplicitTransaction, TransactionStatus};

@@ -1,10 +1,13 @@
-//! Sessions and statements without a client, in which the node runs jobs, refreshes materialized views and builds indexes.
+//! Sessions and statements without a client, in which the node runs jobs, refreshes materialized views, builds indexes and keeps
+//! its books.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use quire_error::{quoted, sqlstate};
-use quire_kit::random;
+use quire_kit::{clock, random, threads};
 use quire_node::background_statement::BackgroundStatement;
 use quire_node::cancel::Lifetime;
 use quire_node::logged_text::LoggedText;
@@ -13,7 +16,7 @@ use quire_node::statement_shape::Shape;
 use quire_node::work::Work;
 use quire_settings::options::{Login, SessionOptions};
 use quire_syntax::source_text::SourceText;
-use quire_types::{Catalog, TableDef};
+use quire_types::{Catalog, DatabaseId, FIRST_ROLE, TEMPLATE_DATABASE, TableDef};
 
 use crate::SqlError;
 use crate::dml::response::Response;
@@ -23,6 +26,21 @@ use crate::session::transactions::transaction_block::ImplicitTransaction;
 
 /// The least process id of a background session. Those of clients start below, at random.
 const FIRST_PID: i32 = 3 << 29;
+/// The longest piece of bookkeeping: an election, and the wait for the locks of a node that stands still.
+const BOOKKEEPING_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The settings of a bookkeeping session. It fires no triggers, because they would run as a superuser.
+const SETTINGS: [(&str, &str); 8] = [
+    ("search_path", "pg_catalog, pg_temp"),
+    ("session_replication_role", "replica"),
+    ("standard_conforming_strings", "on"),
+    ("client_encoding", "UTF8"),
+    ("default_transaction_isolation", "read committed"),
+    ("default_transaction_read_only", "off"),
+    ("statement_timeout", "0"),
+    // In a deadlock with a user's statement, the node is the first to give up.
+    ("deadlock_timeout", "100ms"),
+];
 
 /// Opens a session as `role`, whether or not that role may log in. Other sessions can see and cancel it, but it is not counted as a client.
 pub(crate) async fn background_session(engine: &Arc<Engine>, database: &str, role: &str, application: &str) -> Result<Session, SqlError> {
@@ -31,6 +49,40 @@ pub(crate) async fn background_session(engine: &Arc<Engine>, database: &str, rol
         return Err(SqlError::new(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{role}\" does not exist")));
     }
     Box::pin(Session::open(engine.clone(), options)).await
+}
+
+/// Opens a hidden session of the bootstrap role, for the node's own bookkeeping.
+pub(crate) async fn bookkeeping_session(engine: &Arc<Engine>, database: DatabaseId, application: &str) -> Result<Session, SqlError> {
+    let catalog = engine.known_catalog();
+    let role = catalog.access.roles.get(&FIRST_ROLE.0).ok_or_else(|| SqlError::internal("the bootstrap role is missing"))?;
+    let mut options = background_options(engine, &catalog.database_name(database), &role.name, application);
+    options.is_monitor = true;
+    options.parameters.extend(SETTINGS.map(|(name, value)| (name.to_string(), value.to_string())));
+    let session = Box::pin(Session::open(engine.clone(), options)).await?;
+    if session.statement.cell.database() != database {
+        return Err(SqlError::internal("the database has been renamed"));
+    }
+    Ok(session)
+}
+
+/// Runs a query string in a new bookkeeping session in `template1`, on the worker threads. A panic is an error, and so is a timeout, after
+/// which the string may still have committed.
+pub(crate) async fn run_bookkeeping(engine: &Arc<Engine>, application: &'static str, sql: String) -> Result<(), SqlError> {
+    let engine = engine.clone();
+    let work = async move {
+        let mut session = Box::pin(bookkeeping_session(&engine, TEMPLATE_DATABASE.0, application)).await?;
+        let ran = run_text(&mut session, &sql).await;
+        session.close();
+        ran.map(drop)
+    };
+    let work = AssertUnwindSafe(threads::spawn_on_workers("bookkeeping", work.boxed())).catch_unwind();
+    let ended = clock::timeout(BOOKKEEPING_TIME_MAX, work).await.map_err(|_| SqlError::internal("the bookkeeping takes too long"))?;
+    ended.map_err(|_| SqlError::internal("the bookkeeping has panicked"))?
+}
+
+/// Quotes serialized JSON for a statement of a bookkeeping session, whose strings are standard conforming.
+pub(crate) fn json_literal(json: serde_json::Result<String>) -> String {
+    format!("'{}'", json.expect("the node's records are plain data").replace('\'', "''"))
 }
 
 /// Returns the options of a new background session. The role is looked up in the newest catalog that the node knows.

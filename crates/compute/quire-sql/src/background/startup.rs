@@ -8,6 +8,7 @@ use quire_kit::task;
 use quire_settings::options::EngineOptions;
 
 use crate::SqlError;
+use crate::background::metering::keep_metering;
 use crate::background::refreshing::keep_fresh;
 use crate::background::run_builder;
 use crate::planner::engine::Engine;
@@ -20,7 +21,10 @@ pub fn start_engine(options: EngineOptions) -> BoxFuture<'static, Result<Arc<Eng
     async move {
         // A proxy is in no group, and refreshes no views.
         let refreshes_views = !options.node.group.is_empty();
+        let usage_history = options.usage_history;
         let engine = create_engine(options).await?;
+        engine.open_sessions.background.usage_history.get_or_init(|| usage_history);
+        task::spawn("write usage", keep_metering(Arc::downgrade(&engine)));
         task::spawn("sweep temporary slots", sweep_temporary_slots(engine.client.clone(), engine.closing.clone()));
         run_builder::start(&engine);
         if refreshes_views {

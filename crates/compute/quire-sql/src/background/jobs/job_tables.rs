@@ -6,12 +6,12 @@ use std::sync::Arc;
 use chrono_tz::Tz;
 use futures::TryStreamExt;
 use quire_kit::clock;
-use quire_types::{Catalog, DatabaseId, FIRST_ROLE, RightsTarget, SchemaId, SqlType, TableId};
+use quire_types::{Catalog, DatabaseId, RightsTarget, SchemaId, SqlType, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::SqlError;
 use crate::background::jobs::schedule::Schedule;
-use crate::background::sessions::{background_options, rest, run_text};
+use crate::background::sessions::{background_options, bookkeeping_session, json_literal, rest, run_text};
 use crate::base::builtin::{CRON_SCHEMA, PG_CRON};
 use crate::base::row_value::RowValue;
 use crate::dml::response::Response;
@@ -20,19 +20,6 @@ use crate::session::connection::Session;
 
 /// How many runs `cron.job_run_details` keeps: a day of one job a second, in some ten MiB.
 const DETAILS_MAX: u64 = 100_000;
-
-/// The settings of the scheduler's session. It fires no triggers, because they would run as a superuser.
-const SETTINGS: [(&str, &str); 8] = [
-    ("search_path", "pg_catalog, pg_temp"),
-    ("session_replication_role", "replica"),
-    ("standard_conforming_strings", "on"),
-    ("client_encoding", "UTF8"),
-    ("default_transaction_isolation", "read committed"),
-    ("default_transaction_read_only", "off"),
-    ("statement_timeout", "0"),
-    // In a deadlock with a user's statement, the scheduler is the first to give up.
-    ("deadlock_timeout", "100ms"),
-];
 
 /// An installation of pg_cron. Rewinding the database or installing the extension again gives the tables other ids.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -125,15 +112,7 @@ pub(super) struct JobTables {
 impl JobTables {
     /// Opens the session. If the database is a new copy, this makes its jobs inactive.
     pub(super) async fn open(engine: &Arc<Engine>, database: DatabaseId) -> Result<JobTables, SqlError> {
-        let catalog = engine.known_catalog();
-        let role = catalog.access.roles.get(&FIRST_ROLE.0).ok_or_else(|| SqlError::internal("the bootstrap role is missing"))?;
-        let mut options = background_options(engine, &catalog.database_name(database), &role.name, "pg_cron scheduler");
-        options.is_monitor = true;
-        options.parameters.extend(SETTINGS.map(|(name, value)| (name.to_string(), value.to_string())));
-        let mut session = Box::pin(Session::open(engine.clone(), options)).await?;
-        if session.statement.cell.database() != database {
-            return Err(SqlError::internal("the database has been renamed"));
-        }
+        let mut session = bookkeeping_session(engine, database, "pg_cron scheduler").await?;
         run_text(&mut session, "SELECT cron.adopt_copy()").await?;
         Ok(JobTables { session, rows: vec![], database, schedules: HashMap::new() })
     }
@@ -212,7 +191,7 @@ impl JobTables {
              RETURNING c.jobid, c.runid, w.pid, j.database, j.username, j.command) \
              INSERT INTO cron.job_run_details (jobid, runid, job_pid, database, username, command, status, start_time) \
              SELECT *, 'running', now() FROM claimed ON CONFLICT DO NOTHING",
-            literal(serde_json::to_string(claims))
+            json_literal(serde_json::to_string(claims))
         );
         run_text(&mut self.session, &sql).await.map(drop)
     }
@@ -228,7 +207,7 @@ impl JobTables {
              FROM json_to_recordset({}) e(runid bigint, status text, message text, ended float8) \
              WHERE d.runid = e.runid AND d.runid IN ({runs}) \
              AND d.runid IN (SELECT runid FROM cron.job_run_details WHERE runid IN ({runs}) AND status = 'running' FOR UPDATE SKIP LOCKED)",
-            literal(serde_json::to_string(ends))
+            json_literal(serde_json::to_string(ends))
         );
         run_text(&mut self.session, &sql).await.map(drop)
     }
@@ -249,10 +228,6 @@ impl JobTables {
         );
         run_text(&mut self.session, &sql).await.map(drop)
     }
-}
-
-fn literal(json: serde_json::Result<String>) -> String {
-    format!("'{}'", json.expect("claims and ends are plain data").replace('\'', "''"))
 }
 
 /// Runs a query that returns one text.

@@ -295,7 +295,7 @@ impl Scheduler {
 
 /// Returns the time from which the node `own` claims a run, or `None` if the run is for another group. A job whose role and database
 /// choose no group runs in the default group, or anywhere while that has no node. The nodes share the jobs by their ids.
-fn claim_time(run: &NextRun, own: &Peer, peers: &[Peer]) -> Option<i64> {
+pub(super) fn claim_time(run: &NextRun, own: &Peer, peers: &[Peer]) -> Option<i64> {
     let others = || peers.iter().filter(|peer| peer.id != own.id && !peer.is_draining && !peer.group.is_empty());
     let has_default = own.group == DEFAULT_GROUP || others().any(|peer| peer.group == DEFAULT_GROUP);
     let group = run.group.as_deref().or(has_default.then_some(DEFAULT_GROUP));

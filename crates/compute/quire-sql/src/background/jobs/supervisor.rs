@@ -1,4 +1,4 @@
-//! Keeps a scheduler for each database that has pg_cron, and tells a proxy when jobs are due.
+//! Keeps a scheduler for each database that has pg_cron, and tells a proxy when jobs or expiries are due.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use quire_kit::threads::{self, WorkerTask};
 use tokio::sync::Semaphore;
 
 use crate::SqlError;
+use crate::background::jobs::expiry::{drop_expired, due_second, expiries};
 use crate::background::jobs::job_tables::{Installation, JobTables};
 use crate::background::jobs::scheduler::{JobNode, RUNS_MAX, next_second, now, schedule};
 use crate::base::errors::client_error;
@@ -23,14 +24,16 @@ pub struct JobWatch {
 }
 
 impl JobWatch {
-    /// Lists the installations. Takes a snapshot if there is one, if another node reports one, or if a node has left, which may have
-    /// created one that it has not reported yet. A standby lists none, and takes a snapshot to learn of its promotion.
+    /// Lists the installations. Takes a snapshot if there is one or an expiry, if another node reports either, or if a node has left, which
+    /// may have created one that it has not reported yet. A standby lists none, and takes a snapshot to learn of its promotion.
     async fn installations(&mut self, engine: &Engine) -> Result<Vec<Installation>, SqlError> {
         let peers = engine.peers.watch().borrow().clone();
         let nodes: Vec<u64> = peers.iter().map(|peer| peer.id).collect();
         let has_left = self.nodes.as_ref().is_none_or(|before| before.iter().any(|id| !nodes.contains(id)));
-        let may_exist =
-            has_left || peers.iter().any(|peer| peer.load.next_job_us != 0) || !Installation::all(&engine.known_catalog()).is_empty();
+        let may_exist = has_left
+            || peers.iter().any(|peer| peer.load.next_job_us != 0)
+            || !Installation::all(&engine.known_catalog()).is_empty()
+            || !expiries(engine).is_empty();
         let mut found = vec![];
         if may_exist || engine.client.standby_at().is_some() {
             let view = engine.client.snapshot().await.map_err(client_error)?;
@@ -42,7 +45,8 @@ impl JobWatch {
         Ok(found)
     }
 
-    /// Returns the next due time of a job, in seconds since 1970, for each group that jobs have chosen, and for `None` of the other jobs.
+    /// Returns the next due time of a job, in seconds since 1970, for each group that jobs have chosen, and for `None` of the other jobs
+    /// and of expiries.
     pub fn next_due<'a>(&'a mut self, engine: &'a Arc<Engine>) -> BoxFuture<'a, Result<BTreeMap<Option<String>, i64>, SqlError>> {
         async move {
             let mut next = BTreeMap::new();
@@ -62,14 +66,18 @@ impl JobWatch {
                     *due = run.due.min(*due);
                 }
             }
+            if let Some(first) = expiries(engine).into_iter().map(|(_, at)| due_second(at)).min() {
+                let due = next.entry(None).or_insert(first);
+                *due = first.min(*due);
+            }
             Ok(next)
         }
         .boxed()
     }
 }
 
-/// Runs a compute node's share of the jobs. After `stop`, it starts no more runs, and completes when they have ended. Dropping the future
-/// cancels them.
+/// Runs a compute node's share of the jobs and expiries. After `stop`, it starts no more runs, and completes when they have ended.
+/// Dropping the future cancels them.
 pub fn run_jobs(engine: Arc<Engine>, stop: Shutdown) -> BoxFuture<'static, ()> {
     async move {
         let node = JobNode { engine, places: Arc::new(Semaphore::new(RUNS_MAX)), stop };
@@ -87,6 +95,7 @@ pub fn run_jobs(engine: Arc<Engine>, stop: Shutdown) -> BoxFuture<'static, ()> {
             biased;
             () = node.stop.triggered() => {}
             () = supervise => {}
+            () = drop_expired(&node.engine) => {}
         }
         join_all(schedulers.into_values()).await;
     }
