@@ -21,6 +21,7 @@ pub(crate) mod prepared;
 pub(crate) mod prepared_statements;
 pub(crate) mod procedural;
 pub(crate) mod replication;
+pub(crate) mod reuse;
 pub(crate) mod row_statements;
 pub(crate) mod schema_elements;
 pub(crate) mod set;

@@ -62,6 +62,9 @@ impl Session {
     }
 
     fn keep(&mut self, name: String, prepared: Option<Arc<Prepared>>, is_by_sql: bool) {
+        if !name.is_empty() {
+            self.forbid_reuse();
+        }
         if let Some(prepared) = prepared.as_ref().filter(|_| !name.is_empty()) {
             let (text, parameters) = (prepared.statement.parsed.source.clone(), prepared.parameters.clone());
             let listed = ListedStatement { text, parameters, is_by_sql, made: open_sessions::now() };

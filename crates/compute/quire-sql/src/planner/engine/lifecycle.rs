@@ -12,6 +12,7 @@ use quire_kit::clock;
 use quire_node::statement_events::{Reporter, Sampling, StatementEvents};
 use quire_settings::options::{Login, SessionOptions};
 use quire_settings::settings::{GROUP, Settings};
+use quire_types::{DatabaseDef, RequiredPrivilege, Rights, RightsTarget, RoleId};
 
 use crate::SqlError;
 use crate::base::errors::client_error;
@@ -46,6 +47,13 @@ impl Engine {
 
     pub(crate) async fn newest_view(&self) -> Result<Arc<View>, SqlError> {
         self.client.snapshot().await.or_else(|error| self.client.known_view().ok_or_else(|| client_error(error)))
+    }
+
+    /// Returns a database's definition if it exists and the role may connect to it, by the last known catalog.
+    pub fn database_open_to(&self, name: &str, role: RoleId) -> Option<Arc<DatabaseDef>> {
+        let catalog = self.known_catalog();
+        let database = catalog.database_named(name)?.clone();
+        catalog.allows(&RequiredPrivilege { role, on: RightsTarget::Database(database.id), any_of: Rights::CONNECT }).then_some(database)
     }
 
     /// Returns the group of compute nodes that a client asks for, in its startup options or through the settings of its role or database.

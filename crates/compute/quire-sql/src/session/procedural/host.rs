@@ -62,7 +62,7 @@ impl<'a> SessionHost<'a> {
     }
 
     fn memory(&mut self) -> &mut MemoryReservation {
-        self.memory.get_or_insert_with(|| MemoryConsumer::new("function").register(&self.session.statement.engine.memory()))
+        self.memory.get_or_insert_with(|| MemoryConsumer::new("function").register(&self.session.statement.memory()))
     }
 
     fn error(&self, error: SqlError) -> Error {
@@ -358,6 +358,8 @@ impl Host for SessionHost<'_> {
 impl Session {
     /// Generates a cursor name that is not in use. The name is checked because nested sessions have separate counters.
     fn unnamed_portal(&mut self) -> String {
+        // The next request over HTTP would see from its cursors' names how many this one has opened.
+        self.forbid_reuse();
         loop {
             self.procedural.portals += 1;
             let name = format!("<unnamed portal {}>", self.procedural.portals);
