@@ -16,9 +16,10 @@ use quire_lake::Lake;
 use quire_node::admission::Admission;
 use quire_node::notifications::Listeners;
 use quire_node::open_sessions::OpenSessions;
+use quire_operators::database_memory::DatabaseMemories;
 use quire_operators::held_rows::HeldRows;
 use quire_table::page_reader::PageColumns;
-use quire_types::{Catalog, DatabaseDef};
+use quire_types::{Catalog, DatabaseDef, DatabaseId, DatabaseLimits};
 
 use crate::SqlError;
 use crate::planner::function_service::NestedSessions;
@@ -51,6 +52,8 @@ pub struct Engine {
     /// The default number of partitions that a query runs in.
     pub(crate) target_partitions: usize,
     pub(crate) runtime: Arc<RuntimeEnv>,
+    /// Each database's part of the runtime's memory pool.
+    pub(crate) memories: Arc<DatabaseMemories>,
     pub(crate) held_rows: Arc<HeldRows>,
     /// The initial state of every session: configuration, functions and optimizer rules.
     pub(crate) template: SessionState,
@@ -72,7 +75,12 @@ impl Engine {
         self.client.known_view().map_or_else(|| Arc::new(Catalog::initial()), |view| view.catalog.clone())
     }
 
-    /// Returns the pool that statements reserve memory from.
+    /// Returns a database's limits in the newest catalog that the node knows.
+    pub(crate) fn limits(&self, database: DatabaseId) -> DatabaseLimits {
+        self.client.known_view().and_then(|view| Some(view.catalog.databases.get(&database)?.limits())).unwrap_or_default()
+    }
+
+    /// Returns the memory pool of the whole node. A statement reserves from its database's part of it.
     pub(crate) fn memory(&self) -> Arc<dyn MemoryPool> {
         self.runtime.memory_pool.clone()
     }

@@ -103,6 +103,13 @@ impl Run {
         contains_expression(&self.plan, Expr::is_volatile_node).is_ok_and(|is_volatile| !is_volatile)
     }
 
+    /// Whether the query may run again alone. Not if its database may take at most half of the node's memory: the query has probably met
+    /// that limit, and would stop all other databases in vain.
+    fn may_run_alone(&self) -> bool {
+        let limit = self.context.runtime_env().memory_pool.memory_limit();
+        !matches!(limit, MemoryLimit::Finite(bytes) if bytes <= self.admission.half_memory()) && self.is_repeatable()
+    }
+
     fn start(&self, physical: &Arc<dyn ExecutionPlan>, task: &Arc<TaskContext>, ticket: Option<Ticket>, is_first: bool) -> Result<Attempt> {
         let (ticket, runtime) = (ticket.map(Arc::new), task.runtime_env());
         let share = ticket.as_ref().map(|ticket| {
@@ -138,7 +145,7 @@ impl Run {
                     return Ok(stream::iter(first).chain(stream::iter(rest).flatten()).boxed());
                 }
             };
-            if !(std::mem::take(&mut is_first) && attempt.presence.had_concurrent_query() && self.is_repeatable()) {
+            if !(std::mem::take(&mut is_first) && attempt.presence.had_concurrent_query() && self.may_run_alone()) {
                 return Err(error);
             }
             tracing::info!(%error, "a query has run out of memory beside others: it runs again alone");

@@ -362,7 +362,7 @@ impl Checker<'_> {
                 needs.extend(each);
             }
             Columns::Any => {
-                let granted = self.catalog.access.grants.keys().filter_map(|on| match on {
+                let granted = self.catalog.access.grants.of(whole.on).filter_map(|(on, _)| match on {
                     RightsTarget::Column(of_table, column) if *of_table == id => Some(of(*column)),
                     _ => None,
                 });

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{Field, Fields, Schema};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::SessionContext;
@@ -12,6 +13,7 @@ use quire_binder::Type;
 use quire_binder::tree::{Expr, Query};
 use quire_client::View;
 use quire_error::{Notice, sqlstate};
+use quire_operators::database_memory::DatabaseMemory;
 use quire_operators::errors::datafusion_error;
 use quire_settings::options::SessionOptions;
 use quire_settings::settings::{EffectiveSettings, SharedSettings};
@@ -39,6 +41,8 @@ pub(crate) struct StatementContext {
     pub(crate) engine: Arc<Engine>,
     pub(crate) context: SessionContext,
     pub(crate) cell: Arc<ScopeCell>,
+    /// The part of the node's memory that all sessions of this database share.
+    pub(crate) database_memory: Arc<DatabaseMemory>,
     pub(crate) settings: SharedSettings,
     pub(crate) contexts: RecentContexts,
     /// The settings that were last applied to the planner's configuration.
@@ -69,6 +73,7 @@ impl StatementContext {
         context: SessionContext,
     ) -> StatementContext {
         StatementContext {
+            database_memory: engine.memories.of(cell.database()),
             engine,
             context,
             cell,
@@ -84,6 +89,11 @@ impl StatementContext {
             callee: None,
             cursors: Cursors::default(),
         }
+    }
+
+    /// Returns the pool that the statement reserves memory from.
+    pub(crate) fn memory(&self) -> Arc<dyn MemoryPool> {
+        self.database_memory.clone()
     }
 
     pub(crate) fn notice(&mut self, severity: &'static str, code: &'static str, message: impl Into<String>) {

@@ -1,4 +1,4 @@
-//! Adds the cost of each statement to the node's counters, statement statistics and profiles.
+//! Adds the cost of each statement to the node's counters, statement statistics and profiles, and to its database's usage.
 
 use std::sync::atomic::Ordering;
 
@@ -7,6 +7,7 @@ use quire_node::profiles::{Profile, SLOW_MILLISECONDS};
 use quire_node::statement_totals::Total;
 use quire_node::statistics::session_counts::DatabaseCounter;
 use quire_node::statistics::spills::count_spills;
+use quire_node::usage::Usage;
 use quire_node::work::Work;
 
 use crate::SqlError;
@@ -29,6 +30,9 @@ impl Session {
         if self.listed.is_monitor {
             return work;
         }
+        let bytes_read = work.bytes_memory + work.bytes_disk + work.bytes_remote;
+        let usage = Usage { statements: 1, microseconds: (seconds * 1e6) as u64, bytes_read, bytes_written: 0 };
+        node.meter.count(&self.listed, self.statement.cell.database(), usage);
         if matches!(self.block, Block::None) {
             self.listed.counts.count_lone_statement(outcome.is_ok());
         }

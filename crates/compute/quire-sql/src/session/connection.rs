@@ -48,7 +48,8 @@ use crate::transaction::locks::advisory_locks::AdvisoryLocks;
 use crate::transaction::locks::transaction_locks::Locker;
 use crate::transaction::temporary_tables::TempObjects;
 
-/// The state of one client connection: its transaction, settings, prepared statements and cursors.
+/// The state of one client connection: its transaction, settings, prepared statements and cursors. [`Session::renew`] must
+/// know of all state that outlasts a transaction and that a client can notice.
 pub struct Session {
     /// The context in which the session's statements run.
     pub(crate) statement: WriteContext,
@@ -90,6 +91,10 @@ pub struct Session {
     pub(super) mobility: Option<Box<RelayState>>,
     /// The time spent parsing the last query string. It is deducted from the timeout of the string's first statement.
     parsed_in: Duration,
+    /// The database's `quire.time_limit` at the start of the current statement.
+    pub(super) time_limit: Option<Duration>,
+    /// When the current statement reaches that limit.
+    pub(super) deadline: Option<clock::Instant>,
     pub(crate) cancel: CancelHandle,
     /// The session's entry in the node's list of open sessions, which other sessions can see.
     pub(crate) listed: SessionRegistration,
@@ -105,7 +110,7 @@ impl Session {
     pub(crate) async fn open(engine: Arc<Engine>, options: SessionOptions) -> Result<Session, SqlError> {
         let database = engine.database(&options.database)?;
         // The scheduler of jobs works as a superuser, so it ignores the settings that a database's owner has stored.
-        let stored = (!(options.is_background && options.is_monitor)).then_some(&*database);
+        let stored = (!options.is_bookkeeping()).then_some(&*database);
         let settings = Settings::at_login(&options, stored, &engine.known_catalog())?.of_session(&options, &database);
         let settings: SharedSettings = Arc::new(Mutex::new(settings.with_standby_flag(engine.client.standby_flag())));
         let cancel = CancelHandle::default();
@@ -164,6 +169,8 @@ impl Session {
             reported_standby: false,
             mobility: None,
             parsed_in: Duration::ZERO,
+            time_limit: None,
+            deadline: None,
             cancel,
             listed,
             temp: TempObjects::default(),
@@ -257,7 +264,7 @@ impl Session {
                 true => parse::split_in(&sql.into(), own.as_ref()),
                 false => {
                     let (lifetime, began) = (self.lifetime(), clock::now());
-                    let pool = self.statement.engine.memory();
+                    let pool = self.statement.memory();
                     let reserve = move |bytes| {
                         let reservation = MemoryConsumer::new("statement").register(&pool);
                         reservation.try_grow(bytes).map_err(datafusion_error).map(|()| reservation)
@@ -283,7 +290,23 @@ impl Session {
             self.listed.limit_transaction(None);
         }
         self.time_transaction();
-        self.cancel.renew(self.statement.in_force().statement_timeout.map(|timeout| timeout.saturating_sub(spent)))
+        self.follow_limits();
+        let timeout = self.statement.in_force().statement_timeout.into_iter().chain(self.time_limit).min();
+        self.cancel.renew(timeout.map(|timeout| timeout.saturating_sub(spent)))
+    }
+
+    /// Takes the database's limits for a new statement from the node's newest catalog. A nested session runs under those of its caller.
+    fn follow_limits(&mut self) {
+        if self.statement.depth > 0 {
+            return;
+        }
+        let limits = self.statement.engine.limits(self.statement.cell.database());
+        self.statement.database_memory.set_limit(limits.memory_bytes);
+        // The scheduler of jobs works in the database, but not for it.
+        if !self.statement.options.is_bookkeeping() {
+            self.time_limit = limits.time_ms.map(Duration::from_millis);
+            self.deadline = self.time_limit.and_then(|limit| clock::now().checked_add(limit));
+        }
     }
 
     /// Applies `transaction_timeout` to the current transaction. As in PostgreSQL, a running timer keeps its deadline, and stops if the

@@ -1,9 +1,12 @@
 //! Runs COPY FROM STDIN in the session's transaction block, or in a transaction of its own.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quire_error::sqlstate;
+use quire_kit::clock;
 
 use crate::SqlError;
 
@@ -20,11 +23,26 @@ impl Session {
         self.with_type_names(with_readable_values(&self.statement, error, &self.statement.cell.catalog()))
     }
 
+    /// Returns what is left of the database's time limit for the COPY, if it has one. Fails with 57014 if nothing is left.
+    fn time_left(&self) -> Result<Option<Duration>, SqlError> {
+        match self.deadline.map(|deadline| deadline.saturating_duration_since(clock::now())) {
+            Some(left) if left.is_zero() => Err(SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to statement timeout")),
+            left => Ok(left),
+        }
+    }
+
     /// Consumes the payload of a CopyData message. Waits when encoding and uploading cannot keep up (back-pressure). After an error, the
     /// caller must discard the rest of the client's data and send the error.
     pub fn push_copy_data<'a>(&'a mut self, copy: &'a mut CopyIn, data: Bytes) -> BoxFuture<'a, Result<(), SqlError>> {
         async move {
-            let result = self.take_copy_data(copy, &data).await;
+            let result = match self.time_left() {
+                Ok(None) => self.take_copy_data(copy, &data).await,
+                Ok(left) => {
+                    let lifetime = self.cancel.renew(left);
+                    lifetime.run(Box::pin(self.take_copy_data(copy, &data))).await
+                }
+                Err(error) => Err(error),
+            };
             result.map_err(|error| self.failed_copy(error))
         }
         .boxed()
@@ -33,8 +51,9 @@ impl Session {
     /// Handles CopyDone: writes the remaining rows, commits unless a transaction block is open, and returns the tag `COPY n`.
     pub fn finish_copy(&mut self, copy: CopyIn) -> BoxFuture<'_, Result<String, SqlError>> {
         async move {
+            let left = self.time_left().map_err(|error| self.failed_copy(error))?;
             // A cancel during the commit reports that the outcome is unknown.
-            let lifetime = self.cancel.renew(None);
+            let lifetime = self.cancel.renew(left);
             let result = lifetime.run(Box::pin(self.write_and_commit_copy(copy))).await.map_err(|error| self.failed_copy(error));
             self.settle_advisory_locks().await;
             result

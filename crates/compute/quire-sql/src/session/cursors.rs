@@ -71,7 +71,7 @@ impl Session {
         };
         let place = (handles > 0).then(|| Arc::new(CursorPosition::new(handles)));
         let behind = match declare.scroll {
-            Some(true) => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
+            Some(true) => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.memory())),
             None if handles == 0 => ScrollBuffer::Few,
             _ => ScrollBuffer::None,
         };
@@ -105,7 +105,7 @@ impl Session {
             _ => return Err(SqlError::new(sqlstate::INVALID_CURSOR_DEFINITION, "cannot open non-SELECT query as cursor")),
         };
         let behind = match is_scrollable {
-            true => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.engine.memory())),
+            true => ScrollBuffer::All(MemoryConsumer::new("cursor").register(&self.statement.memory())),
             false => ScrollBuffer::Few,
         };
         let listed = ListedCursor { text, is_holdable: false, is_scrollable, is_binary: false, place: None, made: open_sessions::now() };

@@ -280,8 +280,8 @@ impl Session {
 
     fn take_over_cursor(&mut self, state: CursorState) -> Result<(), SqlError> {
         let CursorState { name, text, is_scrollable, is_binary, made, columns, rows } = state;
-        let (catalog, kept) =
-            (self.statement.engine.known_catalog(), MemoryConsumer::new("cursor").register(&self.statement.engine.memory()));
+        let catalog = self.statement.engine.known_catalog();
+        let kept = MemoryConsumer::new("cursor").register(&self.statement.memory());
         let columns: Arc<Vec<_>> = Arc::new(columns.iter().map(|column| column.column(&catalog)).collect());
         let time_context = self.statement.statement_time_context();
         let decode = |text: &String| -> Result<RecordBatch, SqlError> {

@@ -120,7 +120,8 @@ impl Engine {
             }
         });
         let is_busy = is_busy || background.jobs_running.load(Ordering::Relaxed) > 0;
-        let next_job_us = background.next_jobs_us.lock().values().copied().min().unwrap_or(0);
+        let next_expiry_us = Some(background.next_expiry_us.load(Ordering::Relaxed)).filter(|at| *at != 0);
+        let next_job_us = background.next_jobs_us.lock().values().copied().chain(next_expiry_us).min().unwrap_or(0);
         // A replication connection would end if its group went to sleep.
         let is_busy = is_busy || sessions.iter().any(|session| session.is_replication);
         let last_work = counters.last_work.load(Ordering::Relaxed).max(self.open_sessions.since);

@@ -46,12 +46,14 @@ pub(crate) fn nested_context(
 /// Creates the DataFusion context of one session, which resolves names through `cell`.
 fn open_planner(engine: &Engine, cell: &Arc<ScopeCell>) -> SessionContext {
     let database = Arc::new(Database { system: RwLock::default() });
+    let memory = engine.memories.of(cell.database());
     let mut state = SessionStateBuilder::new_from_existing(engine.template.clone())
         .with_session_id(format!("{:016x}", quire_kit::random::u64()))
-        .with_runtime_env(engine.runtime.clone())
+        .with_runtime_env(Arc::new(memory.runtime(&engine.runtime)))
         .with_catalog_list(Arc::new(Databases(database.clone())));
     let applicant = AdmissionContext { admission: engine.admission.clone(), cell: Arc::downgrade(cell) };
     state.config().get_or_insert_default().set_extension(Arc::new(applicant));
+    state.config().get_or_insert_default().set_extension(memory);
     state
         .config()
         .get_or_insert_default()

@@ -24,8 +24,9 @@ use quire_functions::functions::Functions;
 use quire_kit::{task, threads};
 use quire_lake::Lake;
 use quire_node::admission::Admission;
-use quire_node::open_sessions::OpenSessions;
+use quire_node::open_sessions::{OpenSession, OpenSessions};
 use quire_operators::cancellable_rules::{physical_until_cancelled, propagate_cancellation, until_cancelled};
+use quire_operators::database_memory::DatabaseMemories;
 use quire_operators::errors::datafusion_error;
 use quire_operators::guarded_operators::GuardOperators;
 use quire_operators::held_rows::HeldRows;
@@ -96,7 +97,9 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
         let target_partitions = options.target_partitions.max(1);
         let plans = Arc::new(PlanCache::new());
         let peers = Arc::new(Peers::new(client.clone(), options.trust.clone(), options.node.clone()));
-        let tasks = Node::new(TaskHost::new(source.clone(), lake.clone(), &template), peers.clone(), runtime.clone(), &functions);
+        let memories = Arc::new(DatabaseMemories::new(runtime.memory_pool.clone()));
+        let host = TaskHost::new(source.clone(), lake.clone(), &template);
+        let tasks = Node::new(host, peers.clone(), runtime.clone(), &functions, memories.clone());
         let open_sessions = Arc::new(OpenSessions::among(Some(peers.clone())));
         open_sessions.statistics.include_tables(source.clone(), client.clone());
         task::spawn("keep old snapshots", keep_readable(client.clone(), Arc::downgrade(&open_sessions)));
@@ -127,6 +130,7 @@ pub(crate) fn create_engine(options: EngineOptions) -> BoxFuture<'static, Result
             target_partitions,
             held_rows,
             runtime,
+            memories,
             template,
             functions,
             nested_sessions: Box::new(FunctionSessions),
@@ -157,8 +161,9 @@ fn check_login(engine: &Engine, options: &SessionOptions) -> Result<(), SqlError
         return refuse(sqlstate::INVALID_AUTHORIZATION_SPECIFICATION, format!("role \"{}\" is not permitted to log in", role.name));
     }
     let database = engine.database(&options.database)?;
-    // The node's own work takes no place from a client.
-    let counted = || engine.open_sessions.all().into_iter().filter(|session| options.is_background || !session.is_background);
+    // Neither the node's own work nor a spare session takes a place from a client.
+    let counts = |session: &Arc<OpenSession>| !session.is_spare() && (options.is_background || !session.is_background);
+    let counted = || engine.open_sessions.all().into_iter().filter(counts);
     let is_full = |limit| counted().filter(|session| session.role == Some(role.id)).count() >= limit as usize;
     if !role.superuser && role.connection_limit.is_some_and(is_full) {
         return refuse(sqlstate::TOO_MANY_CONNECTIONS, format!("too many connections for role \"{}\"", role.name));

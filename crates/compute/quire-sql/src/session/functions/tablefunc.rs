@@ -140,7 +140,7 @@ impl Session {
     }
 
     fn text_table(&self, types: Vec<SqlType>) -> TextTable {
-        TextTable { types, rows: vec![], memory: MemoryConsumer::new("function").register(&self.statement.engine.memory()) }
+        TextTable { types, rows: vec![], memory: MemoryConsumer::new("function").register(&self.statement.memory()) }
     }
 
     /// Runs the queries in a string, and returns the rows of the last query as text.

@@ -42,7 +42,7 @@ impl Session {
         if let Some(result) = cx.cell.advisory_locks.repeat_slot_call(name, arguments) {
             return Ok(result);
         }
-        let memory = MemoryConsumer::new("changes of a replication slot").register(&cx.engine.memory());
+        let memory = MemoryConsumer::new("changes of a replication slot").register(&cx.memory());
         let text = |place: usize| arguments.get(place).and_then(RowValue::as_str);
         let flag = |place: usize| arguments.get(place).and_then(RowValue::as_bool);
         let slot = text(0).ok_or_else(|| null_argument("slot name"))?;

@@ -3,7 +3,8 @@
 use quire_client::{ClientError, StorageClient};
 use quire_error::sqlstate::class::INTEGRITY_CONSTRAINT_VIOLATION;
 use quire_kit::clock;
-use quire_node::open_sessions::Wait;
+use quire_node::open_sessions::{OpenSession, Wait};
+use quire_node::usage::{Meter, Usage};
 use quire_operators::phases::{self, Phase};
 use quire_types::Outcome;
 
@@ -86,6 +87,7 @@ impl Session {
                 transaction.id = ids.take();
             }
             let (client, commit, listed) = (&self.statement.engine.client, transaction.to_commit()?, &self.listed);
+            let usage = Usage { bytes_written: commit.written_bytes(), ..Usage::default() };
             let began = clock::now();
             let turn = client.admit(&commit, move || listed.shared().waits_for(Wait::StorageAdmission)).await;
             let committing = self.cancel.committing();
@@ -98,6 +100,7 @@ impl Session {
             drop(turn);
             self.statement.engine.open_sessions.statements.note_commit(clock::since(began));
             if let Outcome::Committed(lsn) = outcome {
+                self.statement.engine.open_sessions.meter.count(&self.listed, self.statement.cell.database(), usage);
                 transaction.locks().own_xid().inspect(|own| own.note_commit(true));
                 self.keep_temporary(temp);
                 if !told.is_empty() {
@@ -131,7 +134,18 @@ impl Session {
     }
 }
 
-/// Sends a small transaction's commit to the log, and returns the outcome.
-pub(crate) async fn send(client: &StorageClient, transaction: &Transaction) -> Result<Outcome, SqlError> {
-    client.commit_holding(transaction.to_commit()?, transaction.locks().owner()).await.map_err(client_error)
+/// Sends a small transaction's commit to the log, and returns the outcome. The written bytes count for the session `host`.
+pub(crate) async fn send(
+    client: &StorageClient,
+    transaction: &Transaction,
+    meter: &Meter,
+    host: &OpenSession,
+) -> Result<Outcome, SqlError> {
+    let commit = transaction.to_commit()?;
+    let usage = Usage { bytes_written: commit.written_bytes(), ..Usage::default() };
+    let outcome = client.commit_holding(commit, transaction.locks().owner()).await.map_err(client_error)?;
+    if outcome.committed().is_some() {
+        meter.count(host, transaction.catalog().database, usage);
+    }
+    Ok(outcome)
 }

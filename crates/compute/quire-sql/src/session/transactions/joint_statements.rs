@@ -80,8 +80,13 @@ impl Session {
         }
         let (transaction, guests) = host.run_guests(transaction, clock::sleep(GUESTS_TIME_MAX)).await;
         let (client, node, began) = (self.statement.engine.client.clone(), self.statement.engine.open_sessions.clone(), clock::now());
+        let listed = self.listed.shared();
         let verdict = match transaction.has_changes() {
-            true => async move { send(&client, &transaction).await.inspect(|_| node.statements.note_commit(clock::since(began))) }.boxed(),
+            true => async move {
+                let sent = send(&client, &transaction, &node.meter, &listed).await;
+                sent.inspect(|_| node.statements.note_commit(clock::since(began)))
+            }
+            .boxed(),
             false => std::future::ready(Ok(Outcome::Committed(transaction.view().lsn))).boxed(),
         };
         let (verdict, committing) = (verdict.shared(), self.cancel.committing());

@@ -267,7 +267,7 @@ impl Session {
             Transaction::begin(view, set.isolation, set.read_only, self.statement.cell.moments.statement()).with_temp(&self.temp);
         (transaction.uncommitted, transaction.deferrable) = (set.uncommitted, set.deferrable);
         transaction.read_as_of(set.as_of);
-        transaction.roles_only = self.statement.cell.database() == TEMPLATE_DATABASE.0;
+        transaction.roles_only = self.statement.cell.database() == TEMPLATE_DATABASE.0 && !self.statement.options.is_bookkeeping();
         transaction
     }
 }

@@ -57,7 +57,15 @@ impl Session {
             (self.shared, self.parse_snapshot) = (None, None);
             self.routine_snapshot = None;
             if self.implicit {
-                let finished = self.finish(true).await;
+                // The commit fires deferred triggers, which must not escape the database's time limit.
+                let finished = match self.time_limit {
+                    Some(limit) => {
+                        let lifetime = self.cancel.renew(Some(limit));
+                        let finished = lifetime.run(self.finish(true)).await;
+                        finished.inspect_err(|_| self.fail())
+                    }
+                    None => self.finish(true).await,
+                };
                 self.settle_advisory_locks().await;
                 finished?;
             }
