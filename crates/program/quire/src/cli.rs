@@ -371,6 +371,9 @@ pub(crate) struct Serving {
     /// Serve the Iceberg REST catalog on the HTTP port; by default as --console
     #[arg(long, env = "QUIRE_ICEBERG_CATALOG")]
     pub(crate) iceberg_catalog: Option<Switch>,
+    /// Port for SQL over HTTP and WebSocket, as Neon's serverless driver speaks it; off by default. Beyond loopback it needs --tls-cert
+    #[arg(long, env = "QUIRE_SQL_HTTP", value_name = "ADDR")]
+    pub(crate) sql_http: Option<SocketAddr>,
     /// The PostgreSQL, 15 or 18, whose version number and catalogs sessions show unless they set quire.postgres_version
     #[arg(long, env = "QUIRE_POSTGRES_VERSION", value_name = "N", default_value = "15", value_parser = postgres_version)]
     pub(crate) postgres_version: PostgresVersion,
@@ -436,7 +439,7 @@ pub(crate) enum Switch {
     Off,
 }
 
-/// The resource limits of a compute node: memory, spill files, connections and large queries.
+/// The resource limits of a compute node: memory, spill files, connections, large queries and the history of usage.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct ComputeMemory {
     /// Decoded pages in memory; by default what queries leave of the limit
@@ -457,6 +460,9 @@ pub(crate) struct ComputeMemory {
     /// Large queries at once; more wait. By default the number of processors, and at least 2
     #[arg(long, env = "QUIRE_MAX_LARGE_QUERIES", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_large_queries: Option<u32>,
+    /// How long quire_usage keeps the use of each database; 0s counts nothing
+    #[arg(long, env = "QUIRE_USAGE_HISTORY", value_name = "TIME", default_value = "35d", value_parser = duration)]
+    pub(crate) usage_history: Duration,
 }
 
 /// The memory limit of a compute node that has neither `--memory-limit` nor a container's limit.

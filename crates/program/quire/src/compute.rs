@@ -59,7 +59,7 @@ pub(crate) async fn serve(args: Member, role: Role, memory: ComputeMemory) -> an
     let touched = allocator::touch(memory.touched());
     let metrics = http::collect_metrics()?;
     let signals = life::stop_at_signal(&Shutdown::new())?;
-    let access = access::open(&args.access, &signals.stop)?;
+    let access = access::open(&args.access, &args.serving, &signals.stop)?;
     let trust = args.node.open()?;
     let certificate = trust.clone().map(|trust| certs::expiry::watch(trust, signals.stop.clone()));
     let Member { listen, storage, peer, serving, .. } = args;
@@ -113,6 +113,7 @@ pub(crate) struct ComputeNode {
 pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Result<ComputeNode> {
     let NodeOptions { listen, storage, trust, peer, role, memory, serving, access } = options;
     let listener = TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen} (--listen)"))?;
+    let sql_http = listen_for_requests(serving.sql_http).await?;
     let peer_listener = listen_for_peers(peer.peer_listen, &storage).await?;
     let (address, peer_address) = (listener.local_addr()?, peer_listener.local_addr()?);
     let warm_up_time = match &role {
@@ -139,6 +140,7 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         spill_limit_bytes: memory.spill_limit.as_u64(),
         target_partitions: life::processors(),
         node: node.clone(),
+        usage_history: memory.usage_history,
     };
     let engine = quire_sql::start_engine(options).await.map_err(|e| anyhow::anyhow!("{e}"))?;
     match proxy {
@@ -170,11 +172,13 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
     let serving_task = task::spawn("postgres port", async move {
         let stopping = stop_in_steps(&reporting, &steps, signals, linger, serving.drain_timeout);
         let serving = async {
-            server.serve(listener, relayed).await;
+            server.serve(listener, sql_http, relayed).await;
             tokio::select! {
                 () = reporting.tasks_ended() => {}
                 () = steps.abandon.triggered() => {}
             }
+            // The sessions have ended, and the node still reports, so the log takes its commit.
+            quire_sql::leave_usage(&reporting).await;
         };
         let warming = OptionFuture::from(warm_up_time.map(|time_max| quire_sql::keep_warm(&reporting, time_max)));
         tokio::select! {
@@ -185,6 +189,15 @@ pub(crate) async fn start(options: NodeOptions, signals: Signals) -> anyhow::Res
         futures::future::join(reporting.leave(), listing).await;
     });
     Ok(ComputeNode { engine, console, stop, serving_task, exporter })
+}
+
+/// Opens the port for SQL over HTTP, if it has an address.
+async fn listen_for_requests(address: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
+    let Some(address) = address else { return Ok(None) };
+    let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address} (--sql-http)"))?;
+    let address = listener.local_addr()?;
+    tracing::info!(%address, "port for SQL over HTTP is open");
+    Ok(Some(listener))
 }
 
 /// Opens the peer port. Without a given address it takes a free port: on loopback if all storage nodes are there, and otherwise on all

@@ -17,7 +17,7 @@ use quire_storage::{Locations, StorageError, StorageOptions};
 use quire_types::NodeId;
 
 use crate::cli::lake::OwnPlaces;
-use crate::cli::{Dev, PeerPort, Switch};
+use crate::cli::{Dev, PeerPort, Serving, Switch};
 use crate::compute::{self, ComputeNode, NodeOptions, Role, access};
 use crate::otlp::EventSettings;
 use crate::storage::SupervisedNode;
@@ -44,7 +44,7 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
     let events = EventSettings::of(&args.events)?;
     let stop_compute = Shutdown::new();
     let signals = life::stop_at_signal(&stop_compute)?;
-    let access = access::open(&args.access, &stop_compute)?;
+    let access = access::open(&args.access, &args.serving, &stop_compute)?;
     let own = OwnPlaces::default().directory("--data-dir", Some(&args.data_dir)).store("--object-store", args.object_store.as_ref());
     let lake = args.lake_file.open(&args.lake, &own.logins(&args.access))?;
     std::fs::create_dir_all(&args.data_dir).with_context(|| format!("cannot make the data directory {}", args.data_dir.display()))?;
@@ -60,13 +60,16 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         PortRequest { fixed: args.listen, count: args.compute_nodes },
         PortRequest { fixed: args.http, count: 1 },
         PortRequest { fixed: args.storage_listen.or(group.stored_address), count: group.port_count() },
-        ports::is_free,
+        |port| args.serving.sql_http.is_none_or(|address| address.port() != port) && ports::is_free(port),
     )?;
     // A process that exits while RocksDB is open can abort in RocksDB's destructors, so a taken port is found before storage starts.
     for i in 0..args.compute_nodes {
         ports::check_free(nth(first.postgres, i)?, "--listen")?;
     }
     ports::check_free(first.http, "--http")?;
+    if let Some(address) = args.serving.sql_http {
+        ports::check_free(address, "--sql-http")?;
+    }
     for options in storage_options(&args, first.storage, &data_dir, &group.nodes, &lake)? {
         let starting = storage_side.spawn(SupervisedNode::start(options, stop_storage.clone()));
         let started = starting.await.context("a storage node failed to start")?;
@@ -81,7 +84,9 @@ async fn serve(args: Dev, storage_side: &tokio::runtime::Handle) -> anyhow::Resu
         let warm_up_time = Duration::ZERO;
         let role = Role::Compute { group: DEFAULT_GROUP.into(), cache_dir: Some(cache_dir), cache_disk_bytes, events, warm_up_time };
         let (storage, peer, access) = (addresses.clone(), PeerPort::default(), access.clone());
-        let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving: args.serving, access };
+        // Like the console, SQL over HTTP is served by the first node.
+        let serving = Serving { sql_http: if i == 0 { args.serving.sql_http } else { None }, ..args.serving };
+        let options = NodeOptions { listen, storage, trust: None, peer, role, memory: args.memory, serving, access };
         compute_nodes.push(compute::start(options, signals.clone()).await?);
     }
     let parts = storage_nodes.iter().map(SupervisedNode::readiness).chain(compute_nodes.iter().map(ComputeNode::readiness));
@@ -204,6 +209,11 @@ async fn announce(args: &Dev, first: Addresses, storage: &[String], access: &Acc
         if args.serving.console == Switch::On {
             let host = if first.http.ip().is_unspecified() { format!("localhost:{}", first.http.port()) } else { first.http.to_string() };
             quire_kit::note!("Its console is at http://{host}/console/\n");
+        }
+        if let Some(address) = args.serving.sql_http.filter(|address| address.port() != 0) {
+            let scheme = if args.access.tls_cert.is_some() { "https" } else { "http" };
+            let host = if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
+            quire_kit::note!("SQL over HTTP is at {scheme}://{host}/sql\n");
         }
         if first.storage.port() != addresses::STORAGE_PORT {
             quire_kit::note!("For this cluster `quire admin` needs --storage {}\n", storage.join(","));

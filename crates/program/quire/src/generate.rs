@@ -170,7 +170,7 @@ fn settings() -> String {
     SETTINGS.to_string()
         + &part("## Parameters of PostgreSQL", postgres)
         + &part(
-            "## Parameters of Quire\n\nBesides `quire.as_of`, `quire.ordered_sequences`, `quire.postgres_version` and `quire.strict_sql`, these switch optimizer rules off or size the work, and change no answer.",
+            "## Parameters of Quire\n\nBesides `quire.as_of`, `quire.ordered_sequences`, `quire.postgres_version`, `quire.strict_sql`, and a database's `quire.expires_at`, `quire.memory_limit`, `quire.size_limit` and `quire.time_limit`, these switch optimizer rules off or size the work, and change no answer.",
             own,
         )
         + OTHER_SETTINGS

@@ -2,6 +2,7 @@
 
 use std::process::{ExitCode, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::ensure;
 use bytesize::ByteSize;
@@ -30,6 +31,7 @@ pub(crate) fn run(args: Proxy) -> anyhow::Result<ExitCode> {
         touch_memory: ByteSize::b(0),
         max_connections: args.max_connections,
         max_large_queries: None,
+        usage_history: Duration::ZERO,
     };
     life::ComputeThreads::start()?.run(compute::serve(args.member, role, memory))
 }

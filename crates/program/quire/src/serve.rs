@@ -37,7 +37,7 @@ async fn serve(args: Serve, storage_side: &Handle) -> anyhow::Result<()> {
     let signals = life::stop_at_signal(&Shutdown::new())?;
     // Wrong settings are refused now, and not after a spare has taken the log over.
     let role = compute_role(&args)?;
-    let access = access::open(&args.access, &signals.stop)?;
+    let access = access::open(&args.access, &args.serving, &signals.stop)?;
     let options = storage_options(&args)?;
     let trust = args.node.open()?;
     let certificates = options.trust.iter().chain(&trust).map(|trust| certs::expiry::watch(trust.clone(), signals.stop.clone()));

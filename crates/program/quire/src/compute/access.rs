@@ -1,17 +1,22 @@
-//! Sets up TLS and authentication of the Postgres port from the flags.
+//! Sets up TLS and authentication of the ports for clients from the flags.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use anyhow::ensure;
 use quire_kit::{Shutdown, task};
 use quire_pg::{Access, AccessOptions};
 use quire_sql::Engine;
 use quire_types::FIRST_ROLE;
 
-use crate::cli::{AccessFiles, Switch};
+use crate::cli::{AccessFiles, Serving, Switch};
 
 /// Loads the TLS, password and HBA files that the flags name, and keeps reloading them until shutdown.
-pub(crate) fn open(files: &AccessFiles, shutdown: &Shutdown) -> anyhow::Result<Arc<Access>> {
+pub(crate) fn open(files: &AccessFiles, serving: &Serving, shutdown: &Shutdown) -> anyhow::Result<Arc<Access>> {
+    ensure!(
+        files.tls_cert.is_some() || serving.sql_http.is_none_or(|address| address.ip().to_canonical().is_loopback()),
+        "--sql-http beyond loopback needs --tls-cert and --tls-key: its clients send their passwords in clear"
+    );
     let access = Arc::new(Access::open(AccessOptions {
         certificate: files.tls_cert.clone(),
         key: files.tls_key.clone(),

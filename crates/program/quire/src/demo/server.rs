@@ -58,6 +58,8 @@ impl Server {
         command.env("TMPDIR", data_dir);
         // The demo must not write into the object store of a real cluster.
         command.env_remove("QUIRE_OBJECT_STORE");
+        // Nor may it take the port of one.
+        command.env_remove("QUIRE_SQL_HTTP");
         let child = command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot start quire dev")?;
         Ok(Server { child, postgres, http, log_path })
     }

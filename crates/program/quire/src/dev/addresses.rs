@@ -37,7 +37,7 @@ pub(super) fn choose(
     postgres: PortRequest,
     http: PortRequest,
     storage: PortRequest,
-    is_free: fn(u16) -> bool,
+    is_free: impl Fn(u16) -> bool,
 ) -> anyhow::Result<Addresses> {
     let range = |first: u16, count: u16| first..first.saturating_add(count);
     let fixed = [postgres, http, storage].into_iter().filter_map(|request| Some(range(request.fixed?.port(), request.count)));
