@@ -71,12 +71,14 @@ hba: []
 service:
   type: ClusterIP
   port: 5432
+  # The port for SQL over HTTP and WebSocket; 0 is none. It needs tls.enabled.
+  sqlHttpPort: 0
   annotations: {}
 
 # Lists of NetworkPolicy peers. The default is every pod of the release's namespace; an empty list is nobody.
 networkPolicy:
   enabled: true
-  # Who may connect to the service's Postgres port.
+  # Who may connect to the service's ports.
   clients:
     - podSelector: {}
   # Who may reach the HTTP ports: metrics, and the console's login.

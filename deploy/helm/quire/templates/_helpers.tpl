@@ -262,6 +262,10 @@ hba-file: /etc/quire/hba.conf
 tls-cert: /etc/quire/tls.crt
 tls-key: /etc/quire/tls.key
 {{- end }}
+{{- if .Values.service.sqlHttpPort }}
+{{- if not .Values.tls.enabled }}{{ fail "service.sqlHttpPort needs tls.enabled: its clients send their passwords in clear" }}{{ end }}
+sql-http: 0.0.0.0:5480
+{{- end }}
 {{- end }}
 
 {{- define "quire.sessionPorts" -}}
@@ -383,6 +387,9 @@ spec:
         {{- toYaml $policy.clients | nindent 8 }}
       ports:
         - port: postgres
+        {{- if $root.Values.service.sqlHttpPort }}
+        - port: 5480
+        {{- end }}
     {{- end }}
     {{- with $policy.monitoring }}
     - from:
@@ -427,6 +434,11 @@ spec:
     - name: postgres
       port: {{ .Values.service.port }}
       targetPort: postgres
+    {{- with .Values.service.sqlHttpPort }}
+    - name: sql-http
+      port: {{ . }}
+      targetPort: 5480
+    {{- end }}
 ---
 # Who may connect. The pods read it again without a restart.
 apiVersion: v1
