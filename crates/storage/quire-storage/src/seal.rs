@@ -9,7 +9,7 @@
 //!
 //! No seal begins while the object store is known to be down. The backlog of an outage is sealed afterwards, a piece in each round.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,7 +19,9 @@ use futures::{FutureExt, StreamExt};
 use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, random, task};
 use quire_types::counters::{Latest, Sum};
-use quire_types::{DeltaMeta, LogEntry, Outcome, ROW_GROUP_ROWS, RowId, RowSet, SEGMENT_ROWS, Seal, TableDef, TableId, TableView, Term};
+use quire_types::{
+    DeltaMeta, LogEntry, Outcome, ROW_GROUP_ROWS, RowId, RowSet, SEGMENT_ROWS, Seal, TableDef, TableId, TableView, Term, View,
+};
 
 use crate::pages::{PageStore, StoreError};
 use crate::put;
@@ -36,6 +38,9 @@ const SEAL_BYTES_MAX: u64 = 256 << 20;
 const SEAL_BATCHES_MAX: usize = 65_536;
 /// The number of tables that are sealed concurrently. A seal of few rows spends its time waiting for the object store.
 const SEALS_AT_ONCE: usize = 8;
+/// The most full tables in one round, and the most whose rows are only old. A table that fills up then does not wait for thousands of old
+/// ones, and tables that are always full do not keep the old ones waiting.
+const ROUND_TABLES_MAX: usize = 64;
 /// The initial backoff after writing a table's delta rows to segments has failed.
 const BACKOFF_FIRST: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -189,12 +194,12 @@ impl Sealer {
         Ok(done)
     }
 
-    /// Writes to segments the delta of every table that has reached a threshold.
+    /// Writes to segments the deltas of the tables that have reached a threshold and whose turn it is.
     async fn run_round(&self) {
         let mut watch = self.watch.lock().await;
-        let view = self.replica.view();
-        watch.notice(view.tables.iter().map(|(id, rows)| (*id, rows.as_ref())), clock::now());
-        self.failing_tables.store(watch.tables.values().filter(|seen| seen.retry.is_some()).count() as u64, Ordering::Relaxed);
+        let now = clock::now();
+        watch.follow(self.replica.view(), &self.options, now);
+        self.failing_tables.store(watch.retries.len() as u64, Ordering::Relaxed);
         if !self.replica.leads_primary() {
             return;
         }
@@ -202,8 +207,8 @@ impl Sealer {
             watch.end_backoffs();
             return;
         }
-        let tables = view.tables.iter().filter(|(table, rows)| !watch.waits(**table) && due(rows, watch.age(**table), &self.options));
-        let seals: Vec<_> = tables.map(|(&table, _)| self.seal_while_due(table).map(move |result| (table, result)).boxed()).collect();
+        let tables = watch.due_tables(self.options.age_max, now).into_iter();
+        let seals: Vec<_> = tables.map(|table| self.seal_while_due(table).map(move |result| (table, result)).boxed()).collect();
         let mut seals = futures::stream::iter(seals).buffer_unordered(SEALS_AT_ONCE);
         while let Some((table, result)) = seals.next().await {
             match result {
@@ -219,7 +224,7 @@ impl Sealer {
         loop {
             self.seal(table).await?;
             let view = self.replica.view();
-            if !view.tables.get(&table).is_some_and(|rows| due(rows, None, &self.options) && rows.delta.len() < SEAL_BATCHES_MAX) {
+            if !view.tables.get(&table).is_some_and(|rows| is_full(rows, &self.options) && rows.delta.len() < SEAL_BATCHES_MAX) {
                 return Ok(());
             }
         }
@@ -298,13 +303,10 @@ impl Sealer {
     }
 }
 
-/// Whether a table's delta has reached a threshold for being written to segments.
-fn due(rows: &TableView, age: Option<Duration>, options: &SealOptions) -> bool {
+/// Whether a table's delta has reached a threshold of size for being written to segments.
+fn is_full(rows: &TableView, options: &SealOptions) -> bool {
     !rows.delta.is_empty()
-        && (rows.delta_rows() >= options.rows_max
-            || rows.delta.len() >= options.batches_max
-            || rows.delta_bytes() >= options.bytes_max
-            || age.is_some_and(|age| age >= options.age_max))
+        && (rows.delta_rows() >= options.rows_max || rows.delta.len() >= options.batches_max || rows.delta_bytes() >= options.bytes_max)
 }
 
 /// Chooses the oldest delta batches that fill about one segment, and at least one batch.
@@ -325,20 +327,23 @@ fn choose(delta: impl Iterator<Item = DeltaMeta>) -> Vec<DeltaMeta> {
 /// The age of each table's delta rows, and the failed attempts to write them to segments.
 #[derive(Default)]
 struct DeltaTracker {
-    tables: HashMap<TableId, DeltaAge>,
+    /// The view of the last round. A round looks only at the tables that have changed since then.
+    seen: Arc<View>,
+    /// The tables that have delta rows in `seen`.
+    tables: BTreeMap<TableId, DeltaAge>,
+    /// When each table whose last seal has failed is tried again.
+    retries: HashMap<TableId, (Instant, Backoff)>,
     /// The (table, version) pairs whose column mismatch has already been logged.
     complained: HashSet<(TableId, u64)>,
 }
 
-/// When rows of one table's delta were first seen, and when to try again after a failure.
-#[derive(Default)]
+/// When the rows of one table's delta were first seen, and whether they are enough for a seal.
 struct DeltaAge {
     /// Pairs of a row id and the time by which all lower ids had been seen, ascending.
     marks: Vec<(RowId, Instant)>,
     /// When the oldest of the table's committed rows that are not yet in a segment was first seen.
-    since: Option<Instant>,
-    retry: Option<(Instant, Backoff)>,
-    now: Option<Instant>,
+    since: Instant,
+    is_full: bool,
 }
 
 /// The maximum number of (row id, time) samples by which the age of a table's delta rows is tracked. One is added per tick while rows
@@ -346,49 +351,61 @@ struct DeltaAge {
 const MARKS_MAX: usize = 4096;
 
 impl DeltaTracker {
-    /// Records when new rows were first seen in the tables' deltas, to track their age.
-    fn notice<'a>(&mut self, tables: impl Iterator<Item = (TableId, &'a TableView)>, now: Instant) {
-        let mut before = std::mem::take(&mut self.tables);
-        // Skip tables with empty deltas: a database may have thousands of idle tables.
-        for (table, rows) in tables {
-            let Some(oldest) = rows.delta.first() else { continue };
-            let mut seen = before.remove(&table).unwrap_or_default();
-            seen.now = Some(now);
-            seen.marks.retain(|(end, _)| *end > oldest.first);
-            if seen.marks.last().is_none_or(|(end, _)| *end < rows.next_row_id) && seen.marks.len() < MARKS_MAX {
-                seen.marks.push((rows.next_row_id, now));
+    /// Takes note of the tables that have changed since the last round.
+    fn follow(&mut self, view: Arc<View>, options: &SealOptions, now: Instant) {
+        for table in view.changed_tables(&self.seen) {
+            match view.tables.get(&table) {
+                Some(rows) => self.notice(table, rows, options, now),
+                None => self.forget(table),
             }
-            seen.since = seen.marks.first().map(|(_, at)| *at);
-            self.tables.insert(table, seen);
         }
-        self.complained.retain(|(table, _)| self.tables.contains_key(table));
+        self.seen = view;
     }
 
-    /// Returns the age of a table's oldest delta row as of the last check.
-    fn age(&self, table: TableId) -> Option<Duration> {
-        let seen = self.tables.get(&table)?;
-        Some(seen.now?.saturating_duration_since(seen.since?))
+    /// Records when new rows were first seen in a table's delta, to track their age.
+    fn notice(&mut self, table: TableId, rows: &TableView, options: &SealOptions, now: Instant) {
+        let Some(oldest) = rows.delta.first() else { return self.forget(table) };
+        let age = self.tables.entry(table).or_insert_with(|| DeltaAge { marks: vec![], since: now, is_full: false });
+        age.marks.retain(|(end, _)| *end > oldest.first);
+        if age.marks.last().is_none_or(|(end, _)| *end < rows.next_row_id) && age.marks.len() < MARKS_MAX {
+            age.marks.push((rows.next_row_id, now));
+        }
+        age.since = age.marks.first().map_or(now, |(_, at)| *at);
+        age.is_full = is_full(rows, options);
     }
 
-    /// Whether a table is backing off after a failed attempt to write its delta rows to segments.
-    fn waits(&self, table: TableId) -> bool {
-        self.tables.get(&table).is_some_and(|seen| match (&seen.retry, seen.now) {
-            (Some((at, _)), Some(now)) => now < *at,
-            _ => false,
-        })
+    fn forget(&mut self, table: TableId) {
+        self.tables.remove(&table);
+        self.retries.remove(&table);
+        self.complained.retain(|(other, _)| *other != table);
     }
 
-    /// Forgets all failures, so that the next round tries every table at once.
+    /// Returns the tables of the next round: first full ones, then those that are due by age. In each kind the oldest rows come first.
+    fn due_tables(&self, age_max: Duration, now: Instant) -> Vec<TableId> {
+        let mut full = vec![];
+        let mut old = vec![];
+        for (table, age) in &self.tables {
+            if self.retries.get(table).is_some_and(|(at, _)| now < *at) {
+                continue;
+            }
+            if age.is_full {
+                full.push((age.since, *table));
+            } else if now.saturating_duration_since(age.since) >= age_max {
+                old.push((age.since, *table));
+            }
+        }
+        full.sort_unstable();
+        old.sort_unstable();
+        full.into_iter().take(ROUND_TABLES_MAX).chain(old.into_iter().take(ROUND_TABLES_MAX)).map(|(_, table)| table).collect()
+    }
+
+    /// Forgets all failures, so that no table waits for its backoff.
     fn end_backoffs(&mut self) {
-        for seen in self.tables.values_mut() {
-            seen.retry = None;
-        }
+        self.retries.clear();
     }
 
     fn succeeded(&mut self, table: TableId) {
-        if let Some(seen) = self.tables.get_mut(&table) {
-            seen.retry = None;
-        }
+        self.retries.remove(&table);
     }
 
     fn failed(&mut self, table: TableId, error: &SealError) {
@@ -405,13 +422,8 @@ impl DeltaTracker {
             _ => tracing::warn!(table = table.0, %error, "not sealed, trying again later"),
         }
         metrics::counter!("quire_storage_seals_failed_total").increment(1);
-        if let Some(seen) = self.tables.get_mut(&table) {
-            let mut backoff = match seen.retry.take() {
-                Some((_, backoff)) => backoff,
-                None => Backoff::new(BACKOFF_FIRST, BACKOFF_MAX),
-            };
-            seen.retry = Some((clock::now() + backoff.next_delay(), backoff));
-        }
+        let mut backoff = self.retries.remove(&table).map_or_else(|| Backoff::new(BACKOFF_FIRST, BACKOFF_MAX), |(_, backoff)| backoff);
+        self.retries.insert(table, (clock::now() + backoff.next_delay(), backoff));
     }
 }
 

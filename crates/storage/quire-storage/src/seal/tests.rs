@@ -123,17 +123,14 @@ fn view(delta: &[(u64, u64, u64)]) -> TableView {
 }
 
 #[test]
-fn a_delta_is_due_by_rows_bytes_batches_or_age() {
-    let options =
-        SealOptions { rows_max: 10, bytes_max: 100, batches_max: 3, age_max: Duration::from_secs(60), tick: Duration::ZERO, parts: 1 };
-    let minute = Some(Duration::from_secs(60));
-    assert!(!due(&view(&[]), minute, &options));
-    assert!(!due(&view(&[(0, 9, 99)]), Some(Duration::from_secs(59)), &options));
-    assert!(due(&view(&[(0, 5, 1), (5, 5, 1)]), None, &options));
-    assert!(due(&view(&[(0, 1, 50), (1, 1, 50)]), None, &options));
-    assert!(due(&view(&[(0, 1, 1)]), minute, &options));
-    assert!(!due(&view(&[(0, 1, 1), (1, 1, 1)]), None, &options));
-    assert!(due(&view(&[(0, 1, 1), (1, 1, 1), (2, 1, 1)]), None, &options));
+fn a_delta_is_full_by_rows_bytes_or_batches() {
+    let options = SealOptions { rows_max: 10, bytes_max: 100, batches_max: 3, ..SealOptions::default() };
+    assert!(!is_full(&view(&[]), &options));
+    assert!(!is_full(&view(&[(0, 9, 99)]), &options));
+    assert!(is_full(&view(&[(0, 5, 1), (5, 5, 1)]), &options));
+    assert!(is_full(&view(&[(0, 1, 50), (1, 1, 50)]), &options));
+    assert!(!is_full(&view(&[(0, 1, 1), (1, 1, 1)]), &options));
+    assert!(is_full(&view(&[(0, 1, 1), (1, 1, 1), (2, 1, 1)]), &options));
 }
 
 #[test]
@@ -152,11 +149,13 @@ fn a_seal_takes_about_one_segment() {
 fn an_outage_ends_the_backoff_of_failed_seals() {
     let table = TableId(1);
     let mut watch = DeltaTracker::default();
-    watch.notice(std::iter::once((table, &view(&[(0, 1, 1)]))), clock::now() - Duration::from_millis(1));
+    let now = clock::now();
+    watch.notice(table, &view(&[(0, 1, 1)]), &SealOptions::default(), now);
     watch.failed(table, &SealError::NotLeader);
-    assert!(watch.waits(table));
+    assert!(watch.due_tables(Duration::ZERO, now).is_empty());
+    assert_eq!(watch.due_tables(Duration::ZERO, clock::now() + BACKOFF_FIRST), [table]);
     watch.end_backoffs();
-    assert!(!watch.waits(table));
+    assert_eq!(watch.due_tables(Duration::ZERO, now), [table]);
 }
 
 #[test]
@@ -166,8 +165,8 @@ fn age_begins_when_a_row_is_first_seen() {
     let start = clock::now();
     let at = |seconds| start + Duration::from_secs(seconds);
     let mut run_round = |seconds, rows: &TableView| {
-        watch.notice(std::iter::once((table, rows)), at(seconds));
-        watch.age(table).map(|age| age.as_secs())
+        watch.notice(table, rows, &SealOptions::default(), at(seconds));
+        watch.tables.get(&table).map(|age| at(seconds).saturating_duration_since(age.since).as_secs())
     };
     assert_eq!(run_round(0, &view(&[])), None);
     assert_eq!(run_round(10, &view(&[(0, 5, 1)])), Some(0));
@@ -176,4 +175,42 @@ fn age_begins_when_a_row_is_first_seen() {
     assert_eq!(run_round(40, &view(&[(5, 5, 1)])), Some(10));
     assert_eq!(run_round(50, &view(&[])), None);
     assert_eq!(run_round(60, &view(&[(10, 1, 1)])), Some(0));
+}
+
+#[test]
+fn an_unchanged_table_becomes_due_by_age() {
+    let options = SealOptions::default();
+    let mut state: View = View::default();
+    state.tables.insert(TableId(1), Arc::new(view(&[(0, 1, 1)])));
+    state.tables.insert(TableId(2), Arc::default());
+    let state = Arc::new(state);
+    let mut watch = DeltaTracker::default();
+    let start = clock::now();
+    let mut run_round = |seconds, state: Arc<View>| {
+        let now = start + Duration::from_secs(seconds);
+        watch.follow(state, &options, now);
+        watch.due_tables(options.age_max, now)
+    };
+    assert!(run_round(0, state.clone()).is_empty());
+    assert!(run_round(59, state.clone()).is_empty());
+    assert_eq!(run_round(60, state.clone()), [TableId(1)]);
+    assert_eq!(run_round(61, state), [TableId(1)], "it stays due until it is sealed");
+    assert!(run_round(62, Arc::default()).is_empty(), "it was dropped");
+}
+
+#[test]
+fn full_tables_come_first_and_leave_room_for_old_ones() {
+    let options = SealOptions { rows_max: 10, ..SealOptions::default() };
+    let mut watch = DeltaTracker::default();
+    let start = clock::now();
+    let later = start + options.age_max;
+    for id in 0..100 {
+        watch.notice(TableId(id), &view(&[(0, 1, 1)]), &options, start);
+        watch.notice(TableId(100 + id), &view(&[(0, 10, 1)]), &options, later);
+    }
+    // This one has been full for longer than those with lower ids.
+    watch.notice(TableId(200), &view(&[(0, 10, 1)]), &options, start);
+    let count = ROUND_TABLES_MAX as u32;
+    let expected: Vec<TableId> = [200].into_iter().chain(100..100 + count - 1).chain(0..count).map(TableId).collect();
+    assert_eq!(watch.due_tables(options.age_max, later), expected);
 }
