@@ -6,6 +6,7 @@ mod definitions;
 mod levels;
 mod manifests;
 mod model;
+pub(crate) mod samples;
 mod two_columns;
 mod under_way;
 
@@ -168,6 +169,7 @@ fn create(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: Default::default(),
     }
@@ -185,6 +187,7 @@ fn insert(txn: u128) -> Commit {
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: Default::default(),
     }

@@ -139,7 +139,7 @@ impl Decisions {
         if self.replica.leadership() != Some(leadership) {
             return Err(Status::unavailable("this node's lead has ended"));
         }
-        let brought: Vec<u64> = commits.iter().map(brought).collect();
+        let brought: Vec<u64> = commits.iter().map(Commit::written_bytes).collect();
         let entries: Vec<LogEntry> = commits.into_iter().map(LogEntry::Commit).collect();
         let outcomes = self.replica.propose_all(&entries).await.map_err(propose_status)?;
         if let Some(turn) = turn {
@@ -171,9 +171,4 @@ impl Decisions {
             Err(error) => Err(Status::unavailable(format!("cannot look for uploaded rows: {error}"))),
         }
     }
-}
-
-/// Returns the bytes of rows that a commit adds, inline or as segments.
-fn brought(commit: &Commit) -> u64 {
-    commit.writes.iter().map(|w| w.rows.len() as u64 + w.segments.iter().map(|s| s.bytes).sum::<u64>()).sum()
 }

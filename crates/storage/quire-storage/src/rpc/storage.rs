@@ -29,6 +29,7 @@ use crate::raft::Duty;
 use crate::replica::{AppliedEntry, ProposeError, Replica, ViewUpdate};
 use crate::retired::RetiredSegments;
 use crate::rpc::parts;
+use crate::size_limit::SizeLimits;
 use crate::space::DiskMonitor;
 use crate::writer_lease::{self, ANONYMOUS};
 
@@ -58,6 +59,7 @@ pub(crate) struct StorageService {
     guards: Guards,
     locks: LockService,
     pressure: Arc<Pressure>,
+    size_limits: Arc<SizeLimits>,
     watched: Arc<WatchedTables>,
     commit_metrics: CommitMetrics,
     /// The shutdown signal, which ends the streaming calls.
@@ -93,6 +95,7 @@ impl StorageService {
             guards,
             locks,
             pressure,
+            size_limits: Arc::default(),
             watched: Arc::default(),
             commit_metrics: CommitMetrics::new(),
             stopping,
@@ -273,6 +276,7 @@ impl StorageService {
             return Box::pin(self.recall(&commits)).await;
         }
         self.guards.space.check().map_err(Status::resource_exhausted)?;
+        self.check_size_limits(&mut commits);
         let mut delays = self.delays(&commits, &waited);
         let commits: Vec<_> = commits.into_iter().zip(locks).collect();
         let with_locks = |(mut commit, locks): (Commit, v1::CommitLocks)| {
@@ -309,6 +313,18 @@ impl StorageService {
                 .push(Answer::Decided(outcome.ok_or_else(|| Status::out_of_range("the log no longer knows whether this has committed"))?));
         }
         Ok(answers)
+    }
+
+    /// Empties and marks the commits that would make a database exceed its size limit.
+    fn check_size_limits(&self, commits: &mut [Commit]) {
+        if self.replica.published().agreed().level() < Level::ELEVENTH {
+            return;
+        }
+        let view = self.replica.view();
+        let now = clock::now();
+        for commit in commits {
+            self.size_limits.check(&view, commit, now);
+        }
     }
 
     /// Computes each commit's back-pressure delay. `waited` has the positions of commits that were already delayed.

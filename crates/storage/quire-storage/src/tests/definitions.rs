@@ -226,6 +226,7 @@ fn views_read_again(commits: impl IntoIterator<Item = (Vec<CatalogChange>, Strea
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            over_limit: None,
             incarnation: None,
             stream,
         };

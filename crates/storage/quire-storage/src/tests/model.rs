@@ -129,6 +129,7 @@ impl World {
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            over_limit: None,
             incarnation: None,
             stream: Default::default(),
         }))

@@ -1,6 +1,10 @@
 //! Commits that take a while: asked about again, held up, or large.
 
+use std::sync::Arc;
+
 use futures::future::join_all;
+use quire_log::Level;
+use quire_types::{Catalog, DatabaseChange, DatabaseDef, FIRST_DATABASE, SIZE_LIMIT_SETTING};
 
 use super::*;
 
@@ -101,4 +105,47 @@ async fn a_large_entry_is_the_same_on_every_node() {
     for member in &mut members {
         member.stop().await;
     }
+}
+
+/// Returns a commit that changes the size limit of the first database.
+fn change_limit(txn: u128, was: Option<u64>, now: Option<u64>) -> Commit {
+    let with_limit = |bytes| {
+        let mut database = DatabaseDef::clone(Catalog::initial().databases.get(&FIRST_DATABASE.0).unwrap());
+        database.set_number(SIZE_LIMIT_SETTING, bytes);
+        Some(Arc::new(database))
+    };
+    Commit { catalog: vec![CatalogChange::Database(DatabaseChange { was: with_limit(was), now: with_limit(now) })], ..create(txn) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_filled_its_database_keeps_its_outcome() {
+    const OVER_LIMIT: Outcome = Outcome::OverLimit { bytes_max: 2 };
+    let dir = tempfile::tempdir().unwrap();
+    let mut members = group(dir.path(), 1).await;
+    let log = snapshot(&members, "", 0).await[0].log_id.clone();
+    let deadline = clock::now() + WAIT;
+    while status(&members[0]).await.level < Level::ELEVENTH.0 {
+        assert!(clock::now() < deadline, "the log stays at a lower level");
+        clock::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(commit(&members, &log, create(1)).await, Outcome::Committed(Lsn(1)));
+    assert_eq!(commit(&members, &log, change_limit(2, None, Some(2))).await, Outcome::Committed(Lsn(2)));
+    // Each of these inserts has two bytes.
+    assert_eq!(commit(&members, &log, insert(10)).await, Outcome::Committed(Lsn(3)));
+    assert_eq!(commit(&members, &log, insert(11)).await, OVER_LIMIT);
+    assert_eq!(commit(&members, &log, insert(10)).await, Outcome::Committed(Lsn(3)));
+
+    let write = TableWrite { table: TABLE, version: 1, deletes: vec![RowId(0)], ..TableWrite::default() };
+    let both = request(&log, &[insert(12), Commit { snapshot: Lsn(3), writes: vec![write], ..insert(13) }]);
+    let reply = client(&members[0]).await.commit(both).await.unwrap().into_inner();
+    let outcomes: Vec<Outcome> = reply.outcomes.into_iter().map(|outcome| Outcome::try_from(outcome).unwrap()).collect();
+    assert_eq!(outcomes, [OVER_LIMIT, Outcome::Committed(Lsn(4))]);
+
+    members[0].stop().await;
+    members[0].start().await;
+    assert_eq!(commit(&members, &log, insert(14)).await, OVER_LIMIT);
+    assert_eq!(commit(&members, &log, change_limit(3, Some(2), Some(100))).await, Outcome::Committed(Lsn(5)));
+    assert_eq!(commit(&members, &log, insert(11)).await, OVER_LIMIT);
+    assert_eq!(commit(&members, &log, insert(15)).await, Outcome::Committed(Lsn(6)));
+    members[0].stop().await;
 }

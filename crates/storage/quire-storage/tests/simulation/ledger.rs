@@ -383,6 +383,7 @@ pub(super) fn commit(txn_id: TxnId, snapshot: Lsn, write: TableWrite) -> Commit 
         needs: vec![],
         notifications: vec![],
         lacks_locks: false,
+        over_limit: None,
         incarnation: None,
         stream: Default::default(),
     }
