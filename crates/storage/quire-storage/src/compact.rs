@@ -7,7 +7,7 @@
 //! The leader plans and commits: `choose` picks jobs from the manifest and `indexing` from the footers. A worker (see `jobs`) runs `merge`
 //! and stores the outputs. No segment is the input of two jobs at once.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use quire_kit::clock::{self, Instant};
 use quire_kit::{Backoff, Shutdown, task};
 use quire_objects::{ObjectError, Objects};
 use quire_types::counters::{Latest, Sum};
-use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentId, SegmentMeta, TableDef, TableId, TableView};
+use quire_types::{Compact, LogEntry, Outcome, RowSet, SegmentId, SegmentMeta, TableDef, TableId, TableView, View};
 use tokio::sync::{RwLock, Semaphore};
 
 use crate::jobs::workers::Workers;
@@ -119,6 +119,32 @@ struct TableState {
     begun: HashMap<Queue, usize>,
 }
 
+impl TableState {
+    /// Whether a table that has no further job now may get one although it does not change. Beside the table, a choice depends on the
+    /// begun jobs, on the claims and the free slots if a segment is incomplete, and on the pass if a segment was counted in this one.
+    fn expects_job(&self, rows: &TableView, pass: u64) -> bool {
+        !self.busy.is_empty() || self.footers.incomplete(rows).next().is_some() || self.counted.values().any(|count| count.pass == pass)
+    }
+}
+
+/// The tables that the next pass visits: those that differ from `seen`, and the unsettled ones.
+#[derive(Default)]
+struct Agenda {
+    seen: Arc<View>,
+    /// The tables that may get a job without a further change.
+    unsettled: BTreeSet<TableId>,
+}
+
+impl Agenda {
+    /// Takes the tables of a pass off the agenda.
+    fn take_tables(&mut self, view: &Arc<View>) -> BTreeSet<TableId> {
+        let mut tables = view.changed_tables(&self.seen);
+        tables.append(&mut self.unsettled);
+        self.seen = view.clone();
+        tables
+    }
+}
+
 /// A kind of job, and whether the job is quick. Each queue of a table has its own limit, so that no kind keeps another from the workers.
 type Queue = (&'static str, bool);
 
@@ -148,6 +174,7 @@ impl Drop for Begun<'_> {
 /// Compacts until `shutdown`. Runs on every node, acts on the leader.
 pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown) {
     let (mut running, mut last_pass, mut pause) = (FuturesUnordered::new(), clock::now(), compactor.tick);
+    let mut agenda = Agenda::default();
     loop {
         let table = tokio::select! {
             biased;
@@ -164,7 +191,7 @@ pub(crate) async fn run_compactor(compactor: Arc<Compactor>, shutdown: Shutdown)
             }
             Some(table) = running.next() => table,
         };
-        running.extend(compactor.plan(table).into_iter().map(|begun| Box::pin(compactor.run(begun))));
+        running.extend(compactor.plan(&mut agenda, table).into_iter().map(|begun| Box::pin(compactor.run(begun))));
     }
 }
 
@@ -191,35 +218,51 @@ impl Compactor {
         }
     }
 
-    /// Begins the jobs that are due for one table, or for all tables, as far as the workers can soon take them. No job begins while
-    /// the object store is known to be down.
-    fn plan(&self, only: Option<TableId>) -> Vec<Begun<'_>> {
+    /// Begins the jobs that are due for one table, or for the tables of the agenda, as far as the workers can soon take them. No job begins
+    /// while the object store is known to be down.
+    fn plan(&self, agenda: &mut Agenda, only: Option<TableId>) -> Vec<Begun<'_>> {
         if !self.replica.leads_primary() {
+            // The first pass as a leader visits every table.
+            let mut tables = self.tables.lock();
+            tables.retain(|_, known| !known.busy.is_empty());
+            *agenda = Agenda { seen: Arc::default(), unsettled: tables.keys().copied().collect() };
             return vec![];
         }
         if self.objects.outage().is_some() {
             // The first pass after the outage tries every table at once.
-            for known in self.tables.lock().values_mut() {
-                known.retry = None;
+            let mut tables = self.tables.lock();
+            for table in &agenda.unsettled {
+                tables.entry(*table).and_modify(|known| known.retry = None);
             }
             return vec![];
         }
-        let (view, capacity, mut begun) = (self.replica.view(), self.workers.capacity(), vec![]);
+        let view = self.replica.view();
+        let visited = only.map_or_else(|| agenda.take_tables(&view), |table| BTreeSet::from([table]));
+        let capacity = self.workers.capacity();
+        let mut begun = vec![];
         let mut tables = self.tables.lock();
-        let defs: Vec<_> = match only {
-            Some(table) => view.catalog.tables.get(&table).into_iter().collect(),
-            None => {
-                tables.retain(|table, known| view.tables.contains_key(table) || !known.busy.is_empty());
-                view.catalog.tables.values().collect()
+        for table in visited {
+            let rows = view.tables.get(&table).filter(|rows| !rows.segments.is_empty());
+            let Some((def, rows)) = view.catalog.tables.get(&table).zip(rows) else {
+                if tables.get(&table).is_some_and(|known| !known.busy.is_empty()) {
+                    agenda.unsettled.insert(table);
+                } else {
+                    tables.remove(&table);
+                }
+                continue;
+            };
+            let known = tables.entry(table).or_default();
+            if known.retry.as_ref().is_some_and(|(at, _)| clock::now() < *at) {
+                agenda.unsettled.insert(table);
+                continue;
             }
-        };
-        for def in defs {
-            let (rows, known) = (view.tables.get(&def.id), tables.entry(def.id).or_default());
-            let Some(rows) = rows.filter(|_| known.retry.as_ref().is_none_or(|(at, _)| *at <= clock::now())) else { continue };
             known.counted.retain(|id, _| rows.segments.iter().any(|s| s.id == *id));
-            known.footers.look(def, rows);
+            let has_seen_all = known.footers.look(def, rows);
             while let Some(job) = self.next(def, rows, known, capacity) {
-                begun.push(self.begin(def.id, known, job));
+                begun.push(self.begin(table, known, job));
+            }
+            if !has_seen_all || known.expects_job(rows, self.pass.load(Ordering::Relaxed)) {
+                agenda.unsettled.insert(table);
             }
         }
         begun
@@ -384,4 +427,48 @@ impl Compactor {
 
 pub(crate) fn key(segment: &SegmentMeta) -> String {
     SegmentMeta::object_key(segment.table, segment.id, segment.term)
+}
+
+#[cfg(test)]
+mod tests {
+    use quire_segment::RUN_ROWS_MIN;
+    use quire_types::{CatalogChange, Change, DEFAULT_SCHEMA, Lsn};
+
+    use super::*;
+    use crate::tests::samples::{segment, table};
+
+    #[test]
+    fn a_pass_visits_the_changed_and_the_unsettled_tables() {
+        let created = [1, 2, 3].map(|id| Change::catalog(CatalogChange::CreateTable(table(id, DEFAULT_SCHEMA.0))));
+        let mut view: View = View::default();
+        view.apply(Lsn(1), &created);
+        let mut agenda = Agenda::default();
+        assert_eq!(agenda.take_tables(&Arc::new(view.clone())), BTreeSet::from([1, 2, 3].map(TableId)));
+        agenda.unsettled.insert(TableId(1));
+        view.apply(Lsn(2), &[Change::SegmentAdded(Arc::new(segment(3, 7, 100)))]);
+        assert_eq!(agenda.take_tables(&Arc::new(view.clone())), BTreeSet::from([1, 3].map(TableId)));
+        assert!(agenda.take_tables(&Arc::new(view)).is_empty());
+    }
+
+    #[test]
+    fn a_table_is_unsettled_during_a_job_and_in_the_pass_of_a_count() {
+        let rows: TableView = TableView::default();
+        let mut known = TableState::default();
+        assert!(!known.expects_job(&rows, 5));
+        known.busy.insert(SegmentId(7));
+        assert!(known.expects_job(&rows, 5));
+        known.busy.clear();
+        known.counted.insert(SegmentId(7), DeleteCount { of: 1, pass: 5 });
+        assert_eq!([5, 6].map(|pass| known.expects_job(&rows, pass)), [true, false]);
+    }
+
+    #[test]
+    fn a_look_tells_that_footers_are_left() {
+        let def = table(1, DEFAULT_SCHEMA.0);
+        let segments: Vec<_> = (0..40).map(|id| Arc::new(SegmentMeta { rows: RUN_ROWS_MIN, ..segment(1, id, 100) })).collect();
+        let rows = TableView { segments: Arc::new(segments), ..TableView::default() };
+        let mut footers = SeenFooters::default();
+        assert!(!footers.look(&def, &rows));
+        assert!(footers.look(&def, &rows));
+    }
 }

@@ -38,8 +38,8 @@ enum Seen {
 
 impl SeenFooters {
     /// Parses some footers of the table's own segments that are new. Segments shared from another table are skipped, since a rewrite would
-    /// copy them; they get their index data when a compute node asks.
-    pub(super) fn look(&mut self, def: &TableDef, rows: &TableView) {
+    /// copy them; they get their index data when a compute node asks. Returns false if footers may be left.
+    pub(super) fn look(&mut self, def: &TableDef, rows: &TableView) -> bool {
         if self.version != def.version {
             *self = SeenFooters { version: def.version, ..SeenFooters::default() };
         } else if self.segments.len() > 2 * rows.segments.len() {
@@ -49,10 +49,12 @@ impl SeenFooters {
         let rows_min = if CodeRun::wanted(def, CODE_ROWS_MIN).is_empty() { RUN_ROWS_MIN } else { CODE_ROWS_MIN };
         let own = rows.segments.iter().filter(|segment| segment.table == def.id && segment.rows >= rows_min);
         let unseen: Vec<_> = own.filter(|segment| !self.segments.contains_key(&segment.id)).take(FOOTERS_MAX).collect();
+        let has_seen_all = unseen.len() < FOOTERS_MAX;
         for segment in unseen {
             let is_indexed = self.indexed.remove(&segment.id);
             self.segments.insert(segment.id, Seen::of(def, segment, is_indexed));
         }
+        has_seen_all
     }
 
     /// Notes the segments that an indexing job has written under a definition of the table.
