@@ -73,6 +73,8 @@ pub use standby::StandbyOptions;
 mod pressure;
 pub use pressure::PressureOptions;
 
+mod size_limit;
+
 mod seal;
 pub use seal::SealOptions;
 
@@ -103,6 +105,8 @@ pub use collect::KeepOptions;
 mod publish;
 
 mod report;
+
+mod sizes;
 
 mod pages;
 

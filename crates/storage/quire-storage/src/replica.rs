@@ -26,17 +26,21 @@ use crate::raft::large_entries::LargeEntrySender;
 use crate::raft::{Duty, Group, Horizon, Leadership, Proposal, Raft};
 use crate::read_leases::{LEASE, ReadLeases};
 use crate::recent_notifications::{CommitNotifications, NotificationBuffer};
+use crate::sizes::{SizeTally, Sizes};
 use crate::store::{Family, OrderedStore, StoreFailure};
 use crate::store_clock::StoreClock;
 use crate::writer_lease::WriterLease;
 
-/// The number of recent log entries whose changes are cached for callers that lag slightly. Other callers get the whole view.
+/// The number of recent log entries whose changes are cached for callers that lag slightly, or one for each table if that is more.
+/// Other callers get the whole view.
 const RECENT_MAX: usize = 4096;
-/// The maximum total number of changes cached for recent log entries.
+/// The maximum total number of changes cached for recent log entries, or one for each table if that is more.
 const RECENT_CHANGES_MAX: usize = 65_536;
-/// The maximum size of a log entry whose rows are cached along with the recent changes, since readers will want them next; that cache
-/// totals 32 MiB. The rows of larger entries are fetched by a separate request.
+/// The maximum size of a log entry whose rows are cached along with the recent changes, since readers will want them next. The rows of
+/// larger entries are fetched by a separate request.
 pub(crate) const RECENT_ENTRY_BYTES_MAX: usize = 8 << 10;
+/// The maximum total size of the cached rows: 32 MiB.
+const RECENT_ROW_BYTES_MAX: usize = RECENT_MAX * RECENT_ENTRY_BYTES_MAX;
 
 /// The timeout for a majority to confirm that this node leads, enough for a slow link. The caller looks for another leader meanwhile.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
@@ -66,6 +70,7 @@ struct PublishedView {
     /// The effects of recent log entries, oldest first and without gaps.
     recent: VecDeque<Arc<AppliedEntry>>,
     recent_changes: usize,
+    recent_row_bytes: usize,
     notified: NotificationBuffer,
 }
 
@@ -92,6 +97,10 @@ pub(crate) struct AppliedEntry {
 impl AppliedEntry {
     pub(crate) fn new(lsn: Lsn, changes: Vec<Change>, rows: Vec<(TableId, RowId, Bytes)>) -> AppliedEntry {
         AppliedEntry { lsn, changes, rows, encoded: OnceLock::new() }
+    }
+
+    fn row_bytes(&self) -> usize {
+        self.rows.iter().map(|(_, _, rows)| rows.len()).sum()
     }
 }
 
@@ -123,11 +132,18 @@ impl PublishedState {
         notified.into_iter().for_each(|told| shown.notified.add(told));
         for told in told {
             shown.recent_changes += told.changes.len();
+            shown.recent_row_bytes += told.row_bytes();
             shown.recent.push_back(Arc::new(told));
         }
-        while shown.recent.len() > RECENT_MAX || shown.recent_changes > RECENT_CHANGES_MAX {
+        // The whole view costs a caller at least one change for each table, so as many are worth keeping.
+        let tables = view.tables.len();
+        while shown.recent.len() > RECENT_MAX.max(tables)
+            || shown.recent_changes > RECENT_CHANGES_MAX.max(tables)
+            || shown.recent_row_bytes > RECENT_ROW_BYTES_MAX
+        {
             let Some(forgotten) = shown.recent.pop_front() else { break };
             shown.recent_changes -= forgotten.changes.len();
+            shown.recent_row_bytes -= forgotten.row_bytes();
         }
         if !Arc::ptr_eq(&shown.view.catalog, &view.catalog) {
             self.redefined.notify_one();
@@ -314,6 +330,7 @@ pub(crate) struct Replica {
     pub(crate) log_lease: Option<Arc<Lease>>,
     pub(crate) store_clock: StoreClock,
     counters: Mutex<Counters>,
+    sizes: Mutex<SizeTally>,
 }
 
 impl Replica {
@@ -335,6 +352,7 @@ impl Replica {
             log_lease,
             store_clock: StoreClock::default(),
             counters: Mutex::default(),
+            sizes: Mutex::default(),
         }
     }
 
@@ -349,6 +367,12 @@ impl Replica {
     /// Returns the read view of the database as of the last log entry that this node has applied.
     pub(crate) fn view(&self) -> Arc<View> {
         self.published.view()
+    }
+
+    /// Returns the sizes of all tables together.
+    pub(crate) fn sizes(&self) -> Sizes {
+        let mut tally = self.sizes.lock();
+        tally.sizes_of(self.view())
     }
 
     /// Locks the cluster's cumulative statistics of the current term. Only the leader has any.
@@ -659,5 +683,24 @@ mod tests {
         assert!(check_level(std::slice::from_ref(&entry), Level::FIRST).is_ok());
         let refused = check_level(&[entry], Level(0));
         assert!(matches!(refused, Err(ProposeError::NotYet { needed: Level::FIRST, in_force: Level(0) })), "{refused:?}");
+    }
+
+    #[test]
+    fn a_view_of_many_tables_keeps_more_entries_but_not_more_rows() {
+        let sends_whole_view = |tables: u32, row_bytes: usize| {
+            let mut view: View = View { lsn: Lsn(5000), ..View::default() };
+            for id in 0..tables {
+                view.tables.insert(TableId(id), Arc::default());
+            }
+            let rows = Bytes::from(vec![0u8; row_bytes]);
+            let told = (1..=5000).map(|lsn| AppliedEntry::new(Lsn(lsn), vec![], vec![(TableId(0), RowId(lsn), rows.clone())]));
+            let published = PublishedState::default();
+            published.name(Some("log".into()));
+            published.advance(view, told.collect(), vec![]);
+            published.since("log", Lsn(1), false).expect("the log has a name").full
+        };
+        assert!(sends_whole_view(10, 1));
+        assert!(!sends_whole_view(6000, 1));
+        assert!(sends_whole_view(6000, RECENT_ENTRY_BYTES_MAX));
     }
 }

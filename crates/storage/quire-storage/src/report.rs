@@ -1,15 +1,12 @@
 //! A storage node's metrics: log positions, disk space, and the sizes that sealing, compaction and garbage collection keep bounded.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quire_kit::{Shutdown, clock};
-use quire_types::{SegmentId, TableView, View};
 
 use crate::archive::upload::ArchiveStatus;
-use crate::compact::choose::{deleted_at_most, is_small};
 use crate::readers;
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -19,61 +16,6 @@ use crate::space::DiskMonitor;
 
 /// The interval between updates of the storage metrics. Prometheus scrapes about every 15 s.
 const EVERY: Duration = Duration::from_secs(2);
-
-/// Storage size totals over all tables.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Sizes {
-    /// The total number of rows in all deltas.
-    pub(crate) delta_rows: u64,
-    /// The total encoded size of all deltas.
-    pub(crate) delta_bytes: u64,
-    /// The total number of batches in all deltas.
-    pub(crate) delta_batches: u64,
-    /// The number of rows in the largest delta.
-    pub(crate) delta_rows_largest: u64,
-    /// The total number of segments.
-    pub(crate) segments: u64,
-    /// The number of segments that are small enough to be merged further.
-    pub(crate) small_segments: u64,
-    /// The total size of all segments.
-    pub(crate) segment_bytes: u64,
-    /// The estimated size of the segments' rows that are not deleted.
-    pub(crate) live_bytes: u64,
-    /// The number of deleted rows that are still stored.
-    pub(crate) deleted_rows: u64,
-}
-
-impl Sizes {
-    /// Computes the sizes of segments and deltas, summed over all tables of a read view.
-    pub(crate) fn of(view: &View) -> Sizes {
-        let mut sizes = Sizes::default();
-        let mut seen = HashSet::new();
-        view.tables.values().for_each(|rows| sizes.add(rows, &mut seen));
-        sizes
-    }
-
-    /// Adds one table's sizes to the totals. A shared segment is counted only for the first table that has it.
-    fn add(&mut self, rows: &TableView, seen: &mut HashSet<SegmentId>) {
-        self.delta_rows += rows.delta.rows();
-        self.delta_bytes += rows.delta.bytes();
-        self.delta_batches += rows.delta.len() as u64;
-        self.delta_rows_largest = self.delta_rows_largest.max(rows.delta.rows());
-
-        self.deleted_rows += rows.deleted.len();
-        let (mut stored, mut bytes, mut deleted) = (0, 0, 0);
-        for segment in rows.segments.iter().filter(|segment| seen.insert(segment.id)) {
-            self.segments += 1;
-            self.small_segments += u64::from(is_small(segment));
-            stored += segment.rows;
-            bytes += segment.bytes;
-            deleted += deleted_at_most(segment, &rows.deleted);
-        }
-        // Segments' id ranges may overlap, so cap the estimate at the table's number of deleted rows.
-        let live = 1.0 - deleted.min(rows.deleted.len()).min(stored) as f64 / stored.max(1) as f64;
-        self.segment_bytes += bytes;
-        self.live_bytes += (bytes as f64 * live) as u64;
-    }
-}
 
 /// Updates the storage metrics until `shutdown`. Each gauge is labelled with the node's id, since `quire dev` runs several nodes in one
 /// process.
@@ -125,7 +67,7 @@ fn report(replica: &Replica, retired: &RetiredSegments, space: &DiskMonitor, arc
     set("quire_archive_lsn", progress.through.0 as f64);
     set("quire_archive_lag_seconds", progress.lag.as_secs_f64());
     set("quire_archive_queued_bytes", progress.queued_bytes as f64);
-    let sizes = Sizes::of(&view);
+    let sizes = replica.sizes();
     let (waiting, waiting_bytes) = retired.size();
     set("quire_storage_tables", view.tables.len() as f64);
     set("quire_storage_delta_rows", sizes.delta_rows as f64);

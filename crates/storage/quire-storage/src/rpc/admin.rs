@@ -19,7 +19,6 @@ use crate::raft::Duty;
 use crate::raft::membership_change::{ChangeError, MembershipChanger, MembershipRequest};
 use crate::raft::rejoin_guard::RejoinGate;
 use crate::replica::Replica;
-use crate::report::Sizes;
 use crate::rpc::announced::AnnouncedServers;
 use crate::rpc::holds::Holds;
 use crate::seal::Sealer;
@@ -50,7 +49,7 @@ impl v1::admin_server::Admin for AdminService {
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
         let metrics = self.replica.raft().metrics().borrow_watched().clone();
         let view = self.replica.view();
-        let sizes = Sizes::of(&view);
+        let sizes = self.replica.sizes();
         let archived = self.archived.progress();
         let (disk_free_bytes, disk_total_bytes) = self.space.measure().unwrap_or_default();
         let outage = |outage: Outage| v1::StoreOutage { lasted_ms: outage.lasted.as_millis() as u64, reason: outage.reason };
