@@ -88,8 +88,13 @@ impl Pressure {
 }
 
 /// Whether a table has more delta batches than back-pressure allows outside an outage of the object store.
+pub(crate) fn is_backlog(rows: &TableView) -> bool {
+    rows.delta.len() >= BACKLOG_BATCHES_MIN
+}
+
+/// Whether any table's delta is a backlog. This visits every table.
 pub(crate) fn has_backlog(view: &View) -> bool {
-    view.tables.values().any(|rows| rows.delta.len() >= BACKLOG_BATCHES_MIN)
+    view.tables.values().any(|rows| is_backlog(rows))
 }
 
 fn share(measure: u64, bound: u64) -> f64 {
@@ -139,6 +144,7 @@ mod tests {
             needs: vec![],
             notifications: vec![],
             lacks_locks: false,
+            over_limit: None,
             incarnation: None,
             stream: Default::default(),
         }

@@ -15,13 +15,13 @@ use quire_iceberg::DataFile;
 use quire_kit::Shutdown;
 use quire_kit::clock::{self, Instant};
 use quire_objects::{ObjectError, Objects};
-use quire_types::{Catalog, DatabaseId, LogTime, Lsn, Publication, SegmentMeta, TableId, View};
+use quire_types::{Catalog, DatabaseId, ICEBERG_SETTING, LogTime, Lsn, Publication, SegmentMeta, TableId, View};
 
 use crate::KeepOptions;
 use crate::jobs::JobError;
 use crate::jobs::workers::Workers;
 use crate::pages::PageStore;
-use crate::pressure::has_backlog;
+use crate::pressure::is_backlog;
 use crate::readers::{PUBLISHER, PUBLISHER_NAME};
 use crate::replica::Replica;
 use crate::retired::RetiredSegments;
@@ -241,7 +241,7 @@ impl Publisher {
             let mut databases = BTreeMap::new();
             loop {
                 // A round reads all delta rows of the published tables.
-                if self.objects.outage().is_none() && !has_backlog(&self.replica.view()) {
+                if self.objects.outage().is_none() && !has_published_backlog(&self.replica.view()) {
                     self.run_round(&mut databases, &files).await;
                 }
                 clock::sleep(TICK).await;
@@ -262,8 +262,7 @@ impl Publisher {
 
     async fn run_round(&self, databases: &mut BTreeMap<DatabaseId, Database>, files: &Arc<Files>) {
         let (view, began) = (self.replica.view(), clock::now());
-        let published: Vec<DatabaseId> =
-            view.catalog.databases.values().filter(|database| database.is_published()).map(|database| database.id).collect();
+        let published = published_databases(&view);
         databases.retain(|id, _| published.contains(id));
         self.publications.0.lock().retain(|id, _| published.contains(id));
         let needed = databases.values().flat_map(|database| database.tables.values()).filter_map(|table| table.snapshots.needed_from());
@@ -320,4 +319,16 @@ impl Publisher {
         self.publications.replace(round.catalog.database, database, round.files);
         metrics::histogram!("quire_iceberg_publish_seconds").record(clock::since(round.began).as_secs_f64());
     }
+}
+
+/// Returns the databases that are published, ordered by id.
+fn published_databases(view: &View) -> Vec<DatabaseId> {
+    let with_setting = view.catalog.databases_with(ICEBERG_SETTING).into_iter();
+    with_setting.filter(|database| database.is_published()).map(|database| database.id).collect()
+}
+
+/// Whether the delta of a published table is a backlog.
+fn has_published_backlog(view: &View) -> bool {
+    let mut tables = published_databases(view).into_iter().flat_map(|database| view.catalog.tables_in(database));
+    tables.any(|table| view.tables.get(&table).is_some_and(|rows| is_backlog(rows)))
 }

@@ -223,10 +223,11 @@ pub(crate) async fn write(
     let prefix = ArchiveKeys::of(log).checkpoint(view.lsn, random::u64());
     let mut parts = Parts { objects, store, log, lsn: view.lsn, at, prefix: &prefix, count: 0, bytes: 0 };
     let mut done = v1::ArchiveCheckpoint { log: log.to_string(), lsn: view.lsn.0, at_us: at.0, level: level.0, ..Default::default() };
-    match described {
-        None => parts.write(view.dump(), |_, _, _| {}).await?,
-        Some(_) => parts.write(view.outline(), |_, _, _| {}).await?,
-    }
+    // Listing the changes visits every table, which must not hold up the runtime's threads.
+    let whole = view.clone();
+    let names_segments = described.is_some();
+    let changes = task::blocking(move || if names_segments { whole.outline() } else { whole.dump() }).await;
+    parts.write(changes, |_, _, _| {}).await?;
     (done.parts, done.bytes) = (parts.count as u32, parts.bytes);
     if let Some(described) = described {
         parts.write(described.missing(view), |key, changes, bytes| described.add(key, changes, bytes)).await?;
