@@ -21,8 +21,9 @@ pub(crate) fn writes((lsn, at): (Lsn, LogTime), changes: &[Change], before: Opti
         return vec![];
     }
     let write = |event: Event| put(key(PREFIX, &[lsn.0, event.table.0.into()]), r::Record::Loss(event.into()));
+    // The drop of a database is the last change of the catalog. Changes of slots and of transaction ids may follow it.
     if let (Some(CatalogChange::Database(DatabaseChange { was: Some(was), now: None })), Some(before)) =
-        (changes.last().and_then(Change::as_catalog), before)
+        (changes.iter().rev().find_map(Change::as_catalog), before)
     {
         let owner = before.catalog.owner_of(RightsTarget::Database(was.id));
         let dropped = Some(NameAndOwner { database: was.id, schema: String::new(), name: was.name.clone(), owner });
