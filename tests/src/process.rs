@@ -69,6 +69,8 @@ impl Process {
             command.env("QUIRE_WARM_UP_TIME", "0s");
             // Released page servers lack the flag that other nodes get for this.
             command.env("QUIRE_TOUCH_MEMORY", "0");
+            // Tests count commits, tables and objects, to which a node that stops would add its usage.
+            command.env("QUIRE_USAGE_HISTORY", "0s");
         }
         // A plan that DataFusion would have to coerce is an error.
         command.env("QUIRE_CHECK_PLANS", "1");
