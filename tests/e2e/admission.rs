@@ -1,6 +1,9 @@
 //! Large queries queue. `make elastic` tries many of them against a memory limit.
 
-use anyhow::{Result, ensure};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use futures::future::join_all;
 use quire_tests::{Quire, blocked, lines, program, sqlstate, until_lines};
 
 use crate::peers::pid_of;
@@ -60,4 +63,38 @@ async fn a_query_that_waits_for_a_lock_or_its_client_leaves_its_place() -> Resul
     ensure!(lines(&holder, "FETCH 1 FROM resting").await? == ["1000|0"]);
     holder.batch_execute("COMMIT").await?;
     quire.stop().await
+}
+
+#[tokio::test]
+async fn a_query_waits_for_two_of_another_database_s_fifty() -> Result<()> {
+    let quire = with_one_place().await?;
+    let watcher = quire.connect().await?;
+    watcher.batch_execute("CREATE DATABASE branch TEMPLATE quire").await?;
+    let branch = quire.connect_in(0, "branch").await?;
+    let mut crowd = vec![];
+    for _ in 0..51 {
+        crowd.push(quire.connect().await?);
+    }
+    let endless = format!("FROM pg_stat_activity WHERE query = '{ENDLESS}' AND state = 'active'");
+    let queued_of_all = format!("SELECT count(*) FILTER (WHERE wait_event = 'Admission'), count(*) {endless}");
+    let cancel_running = format!("SELECT pg_cancel_backend(pid) {endless} AND wait_event IS DISTINCT FROM 'Admission'");
+    let cancel_two = async {
+        until_lines(&watcher, "SELECT wait_event FROM pg_stat_activity WHERE datname = 'branch'", &["Admission"]).await?;
+        for counts in ["50|51", "49|50"] {
+            until_lines(&watcher, &queued_of_all, &[counts]).await?;
+            ensure!(lines(&watcher, &cancel_running).await? == ["t"]);
+        }
+        anyhow::Ok(())
+    };
+    let overtake = Box::pin(async {
+        until_lines(&watcher, &queued_of_all, &["50|51"]).await?;
+        let (rows, ()) = tokio::try_join!(lines(&branch, LARGE), cancel_two)?;
+        ensure!(rows == ["1000"], "{rows:?}");
+        until_lines(&watcher, &queued_of_all, &["48|49"]).await
+    });
+    tokio::select! {
+        ends = join_all(crowd.iter().map(|client| sqlstate(client, ENDLESS))) => bail!("the endless queries have ended: {ends:?}"),
+        passed = tokio::time::timeout(Duration::from_secs(90), overtake) => passed.context("the branch's query still waits")??,
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use quire_tests::{Cluster, Quire, connect_with, lines, program, sqlstate};
+use quire_tests::{Cluster, NodeStatus, Quire, connect_with, lines, program, sqlstate};
 
 use crate::compaction::{at_rest, objects};
 use crate::undo::{each, point};
@@ -154,4 +154,36 @@ async fn objects_stay_until_the_last_branch_is_dropped() -> Result<()> {
     }
     until_collected(&cluster).await?;
     cluster.stop().await
+}
+
+#[tokio::test]
+async fn idle_branches_are_still_sealed_and_merged() -> Result<()> {
+    let builder = Cluster::builder().compute_nodes(1).storage_flag("--seal-age", "200ms");
+    let mut cluster = builder.allow_log("\"level\":\"WARN\"").start().await?;
+    let source = cluster.connect(0).await?;
+    source.batch_execute("CREATE TABLE notes (n int); INSERT INTO notes VALUES (0)").await?;
+    cluster.sealed().await?;
+    for number in 0..100 {
+        source.batch_execute(&format!("CREATE DATABASE branch_{number} TEMPLATE quire")).await?;
+    }
+    let address = cluster.addresses().remove(0);
+    let insert = "INSERT INTO notes VALUES (1)";
+    let merged = connect_with(&address, "dbname=branch_7").await?;
+    for _ in 0..8 {
+        merged.batch_execute(insert).await?;
+        cluster.sealed().await?;
+    }
+    // The shared segment counts once. Eight of the branch's nine have become one.
+    cluster.status_until("merged", |nodes| nodes.iter().all(|node| node.segments <= 3)).await?;
+
+    let orphaned = connect_with(&address, "dbname=branch_42").await?;
+    let (leader, _) = cluster.leader_and_follower().await?;
+    orphaned.batch_execute(insert).await?;
+    cluster.storage(leader).kill9()?;
+    for (client, rows) in [(&source, "1"), (&merged, "9"), (&orphaned, "2")] {
+        assert_eq!(lines(client, "SELECT count(*) FROM notes").await?, [rows]);
+    }
+    let has_sealed = |node: &NodeStatus| node.role == "leader" && node.delta_rows == 0;
+    cluster.status_until("sealed by the new leader", |nodes| nodes.iter().any(has_sealed)).await?;
+    Ok(())
 }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::Quire;
+use quire_tests::{Quire, lines};
 
 const DATABASE: &str = "\
 CREATE TABLE parent (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name varchar(20) NOT NULL DEFAULT 'x', \
@@ -261,4 +261,33 @@ async fn a_dump_has_bm25_indexes_and_the_views_that_score_by_them() -> Result<()
         SELECT id, body <@> 'wing' FROM parted ORDER BY 2;
         SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;";
     check(database, look).await
+}
+
+#[tokio::test]
+async fn a_dump_of_all_databases_has_their_limits_and_expiry_but_no_usage() -> Result<()> {
+    let mut from = Quire::builder().flag("--usage-history", "35d").start().await?;
+    let database = "
+        CREATE DATABASE shop;
+        ALTER DATABASE shop SET quire.size_limit = '5GB';
+        ALTER DATABASE shop SET quire.memory_limit = '64MB';
+        ALTER DATABASE shop SET quire.time_limit = '1min';
+        ALTER DATABASE shop SET quire.expires_at = '2100-01-01 01:00+01';";
+    psql(&from, database)?;
+    // A node writes its usage when it stops.
+    from.stop().await?;
+    from.restart().await?;
+    assert_eq!(lines(&from.connect().await?, "SELECT count(*) > 0 FROM quire_usage").await?, ["t"]);
+
+    // Each cluster has the role and the database `quire` from its start.
+    let url = format!("postgres://quire@{}/quire", from.address());
+    let dumped = Command::new("pg_dumpall").args(["--dbname", &url, "--exclude-database", "quire"]).output()?;
+    ensure!(dumped.status.success(), "{}", String::from_utf8_lossy(&dumped.stderr));
+    let script = String::from_utf8(dumped.stdout)?.replace("CREATE ROLE quire;", "");
+    ensure!(script.contains("template1") && !script.contains("pg_quire"), "{script}");
+    let to = Quire::dev().await?;
+    psql(&to, &script)?;
+    let limits = "SELECT size_limit, memory_limit, time_limit_ms, expires_at = '2100-01-01 00:00Z' FROM quire_databases
+        WHERE datname = 'shop'";
+    assert_eq!(lines(&to.connect().await?, limits).await?, ["5368709120|67108864|60000|t"]);
+    Ok(())
 }

@@ -12,6 +12,7 @@ use tokio_postgres::Client;
 use crate::archive::archived;
 use crate::compaction::objects;
 use crate::copy::copy_in;
+use crate::expiry::{set_expiry, until_dropped};
 use crate::log_store::expect_refusal;
 use crate::transaction_ids::EarlierIds;
 use crate::undo::{each, point};
@@ -332,6 +333,23 @@ async fn a_switch_loses_nothing_and_background_work_moves_along() -> Result<()> 
     assert_eq!(lines(&primary.client, RECOVERY).await?, ["t|on"]);
     program::run(&["admin", "verify", "--from", &standby.site.store, "--read-pages"]).await?.ok()?;
     Ok(())
+}
+
+#[tokio::test]
+async fn a_standby_keeps_time_limits_and_drops_an_expired_database_once_promoted() -> Result<()> {
+    let [mut primary, standby] = start_pair().await?;
+    each(&primary.client, &["CREATE DATABASE shop", "ALTER DATABASE shop SET quire.time_limit = '100ms'"]).await?;
+    set_expiry(&primary.client, "shop", "+2 s").await?;
+    // The primary's compute node would drop the database.
+    primary.compute.process.kill9()?;
+    primary.run_admin(&["demote"]).await?.ok()?;
+    catch_up(&standby.storage, &primary.storage).await?;
+    assert_eq!(sqlstate(&standby.connect_in("shop").await?, "SELECT pg_sleep(20)").await?, "57014");
+    let is_overdue = "SELECT expires_at + interval '2 s' < now() FROM quire_databases WHERE datname = 'shop'";
+    until_lines(&standby.client, is_overdue, &["t"]).await?;
+    ensure!(!standby.compute.last_log()?.contains("expired database"), "the standby tries the drop");
+    standby.run_admin(&["promote"]).await?.ok()?;
+    until_dropped(&standby.client, "shop").await
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quire_tests::{Cluster, NodeStatus, program};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -69,6 +69,29 @@ async fn collations_and_locales_are_accepted_before_storage_is_upgraded() -> Res
     }
     drop(client);
     cluster.stop().await
+}
+
+/// Storage of the binary in `QUIRE_BEFORE` may be below the feature level 11, and would not enforce a limit then.
+#[tokio::test]
+async fn limits_and_expiry_are_refused_below_their_feature_level() -> Result<()> {
+    let before = std::env::var_os("QUIRE_BEFORE").map(PathBuf::from);
+    let mut cluster = Cluster::builder().storage_nodes(1).compute_nodes(1).program(before).start().await?;
+    cluster.compute(0).stop().await?;
+    cluster.compute(0).set_program(None);
+    cluster.compute(0).restart().await?;
+    let status = program::run(&["admin", "status", "--format", "json", "--storage", &cluster.storage_addresses()[0]]).await?.ok()?;
+    let status: serde_json::Value = serde_json::from_str(&status.out)?;
+    let level = status["nodes"][0]["status"]["level"].as_u64().with_context(|| format!("no level in {status}"))?;
+    let client = cluster.connect(0).await?;
+    for setting in ["size_limit = '5GB'", "memory_limit = '64MB'", "time_limit = '1min'", "expires_at = '+1 day'"] {
+        let sql = format!("ALTER DATABASE quire SET quire.{setting}");
+        if level < 11 {
+            assert_eq!(quire_tests::sqlstate(&client, &sql).await?, "55000", "{sql}");
+        } else {
+            client.batch_execute(&sql).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Upgrades from the binary in `QUIRE_BEFORE`, which `make upgrade` sets, or else from the binary under test to itself.
