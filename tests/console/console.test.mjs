@@ -5,6 +5,7 @@ import process from 'node:process'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { chromium } from 'playwright-core'
+import { screenshot, VIEWPORT } from './screenshots.mjs'
 import { ADMIN, Server } from './server.mjs'
 
 /** @typedef {import('./server.mjs').Role} Role */
@@ -47,7 +48,7 @@ async function until(what, isSo) {
 
 /** All tests use one tab, because a new one costs more than most tests. */
 async function openTab() {
-  const context = await browser.newContext({ colorScheme: 'light' })
+  const context = await browser.newContext({ colorScheme: 'light', viewport: VIEWPORT })
   context.setDefaultTimeout(PATIENCE_MS)
   context.on('request', (request) => request.url().startsWith(`${server.origin}/`) || complaints.push(`a request to ${request.url()}`))
   page = await context.newPage()
@@ -120,6 +121,14 @@ function rows(name) {
 async function runInEditor(text, button = 'Run') {
   await page.getByRole('textbox', { name: 'SQL' }).fill(text)
   await page.getByRole('button', { name: button }).click()
+}
+
+/**
+ * The row of a database.
+ * @param {string} name
+ */
+function database(name) {
+  return rows('Databases and branches').filter({ has: page.locator('b').and(page.getByText(name, { exact: true })) })
 }
 
 /** @param {string} text */
@@ -256,7 +265,7 @@ describe('the console', () => {
   it('shows the disks of the storage nodes', () =>
     onPage(ADMIN, 'Cluster', () => rows('Storage nodes').getByText(/^\d+ % of [\d.,]+ .iB$/).nth(2).waitFor()))
 
-  it('shows failed jobs, and views that fail to refresh', async () => {
+  it('lists jobs and materialized views, and shows their failures', async () => {
     try {
       await onPage(ADMIN, 'Jobs', async () => {
         await page.getByText('This database has no pg_cron').waitFor()
@@ -264,10 +273,17 @@ describe('the console', () => {
         await server.psql("CREATE MATERIALIZED VIEW quotient WITH (refresh_every = '1s') AS SELECT 1 / n AS q FROM divisor")
         await server.psql('CREATE EXTENSION pg_cron')
         await server.psql("SELECT cron.schedule('divide', '1 seconds', 'SELECT 1 / 0')")
+        await server.psql("SELECT cron.schedule('tidy', '1 seconds', 'SELECT 1')")
+        await server.psql("SELECT cron.alter_job(cron.schedule('paused', '@yearly', 'SELECT 2'), active := false)")
+        await server.psql('CREATE MATERIALIZED VIEW by_hand AS SELECT n FROM divisor')
+        await rows('All jobs').filter({ hasText: 'tidy' }).filter({ hasText: 'succeeded' }).waitFor()
+        await rows('All jobs').filter({ hasText: '@yearly' }).filter({ hasText: 'inactive' }).waitFor()
+        await rows('Materialized views').filter({ hasText: 'public.by_hand' }).filter({ hasText: 'manual' }).waitFor()
         await rows('Materialized views').filter({ hasText: 'quotient' }).filter({ hasText: 'fresh' }).waitFor()
         await server.psql('INSERT INTO divisor VALUES (0)')
         await rows('Failed jobs').filter({ hasText: 'divide' }).filter({ hasText: 'division by zero' }).waitFor()
         await rows('Materialized views').filter({ hasText: 'failing' }).filter({ hasText: 'division by zero' }).waitFor()
+        await screenshot(page, 'jobs')
       })
     } finally {
       await server.psql('DROP EXTENSION IF EXISTS pg_cron')
@@ -439,17 +455,148 @@ describe('the console', () => {
       }
     }))
 
-  it('lists branches, and undoes a drop from the history', async () => {
-    for (const sql of ['CREATE TABLE "Lost" AS SELECT 7 AS n', 'DROP TABLE "Lost"', 'CREATE DATABASE trial TEMPLATE quire']) await server.psql(sql)
-    await onPage(ADMIN, 'Tables', async () => {
-      const branch = rows('Databases and branches').filter({ hasText: 'trial' })
-      assert.equal(await branch.locator('td').nth(1).textContent(), 'quire')
-      await rows('History').filter({ hasText: 'public.Lost' }).getByRole('button', { name: 'Show SQL' }).click()
+  it('shows the size, usage, limits and expiry of databases', async () => {
+    await server.psql('CREATE DATABASE tenant TEMPLATE quire')
+    await server.psql('CREATE DATABASE pr_42 TEMPLATE tenant')
+    const size = await server.psql("SELECT bytes FROM quire_databases WHERE datname = 'pr_42'")
+    for (const setting of ["size_limit = '5GB'", "memory_limit = '256MB'", "time_limit = '30s'"]) {
+      await server.psql(`ALTER DATABASE tenant SET quire.${setting}`)
+    }
+    await server.psql(`ALTER DATABASE pr_42 SET quire.size_limit = ${Math.ceil(Number(size) / 100)}`)
+    await server.psql("ALTER DATABASE pr_42 SET quire.expires_at = '+7 days'")
+    await server.psql('SELECT 1; SELECT 2; SELECT 3', { database: 'tenant' })
+    await onPage(ADMIN, 'Databases', async () => {
+      assert.match(await database('tenant').innerText(), /from quire, at LSN \d+.*size 5 GiB.*memory 256 MiB, time 30 s/s)
+      assert.match(await database('pr_42').innerText(), /in 7 days/)
+      // A node writes its counts once a minute.
+      await database('tenant').locator('td:nth-child(4)', { hasText: /^3$/ }).waitFor()
+      await screenshot(page, 'databases')
+      await page.getByRole('button', { name: 'Dark theme' }).click()
+      await screenshot(page, 'databases-dark')
+      for (const name of ['Expiring', 'Nearly full']) {
+        await page.getByRole('button', { name }).click()
+        assert.deepEqual(await rows('Databases and branches').locator('b').allTextContents(), ['pr_42'], name)
+      }
+    })
+    for (const name of ['tenant', 'pr_42']) await server.psql(`DROP DATABASE ${name} WITH (FORCE)`)
+  })
+
+  it('branches and rewinds a database after showing the SQL, whatever its name', async () => {
+    const name = `O'Neil's "B" ${IMAGE}`
+    const quoted = `"O'Neil's ""B"" ${IMAGE}"`
+    const dialog = page.getByRole('dialog')
+    const done = (/** @type {string} */ sql) => page.getByRole('status').filter({ hasText: sql }).filter({ hasText: 'Done' }).waitFor()
+    await onPage(ADMIN, 'Databases', async () => {
+      await database('quire').getByRole('button', { name: 'Branch' }).click()
+      await dialog.getByLabel('Name').fill('declined')
+      await dialog.getByRole('button', { name: 'Cancel' }).click()
+
+      await database('quire').getByRole('button', { name: 'Branch' }).click()
+      await dialog.getByLabel('Name').fill(name)
+      assert.equal(await dialog.locator('pre').textContent(), `CREATE DATABASE ${quoted} TEMPLATE "quire"`)
+      await screenshot(page, 'databases-branch')
+      await dialog.getByRole('button', { name: 'Create branch' }).click()
+      await done('CREATE DATABASE')
+      await database(name).waitFor()
+      assert.equal(await server.psql("SELECT count(*) FROM pg_database WHERE datname = 'declined'"), '0')
+
+      // The session is on the other node, so the rewind does not count it as a user while it closes.
+      const inBranch = (/** @type {string} */ sql) => server.psql(sql, { database: name, node: 1 })
+      const point = await inBranch("SELECT 'lsn ' || max(lsn) FROM quire_history")
+      await inBranch('DELETE FROM orders')
+      await database(name).getByRole('button', { name: 'Rewind' }).click()
+      await dialog.getByLabel('To').fill("five o'clock")
+      assert.equal(await dialog.locator('pre').textContent(), `REWIND DATABASE ${quoted} TO 'five o''clock'`)
+      await dialog.getByRole('button', { name: 'Rewind database' }).click()
+      await alerted('22023')
+      assert.equal(await inBranch('SELECT count(*) FROM orders'), '0')
+
+      await database(name).getByRole('button', { name: 'Rewind' }).click()
+      await dialog.getByLabel('To').fill(point)
+      assert.equal(await page.locator('main img, dialog img').count(), 0)
+      await screenshot(page, 'databases-rewind')
+      await dialog.getByRole('button', { name: 'Rewind database' }).click()
+      await done('REWIND DATABASE')
+      await screenshot(page, 'databases-rewound')
+      assert.equal(await inBranch('SELECT count(*) FROM orders'), '1500')
+
+      await database('quire').getByRole('button', { name: 'Rewind' }).click()
+      await dialog.getByText('Log in to another one').waitFor()
+      assert.deepEqual(await dialog.getByRole('button').allTextContents(), ['Cancel'])
+    })
+    await server.psql(`DROP DATABASE ${quoted} WITH (FORCE)`)
+  })
+
+  it('refuses a branch to a role that may not make one', () =>
+    onPage(READER, 'Databases', async () => {
+      await page.getByText('lacks pg_read_all_stats').waitFor()
+      await database('quire').getByRole('button', { name: 'Branch' }).click()
+      await page.getByRole('dialog').getByLabel('Name').fill('refused')
+      await page.keyboard.press('Enter')
+      await alerted('42501')
+    }))
+
+  it('sorts and filters among 5,000 databases, and draws only a few', async () => {
+    // The server's answer is multiplied, because so many real databases would take most of this suite's time.
+    await page.route('**/api/view', async (route) => {
+      if (route.request().postDataJSON().name !== 'databases') return route.continue()
+      const { answer } = await post('view', { name: 'databases' }, { Authorization: route.request().headers().authorization })
+      /** @type {{columns: string[], rows: (string | null)[][]}} */
+      const { columns, rows: real } = answer
+      const model = real.find((row) => row[columns.indexOf('datname')] === 'quire') ?? []
+      const many = Array.from({ length: 5000 }, (_, index) => {
+        /** @type {Record<string, string>} */
+        const own = { datname: `tenant_${index}`, datid: `${100_000 + index}`, bytes: `${(index + 1) * 50_000}`, shared_bytes: '0' }
+        return columns.map((column, place) => own[column] ?? model[place])
+      })
+      return route.fulfill({ json: { ...answer, rows: many } })
+    })
+    try {
+      await onPage(ADMIN, 'Databases', async () => {
+        const names = () => rows('Databases and branches').locator('b').allTextContents()
+        await page.getByText('The first 50 of 5,000.').waitFor()
+        await page.getByRole('button', { name: 'Size' }).click()
+        assert.equal((await names())[0], 'tenant_4999')
+        await screenshot(page, 'databases-5000')
+        await page.getByRole('button', { name: 'Show more' }).click()
+        assert.equal((await names()).length, 200)
+        await page.getByRole('searchbox').fill('tenant_1234')
+        assert.deepEqual(await names(), ['tenant_1234'])
+      })
+    } finally {
+      await page.unroute('**/api/view')
+    }
+  })
+
+  it('shows drops and loads apart from many later writes, and undoes a drop', async () => {
+    const statements = [
+      'CREATE TABLE "Lost" AS SELECT 7 AS n',
+      'DROP TABLE "Lost"',
+      'CREATE DATABASE trial',
+      'DROP DATABASE trial',
+      'CREATE TABLE clicks (n int)',
+      'INSERT INTO clicks SELECT generate_series(1, 5000)',
+      'DO $$ BEGIN FOR i IN 1..300 LOOP INSERT INTO clicks VALUES (i); COMMIT; END LOOP; END $$',
+    ]
+    for (const sql of statements) await server.psql(sql)
+    await onPage(ADMIN, 'History', async () => {
+      await rows('Dropped databases').filter({ hasText: 'trial' }).waitFor()
+      await rows('Loads and large changes').filter({ hasText: 'public.clicks' }).filter({ hasText: '5,000' }).waitFor()
+      const small = rows('Recent small writes').filter({ hasText: 'public.clicks' })
+      assert.equal(await small.locator('td').nth(2).textContent(), '300')
+      await screenshot(page, 'history')
+
+      await small.getByRole('link').click()
+      await page.getByText('The first 25 of 302.').waitFor()
+      await screenshot(page, 'history-of-a-table')
+
+      await go('History')
+      await rows('Drops and truncations').filter({ hasText: 'public.Lost' }).getByRole('button', { name: 'Show SQL' }).click()
       await page.getByRole('button', { name: 'Run' }).click()
       await until('the table is back', async () => (await server.psql(`SELECT to_regclass('"Lost"')`)) !== '')
     })
     assert.equal(await server.psql('TABLE "Lost"'), '7')
-    for (const sql of ['DROP TABLE "Lost"', 'DROP DATABASE trial']) await server.psql(sql)
+    await server.psql('DROP TABLE "Lost", clicks')
   })
 
   it('shows a table named like a script tag as text', () =>
@@ -486,7 +633,7 @@ describe('the console', () => {
       await page.getByRole('button', { name: 'All', exact: true }).click()
       await rows('All sessions').filter({ hasText: String(pid) }).filter({ hasText: 'hidden' }).waitFor()
       const token = await authorizationOf()
-      for (const name of ['activity', 'statements', 'profiles']) {
+      for (const name of ['activity', 'statements', 'profiles', 'history']) {
         const { status, answer } = await post('view', { name }, token)
         assert.equal(status, 200, name)
         assert.doesNotMatch(JSON.stringify(answer), /confidential|salaries/, name)
@@ -524,7 +671,7 @@ describe('the console', () => {
   it('refuses requests without a token, and those of other sites', async () => {
     const token = await authorization(ADMIN)
     const write = { sql: 'INSERT INTO salaries VALUES (1)' }
-    const calls = { view: { name: 'nodes' }, health: {}, cancel: { pid: 1 }, terminate: { pid: 1 }, sql: write }
+    const calls = { view: { name: 'nodes' }, health: {}, events: {}, cancel: { pid: 1 }, terminate: { pid: 1 }, sql: write }
     for (const [name, body] of Object.entries(calls)) {
       assert.equal((await post(name, body)).status, 401, name)
       assert.equal((await post(name, body, { Authorization: 'Bearer made-up' })).status, 401, name)

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import process from 'node:process'
 import { after, before, describe, it } from 'node:test'
 import { chromium } from 'playwright-core'
+import { screenshot, VIEWPORT } from './screenshots.mjs'
 import { ADMIN, Cluster } from './server.mjs'
 
 /** How long anything may take. Only a failing test waits for so long, so it can suit the slowest machine. */
@@ -55,7 +56,7 @@ describe('the console in an outage', () => {
   before(async () => {
     cluster = await Cluster.launch(process.env.QUIRE ?? 'quire')
     browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', '--disable-quic'] })
-    page = await browser.newPage()
+    page = await browser.newPage({ viewport: VIEWPORT })
     page.setDefaultTimeout(PATIENCE_MS)
     page.on('pageerror', (error) => scriptErrors.push(String(error.stack)))
     await cluster.until('the cluster is ready', 'SELECT true')
@@ -114,6 +115,35 @@ describe('the console in an outage', () => {
       await page.getByRole('alert').waitFor({ state: 'detached' })
     })
   }
+
+  it('lists an election and an outage as events, also while the quorum is lost', async () => {
+    const first = await leader()
+    await page.getByRole('link', { name: 'Events' }).click()
+    const events = page.getByRole('region', { name: 'All events' }).locator('tbody tr')
+    await events.filter({ hasText: /Compute node .* has started/ }).first().waitFor()
+    // The last of some texts, of which the earlier tests have left others in the list.
+    const newest = (/** @type {RegExp} */ texts, /** @type {string | RegExp} */ text) =>
+      events.filter({ hasText: texts }).first().filter({ hasText: text }).waitFor()
+    const ofFirst = new RegExp(`Storage node ${first} (is up|does not answer)`)
+    const ofStorage = /Storage is available|no quorum|No storage leader/
+
+    await cluster.kill(first)
+    await newest(ofFirst, 'does not answer')
+    await newest(/leads, in term/, new RegExp(`node [^${first}] leads`))
+    const second = (first % 3) + 1
+    await cluster.kill(second)
+    await newest(ofStorage, 'no quorum')
+    await page.reload()
+    await newest(ofStorage, 'no quorum')
+    await screenshot(page, 'events-in-an-outage')
+
+    for (const id of [first, second]) cluster.start(id)
+    await newest(ofFirst, 'is up')
+    await newest(ofStorage, 'Storage is available')
+    await page.getByRole('alert').first().waitFor({ state: 'detached' })
+    assert.doesNotMatch((await events.allInnerTexts()).join(), /127\.0\.0\.1/)
+    await screenshot(page, 'events')
+  })
 
   it('has no error in its scripts', () => assert.deepEqual(scriptErrors, []))
 })

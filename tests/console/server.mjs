@@ -48,9 +48,9 @@ export async function freePorts() {
  * @param {number} port
  * @param {Role} role
  */
-async function psql(statement, port, role) {
-  const target = `host=127.0.0.1 port=${port} user=${role.user} dbname=quire`
-  const env = { ...ENVIRONMENT, PGPASSWORD: role.password }
+async function psql(statement, port, role, database = 'quire') {
+  const target = `host=127.0.0.1 port=${port} user=${role.user}`
+  const env = { ...ENVIRONMENT, PGPASSWORD: role.password, PGDATABASE: database }
   const { stdout } = await promisify(execFile)('psql', ['-XAtw', '-v', 'VERBOSITY=verbose', '-c', statement, target], { env })
   return stdout.trim()
 }
@@ -97,10 +97,10 @@ export class Server {
   /**
    * What psql prints for a statement. It fails with the SQLSTATE in its message.
    * @param {string} statement
-   * @param {{role?: Role, node?: 0 | 1}} options
+   * @param {{role?: Role, node?: 0 | 1, database?: string}} options
    */
-  psql(statement, { role = ADMIN, node = 0 } = {}) {
-    return psql(statement, this.port + node, role)
+  psql(statement, { role = ADMIN, node = 0, database = 'quire' } = {}) {
+    return psql(statement, this.port + node, role, database)
   }
 
   /**

@@ -1,15 +1,13 @@
 //! The web console on the HTTP port: its static files, and the API that they call.
 //!
-//! Every figure but the health of storage comes from a SQL view, read with the privileges of the role that has logged in. A browser proves
-//! its login by a token in a header, not by a cookie, so another site cannot make a call in its name.
+//! Every figure but the health and the events of storage comes from a SQL view, read with the privileges of the role that has logged in.
+//! A browser proves its login by a token in a header, not by a cookie, so another site cannot make a call in its name.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Path, State};
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
@@ -18,12 +16,15 @@ use parking_lot::Mutex;
 use quire_error::sqlstate::{self, class};
 use quire_kit::clock::{self, Instant};
 use quire_pg::{Access, Browser, ConsoleUser, Failure, Server};
+pub(crate) use quire_pg::{header_text as text, is_local, is_same_origin};
 use quire_sql::SqlError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::console::events::EventLog;
 use crate::http::Client;
 
+mod events;
 mod files;
 mod health;
 
@@ -50,8 +51,21 @@ const ACTIVITY: &str = "SELECT a.pid, a.usename, a.datname, a.application_name, 
     extract(epoch FROM clock_timestamp() - a.xact_start) * 1000 AS transaction_ms, pg_blocking_pids(a.pid) AS blocked_by, \
     s.node, s.node_group, s.proxy, s.pinned_by FROM pg_stat_activity a LEFT JOIN quire_sessions s ON s.pid = a.pid ORDER BY a.pid";
 
-/// The query for the console's list of commits. Small writes sort last, since under a steady load they would displace all other events.
-const HISTORY: &str = "SELECT * FROM quire_history ORDER BY event = 'write' AND deleted < 1000, lsn DESC LIMIT 500";
+const DATABASES: &str = "SELECT *, extract(epoch FROM expires_at - now()) * 1000 AS expires_in_ms FROM quire_databases ORDER BY datname";
+
+const USAGE: &str = "SELECT datid, sum(statements) AS statements, sum(seconds) * 1000 AS statement_ms, sum(bytes_read) AS bytes_read, \
+    sum(bytes_written) AS bytes_written FROM quire_usage WHERE hour > now() - interval '24 hours' GROUP BY datid";
+
+/// The query for the newest events of each kind. The kinds are limited apart, and each table's small writes are one row, since a steady
+/// load would displace all other events.
+const HISTORY: &str = "WITH classified AS (SELECT h.*, CASE WHEN event = 'drop database' THEN 'database' \
+    WHEN event IN ('drop', 'truncate') THEN 'drop' WHEN inserted >= 1000 OR deleted >= 1000 THEN 'large' \
+    WHEN event = 'write' THEN 'small' ELSE 'definition' END AS kind FROM quire_history h), \
+    folded AS (SELECT kind, event, datname, relid, schemaname, tablename, max(c.lsn) AS lsn, max(c.time) AS time, count(*) AS commits, \
+    sum(inserted) AS inserted, sum(deleted) AS deleted FROM classified c \
+    GROUP BY kind, event, datname, relid, schemaname, tablename, CASE WHEN kind = 'small' THEN 0 ELSE c.lsn END), \
+    ranked AS (SELECT f.*, row_number() OVER (PARTITION BY kind ORDER BY lsn DESC) AS place, count(*) OVER (PARTITION BY kind) AS total \
+    FROM folded f) SELECT * FROM ranked WHERE place <= 2000";
 
 /// The query that has a row if the role may read the tables of pg_cron. They must belong to a superuser: another role could have put views
 /// in their place, and so run its functions as the console's role.
@@ -59,20 +73,32 @@ const CRON: &str = "SELECT n.nspname FROM pg_namespace n JOIN pg_roles r ON r.oi
     WHERE n.nspname = 'cron' AND r.rolsuper AND c.relowner = n.nspowner AND c.relname IN ('job', 'job_run_details') \
     AND has_schema_privilege(n.oid, 'USAGE') GROUP BY n.nspname HAVING count(*) = 2";
 
+/// The query for all jobs, each with its last run.
+const JOBS: &str = "SELECT j.jobid, coalesce(j.jobname, j.jobid::text) AS job, j.schedule, j.command, j.username, j.active, d.status, \
+    d.start_time, extract(epoch FROM d.end_time - d.start_time) * 1000 AS run_ms FROM cron.job j \
+    LEFT JOIN (SELECT jobid, max(runid) AS runid FROM cron.job_run_details GROUP BY jobid) l ON l.jobid = j.jobid \
+    LEFT JOIN cron.job_run_details d ON d.runid = l.runid";
+
 /// The query for the last failure of each job that has failed within a day.
 const FAILED_JOBS: &str = "SELECT d.jobid, coalesce(j.jobname, d.jobid::text) AS job, d.username, f.failures, d.end_time, d.return_message \
     FROM (SELECT max(runid) AS runid, count(*) AS failures FROM cron.job_run_details \
     WHERE status = 'failed' AND end_time > now() - interval '1 day' GROUP BY jobid) f \
     JOIN cron.job_run_details d ON d.runid = f.runid LEFT JOIN cron.job j ON j.jobid = d.jobid";
 
-const MATERIALIZED_VIEWS: &str = "SELECT schemaname || '.' || matviewname AS name, extract(epoch FROM refresh_every) * 1000 AS every_ms, \
-    extract(epoch FROM clock_timestamp() - fresh_as_of) * 1000 AS age_ms, refresh_ms, last_error FROM quire_materialized_views";
+/// The query for the materialized views. Those that refresh themselves are listed if the role has a privilege on them, and the others if
+/// it may read them.
+const MATERIALIZED_VIEWS: &str = "SELECT n.nspname || '.' || c.relname AS name, pg_get_userbyid(c.relowner) AS owner, c.relispopulated, \
+    extract(epoch FROM q.refresh_every) * 1000 AS every_ms, extract(epoch FROM clock_timestamp() - q.fresh_as_of) * 1000 AS age_ms, \
+    q.refresh_ms, q.way, q.last_error FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+    LEFT JOIN quire_materialized_views q ON q.relid = c.oid \
+    WHERE c.relkind = 'm' AND (q.relid IS NOT NULL OR has_table_privilege(c.oid, 'SELECT'))";
 
 struct Console {
     server: Server,
     access: Arc<Access>,
     /// The console's logins by token: the role's name, the authenticated client, and the time of last use.
     logins: Mutex<HashMap<String, (String, ConsoleUser, Instant)>>,
+    events: OnceLock<Arc<Mutex<EventLog>>>,
 }
 
 /// The JSON body of a request to the console's API. Each endpoint uses some of the fields.
@@ -97,7 +123,7 @@ pub(crate) fn routes(server: Server, access: Arc<Access>) -> Router {
         .route("/console/", get(|| async { file("index.html") }))
         .route("/console/{name}", get(|Path(name): Path<String>| async move { file(&name) }))
         .route("/console/api/{name}", post(call))
-        .with_state(Arc::new(Console { server, access, logins: Mutex::default() }))
+        .with_state(Arc::new(Console { server, access, logins: Mutex::default(), events: OnceLock::new() }))
 }
 
 fn file(name: &str) -> Response {
@@ -153,25 +179,6 @@ pub(crate) fn status_of(sqlstate: &str) -> StatusCode {
     }
 }
 
-pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name).map(|value| value.to_str().unwrap_or_default())
-}
-
-/// Whether a request's `Origin` and `Sec-Fetch-Site` headers show no other site. Clients other than browsers send neither header, and pass.
-pub(crate) fn is_same_origin(headers: &HeaderMap) -> bool {
-    let is_host = |origin: &str| origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(headers, "host"));
-    text(headers, "origin").is_none_or(is_host) && text(headers, "sec-fetch-site").is_none_or(|site| site == "same-origin")
-}
-
-/// Whether the client is on this machine, has named the server by an IP address or `localhost`, and was not forwarded. Another site can
-/// make its own name resolve to this machine, and a local web server can forward anybody's requests.
-pub(crate) fn is_local(browser: Browser, headers: &HeaderMap) -> bool {
-    let host = text(headers, "host").and_then(|host| host.parse::<Authority>().ok());
-    let is_address = host.is_some_and(|host| host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok());
-    let is_forwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].into_iter().any(|name| headers.contains_key(name));
-    browser.from.ip().to_canonical().is_loopback() && is_address && !is_forwarded
-}
-
 fn number(value: &Value) -> Result<u32, SqlError> {
     let number = value.as_str().map_or_else(|| value.as_u64().and_then(|number| number.try_into().ok()), |text| text.parse().ok());
     number.ok_or_else(|| SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, "an id is a whole number"))
@@ -181,10 +188,17 @@ fn view(name: &str, id: &Value) -> Result<String, SqlError> {
     Ok(match name {
         "nodes" => "SELECT * FROM quire_nodes ORDER BY kind, node_group, name".into(),
         "storage" => "SELECT * FROM quire_storage_nodes ORDER BY node_id".into(),
-        "load" | "statements" | "profiles" | "tables" | "holds" | "databases" | "slots" => format!("SELECT * FROM quire_{name}"),
+        "load" | "statements" | "profiles" | "tables" | "holds" | "slots" => format!("SELECT * FROM quire_{name}"),
         "activity" => ACTIVITY.into(),
+        "group_sizes" => "SELECT l.at, l.node_group, l.nodes FROM quire_load l ORDER BY l.at".into(),
+        "databases" => DATABASES.into(),
+        "usage" => USAGE.into(),
         "history" => HISTORY.into(),
+        "table_history" => {
+            format!("SELECT *, count(*) OVER () AS total FROM quire_history WHERE relid = {} ORDER BY lsn DESC LIMIT 2000", number(id)?)
+        }
         "cron" => CRON.into(),
+        "jobs" => JOBS.into(),
         "failed_jobs" => FAILED_JOBS.into(),
         "materialized_views" => MATERIALIZED_VIEWS.into(),
         "columns" => format!(
@@ -218,6 +232,7 @@ impl Console {
         let Call { user, password, database, .. } = call;
         let database = if database.is_empty() { user.clone() } else { database };
         let visitor = self.server.log_in(browser, [user.clone(), password, database.clone()], is_local(browser, headers)).await?;
+        self.watch_storage();
         let token = format!("{:032x}{:032x}", quire_kit::random::u128(), quire_kit::random::u128());
         let mut logins = self.logins.lock();
         logins.retain(|_, (.., used)| clock::since(*used) < IDLE_MAX);
@@ -229,6 +244,11 @@ impl Console {
         }
         logins.insert(token.clone(), (user.clone(), visitor, clock::now()));
         Ok(json!({ "token": token, "user": user, "database": database }))
+    }
+
+    /// Returns the events of storage. The first login starts the watch, so a node whose console nobody uses asks storage for nothing.
+    fn watch_storage(&self) -> &Mutex<EventLog> {
+        self.events.get_or_init(|| EventLog::watching(self.server.clone())).as_ref()
     }
 
     fn visitor(&self, token: &str) -> Result<ConsoleUser, SqlError> {
@@ -257,6 +277,7 @@ impl Console {
                 let (is_available, answers) = self.server.probe_storage(health::DEADLINE).await;
                 return Ok(health::describe(is_available, &answers));
             }
+            "events" => return Ok(self.watch_storage().lock().describe()),
             "view" => view(&call.name, &call.id)?,
             "cancel" => format!("SELECT pg_cancel_backend({})", number(&call.pid)?),
             "terminate" => format!("SELECT pg_terminate_backend({})", number(&call.pid)?),

@@ -11,6 +11,8 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("dom.js", include_str!("files/dom.js")),
     ("format.js", include_str!("files/format.js")),
     ("parts.js", include_str!("files/parts.js")),
+    ("dialog.js", include_str!("files/dialog.js")),
+    ("quoting.js", include_str!("files/quoting.js")),
     ("grid.js", include_str!("files/grid.js")),
     ("plot.js", include_str!("files/plot.js")),
     ("login.js", include_str!("files/login.js")),
@@ -20,5 +22,8 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("profiles.js", include_str!("files/profiles.js")),
     ("sql.js", include_str!("files/sql.js")),
     ("tables.js", include_str!("files/tables.js")),
+    ("databases.js", include_str!("files/databases.js")),
+    ("history.js", include_str!("files/history.js")),
     ("jobs.js", include_str!("files/jobs.js")),
+    ("events.js", include_str!("files/events.js")),
 ];

@@ -1,6 +1,7 @@
 // The sessions of all nodes: what they run, what they wait for, and the buttons that cancel a statement or end a session.
 
 import { call, problemOf, view } from './api.js'
+import { ask } from './dialog.js'
 import { h, redraw } from './dom.js'
 import { count, counted, duration } from './format.js'
 import { Grid, numbers } from './grid.js'
@@ -70,23 +71,7 @@ function drawNode({ node, proxy, pinned_by: pinnedBy }) {
  */
 function confirmAction(action, session) {
   const { question, consequence, no, yes } = ACTIONS[action]
-  const buttons = [h('button', { autofocus: true }, no), h('button', { class: 'danger', value: 'yes' }, yes)]
-  const dialog = h(
-    'dialog',
-    { class: 'card', 'aria-labelledby': 'question' },
-    h('h2', { id: 'question' }, question(session)),
-    h('p', {}, consequence),
-    h('pre', {}, session.query),
-    h('form', { method: 'dialog', class: 'controls' }, buttons),
-  )
-  document.body.append(dialog)
-  dialog.showModal()
-  return new Promise((resolve) => {
-    dialog.onclose = () => {
-      dialog.remove()
-      resolve(dialog.returnValue === 'yes')
-    }
-  })
+  return ask({ question: question(session), consequence, content: [h('pre', {}, session.query)], no, yes, tone: 'danger' })
 }
 
 /** @param {Row[]} sessions */

@@ -77,18 +77,27 @@ export async function logOut() {
  * The rows of one of the server's views, by the names of their columns.
  * @param {string} name
  * @param {number} [id]
- * @returns {Promise<Row[]>}
  */
 export async function view(name, id) {
+  return (await readView(name, id)).rows
+}
+
+/**
+ * A view's rows, and whether the server has left some out for their size.
+ * @param {string} name
+ * @param {number} [id]
+ * @returns {Promise<{rows: Row[], isCut: boolean}>}
+ */
+export async function readView(name, id) {
   const request = new AbortController()
   const timer = setTimeout(() => request.abort(), VIEW_MS_MAX)
   reading.add(request)
   /** @type {Result} */
-  const { columns, rows } = await call('view', { name, id }, request.signal).finally(() => {
+  const { columns, rows, is_cut: isCut } = await call('view', { name, id }, request.signal).finally(() => {
     clearTimeout(timer)
     reading.delete(request)
   })
-  return rows.map((row) => Object.fromEntries(columns.map((column, index) => [column, row[index]])))
+  return { rows: rows.map((row) => Object.fromEntries(columns.map((column, index) => [column, row[index]]))), isCut }
 }
 
 /** Gives up the views that are being read. A browser has six connections to a server, and in an outage they would take them all. */

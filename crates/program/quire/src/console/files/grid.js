@@ -11,7 +11,7 @@ import { count, UNKNOWN } from './format.js'
  * @property {string} title
  * @property {string} [by] the view's column that it sorts by, and shows unless it has `cell`
  * @property {(row: Row) => Child} [cell]
- * @property {'number' | 'wide'} [kind]
+ * @property {'number' | 'wide' | 'wide definition'} [kind]
  */
 
 /** More rows than these make a refresh slow, and nobody reads them: sorting and filters find the others. */
@@ -39,8 +39,15 @@ export function table(headers, rows) {
 }
 
 export class Grid {
-  /** @param {{key: string[], sortBy: string, descending?: boolean}} options `key` are the columns that tell rows apart */
-  constructor({ key, sortBy, descending = false }) {
+  /**
+   * @param {object} options
+   * @param {string[]} options.key the columns that tell rows apart
+   * @param {string} options.sortBy
+   * @param {boolean} [options.descending]
+   * @param {number} [options.rowsAtFirst] how many rows are shown until the reader asks for more
+   */
+  constructor({ key, sortBy, descending = false, rowsAtFirst = ROWS_MAX }) {
+    this.rowsShown = rowsAtFirst
     this.key = key
     this.sortBy = sortBy
     this.descending = descending
@@ -53,12 +60,18 @@ export class Grid {
    */
   draw(columns, rows, otherwise) {
     if (rows.length === 0) return otherwise
-    const lines = this.#sorted(columns, rows).slice(0, ROWS_MAX).map((row) => this.#line(columns, row))
-    const rest = rows.length > ROWS_MAX && h('p', { class: 'footnote' }, `The first ${ROWS_MAX} of ${count(rows.length)}.`)
+    const lines = this.#sorted(columns, rows).slice(0, this.rowsShown).map((row) => this.#line(columns, row))
+    const onclick = () => {
+      this.rowsShown = ROWS_MAX
+      redraw()
+    }
+    const more = this.rowsShown < ROWS_MAX && h('button', { class: 'small', onclick }, 'Show more')
+    const rest = rows.length > lines.length && h('p', { class: 'footnote' }, `The first ${lines.length} of ${count(rows.length)}.`, more)
     return h('div', {}, table(columns.map((column) => this.#header(column)), lines), rest)
   }
 
   /**
+   * Rows without a value come last in both directions.
    * @param {Column[]} columns
    * @param {Row[]} rows
    */
@@ -67,7 +80,10 @@ export class Grid {
     const isNumber = columns.find((column) => column.by === by)?.kind === 'number'
     /** @type {(a: Row, b: Row) => number} */
     const compare = isNumber ? (a, b) => Number(a[by]) - Number(b[by]) : (a, b) => TEXT_ORDER.compare(a[by] ?? '', b[by] ?? '')
-    return rows.toSorted((a, b) => (this.descending ? compare(b, a) : compare(a, b)) || TEXT_ORDER.compare(this.#keyOf(a), this.#keyOf(b)))
+    const sign = this.descending ? -1 : 1
+    const keyed = rows.map((row) => ({ row, key: this.#keyOf(row), lacksValue: Number((row[by] ?? null) === null) }))
+    keyed.sort((a, b) => a.lacksValue - b.lacksValue || sign * compare(a.row, b.row) || TEXT_ORDER.compare(a.key, b.key))
+    return keyed.map(({ row }) => row)
   }
 
   /** @param {Row} row */

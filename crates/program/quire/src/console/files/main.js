@@ -3,9 +3,12 @@
 import { activity } from './activity.js'
 import { abandonViews, currentLogin, logOut, problemOf } from './api.js'
 import { cluster } from './cluster.js'
+import { databases } from './databases.js'
 import { h, redraw, show } from './dom.js'
+import { events } from './events.js'
 import { clock, duration } from './format.js'
 import { outage, readOnlyReason, storeOutage, watchHealth } from './health.js'
+import { history } from './history.js'
 import { jobs } from './jobs.js'
 import { showLogin } from './login.js'
 import { address, alert, empty } from './parts.js'
@@ -19,11 +22,14 @@ import { tables } from './tables.js'
 /** @type {{name: string, title: string, open: (parts: string[]) => Page}[]} */
 const PAGES = [
   { name: 'cluster', title: 'Cluster', open: cluster },
+  { name: 'events', title: 'Events', open: events },
   { name: 'activity', title: 'Activity', open: activity },
   { name: 'statements', title: 'Statements', open: statements },
   { name: 'profiles', title: 'Profiles', open: profiles },
   { name: 'sql', title: 'SQL', open: sql },
+  { name: 'databases', title: 'Databases', open: databases },
   { name: 'tables', title: 'Tables', open: tables },
+  { name: 'history', title: 'History', open: history },
   { name: 'jobs', title: 'Jobs', open: jobs },
 ]
 

@@ -1,10 +1,11 @@
-// Tables with their sizes and columns, the branches, and the history.
+// Tables with their sizes and columns, and how far back they can be restored.
 
-import { problemOf, view } from './api.js'
-import { h, redraw } from './dom.js'
+import { view } from './api.js'
+import { h } from './dom.js'
 import { bytes, count, counted, moment, sum, UNKNOWN } from './format.js'
 import { Grid, numbers, table } from './grid.js'
-import { address, alert, card, empty, Filter, heading, meter, tiles } from './parts.js'
+import { address, card, empty, Filter, heading, meter, tiles } from './parts.js'
+import { quoted } from './quoting.js'
 import { openInEditor } from './sql.js'
 
 /** @typedef {import('./api.js').Row} Row */
@@ -22,45 +23,6 @@ const HOLDS = [
   numbers('Keeps', 'bytes', bytes),
 ]
 
-/** @type {Column[]} */
-const DATABASES = [
-  { title: 'Database', by: 'datname', kind: 'wide' },
-  { title: 'Branched from', by: 'branched_from' },
-  numbers('At log position', 'branched_at_lsn'),
-  { title: 'Owner', by: 'owner' },
-  numbers('Tables', 'tables'),
-  numbers('Size', 'bytes', bytes),
-  numbers('Shared', 'shared_bytes', bytes),
-]
-
-/** @type {Column[]} */
-const HISTORY = [
-  numbers('Log position', 'lsn'),
-  { title: 'Time', by: 'time', cell: (row) => moment(row.time) },
-  { title: 'Event', by: 'event' },
-  { title: 'Of', by: 'tablename', kind: 'wide', cell: (row) => (row.tablename === null ? row.datname : `${row.schemaname}.${row.tablename}`) },
-  numbers('Inserted', 'inserted'),
-  numbers('Deleted', 'deleted'),
-  { title: 'Undo', by: 'dropped', cell: (row) => row.event !== 'create' && h('button', { onclick: () => openInEditor(undo(row)) }, 'Show SQL') },
-]
-
-/**
- * The statement that brings back what was there before an event.
- * @param {Row} row
- */
-function undo({ lsn, event, datname, schemaname, tablename }) {
-  const before = `'lsn ${Number(lsn) - 1}'`
-  const source = `${quoted(schemaname)}.${quoted(tablename)}`
-  if (event === 'drop database') return `REWIND DATABASE ${quoted(datname)} TO ${before}`
-  if (event === 'drop') return `UNDROP TABLE ${source}`
-  return `CREATE TABLE ${quoted(schemaname)}.${quoted(`${tablename}_before`)} CLONE ${source} AS OF ${before}`
-}
-
-/** @param {string | null} name */
-function quoted(name) {
-  return `"${name?.replaceAll('"', '""')}"`
-}
-
 /** @param {Row[]} holds */
 function restorable(holds) {
   const history = holds.find((hold) => hold.kind === 'history')
@@ -73,23 +35,10 @@ function restorable(holds) {
 function list() {
   const grid = new Grid({ key: ['relid'], sortBy: 'bytes', descending: true })
   const holdGrid = new Grid({ key: ['kind', 'holder'], sortBy: 'kind' })
-  const databaseGrid = new Grid({ key: ['datname'], sortBy: 'datname' })
-  const historyGrid = new Grid({ key: ['lsn', 'relid'], sortBy: 'lsn', descending: true })
   const filter = new Filter('Filter tables', ['schemaname', 'tablename'])
-  /** @type {Row[]} */
-  let history = []
-  let noHistory = () => empty('Reading the history', 'It comes from the archive.')
-  // The leader reads the archive for it, so the page asks once and does not wait.
-  void view('history')
-    .then((events) => {
-      history = events
-      noHistory = () => empty('No history', 'No table of this role has changed within the history.')
-    })
-    .catch((error) => (noHistory = () => alert(problemOf(error))))
-    .then(redraw)
 
   async function load() {
-    const [rows, holds, databases] = await Promise.all([view('tables'), view('holds'), view('databases')])
+    const [rows, holds] = await Promise.all([view('tables'), view('holds')])
     const totalBytes = sum(rows, 'bytes')
     /** @type {Column[]} */
     const columns = [
@@ -111,9 +60,7 @@ function list() {
         restorable(holds),
       ),
       card('All tables', grid.draw(columns, filter.apply(rows), filter.empty(none()))),
-      card('Databases and branches', databaseGrid.draw(DATABASES, databases, null)),
       holds.length > 0 && card('Who keeps earlier points', holdGrid.draw(HOLDS, holds, null)),
-      card('History', historyGrid.draw(HISTORY, filter.apply(history), noHistory())),
     ]
   }
 
