@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the JavaScript of the console, of its tests and of tests/applications with eslint, and its JSDoc types with tsc. They are
-# installed beside the user's other caches.
+# Checks the JavaScript of the console, of its tests, of tests/applications and of the serverless driver's tests and benchmark with eslint,
+# and its JSDoc types with tsc. They are installed beside the user's other caches.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,6 +21,7 @@ fi
 rm -rf "$folder/programs" "$folder/console"
 mkdir "$folder/programs" "$folder/console"
 cp tests/applications/programs/*.mjs tests/console/*.mjs "$folder/programs"
+cp tests/clients/orms/{serverless,drizzle,checks}.mjs benches/sql_http.mjs "$folder/programs"
 cp crates/program/quire/src/console/files/*.js "$folder/console"
 cd "$folder"
 cat >eslint.config.mjs <<'END'
