@@ -17,9 +17,10 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::connections_starting::{Stage, StartingConnection};
 use crate::hba::{Caller, Method, Rules, TlsFeatures};
-use crate::login_attempts::LoginAttempts;
+use crate::login_attempts::{Attempt, LoginAttempts};
 use crate::scram::{self, Exchange};
 use crate::tls::{Tls, TlsInfo};
+use crate::verified_passwords::VerifiedPasswords;
 use crate::watched_files::WatchedFiles;
 use crate::wire::{Wire, WireError};
 
@@ -59,6 +60,7 @@ pub struct Access {
     /// A random SCRAM verifier. While no role has a password, the mock verifiers that hide whether a role exists are derived from it.
     unknown: Verifier,
     attempts: LoginAttempts,
+    verified: VerifiedPasswords,
 }
 
 impl Access {
@@ -147,7 +149,7 @@ impl Access {
         Ok(())
     }
 
-    /// Authenticates a console user, who sends the password itself, by the same rules as [`Access::admit`].
+    /// Authenticates a client over HTTP, which sends the password itself, by the same rules as [`Access::admit`].
     pub(crate) async fn admit_with_password(
         &self,
         caller: Caller<'_>,
@@ -165,19 +167,50 @@ impl Access {
             Method::Trust if is_mock => {
                 return Err(SqlError::new(
                     sqlstate::INVALID_AUTHORIZATION_SPECIFICATION,
-                    "without a password the console can be used on its own machine only",
+                    "without a password this port can be used on its own machine only",
                 ));
             }
             Method::Trust | Method::Password => {}
         }
+        // Attempts with one password take turns. Each counts while its key is derived, so a burst of right ones would be throttled.
+        let mut verdict = self.verified.verdict(&caller, &verifier, &password, clock::now()).lock_owned().await;
+        let known = *verdict;
+        if let Some(is_right) = known {
+            drop(verdict);
+            if is_right && !is_mock {
+                return self.await_turn(caller.from, caller.role).await;
+            }
+            return self.attempt((caller.from, caller.role), (login, is_mock), async { Ok(None) }).await;
+        }
         let is_right = move || {
-            is_same_secret(
-                &Verifier::derive(password.as_bytes(), verifier.salt.clone(), verifier.iterations).stored_key,
-                &verifier.stored_key,
-            )
+            let derived = Verifier::derive(password.as_bytes(), verifier.salt.clone(), verifier.iterations);
+            is_same_secret(&derived.stored_key, &verifier.stored_key)
         };
-        self.attempt((caller.from, caller.role), (login, is_mock), async { Ok((task::blocking(is_right).await && !is_mock).then_some(())) })
-            .await
+        let proof = async move {
+            let is_right = task::blocking(is_right).await && !is_mock;
+            *verdict = Some(is_right);
+            Ok(is_right.then_some(()))
+        };
+        self.attempt((caller.from, caller.role), (login, is_mock), proof).await
+    }
+
+    /// Delays or refuses a password that is known to be right like any other attempt, since guesses would otherwise pass the rate limit.
+    /// It does not count while it waits: the requests of a busy client would keep each other waiting long after the last wrong password.
+    async fn await_turn(&self, from: IpAddr, role: &str) -> Result<(), SqlError> {
+        let (counted, wait) = self.count_attempt(from, role)?;
+        self.attempts.take_back(counted, clock::now());
+        if !wait.is_zero() {
+            clock::sleep(wait).await;
+        }
+        Ok(())
+    }
+
+    /// Counts a password attempt and returns how long it must wait. Fails with 53300 if that would be too long.
+    fn count_attempt(&self, from: IpAddr, role: &str) -> Result<(Attempt, Duration), SqlError> {
+        self.attempts.count(from, role, clock::now()).ok_or_else(|| {
+            tracing::info!(role, %from, "too many attempts to log in");
+            SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, format!("too many attempts to log in as user \"{role}\""))
+        })
     }
 
     /// Authenticates a client that presents a signed token instead of a password. A wrong signature counts as a wrong password attempt,
@@ -232,10 +265,7 @@ impl Access {
         (login, is_mock): (&Login, bool),
         proof: impl Future<Output = Result<Option<T>, SqlError>>,
     ) -> Result<T, SqlError> {
-        let Some((counted, wait)) = self.attempts.count(from, role, clock::now()) else {
-            tracing::info!(role, %from, "too many attempts to log in");
-            return Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, format!("too many attempts to log in as user \"{role}\"")));
-        };
+        let (counted, wait) = self.count_attempt(from, role)?;
         if !wait.is_zero() {
             clock::sleep(wait).await;
         }
@@ -288,7 +318,8 @@ fn open(options: AccessOptions) -> Result<Access, String> {
     let read_rules = move |files: &[Vec<u8>]| Rules::read(std::str::from_utf8(&files[0]).map_err(|e| e.to_string())?, tls_features);
     let rules = rules.map(|file| WatchedFiles::open(vec![file], read_rules));
     let unknown = Verifier::of(&quire_kit::random::u128().to_be_bytes())?;
-    Ok(Access { tls, password: password.transpose()?, rules: rules.transpose()?, unknown, attempts: LoginAttempts::default() })
+    let verified = VerifiedPasswords::new();
+    Ok(Access { tls, password: password.transpose()?, rules: rules.transpose()?, unknown, attempts: LoginAttempts::default(), verified })
 }
 
 /// Strips the trailing newline from the contents of a password file. Fails if the file has more than one line.

@@ -16,7 +16,7 @@ use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock};
 use quire_sql::statement_events::StatementEvents;
 use quire_sql::{
-    DatabaseCounter, ImplicitTransaction, Inbox, LoggedText, ParsedStatement, Phase, Request, Response, Session, SqlError,
+    DatabaseCounter, FirstSettings, ImplicitTransaction, Inbox, LoggedText, ParsedStatement, Phase, Request, Response, Session, SqlError,
     TransactionStatus, command_word,
 };
 use quire_types::Notification;
@@ -33,6 +33,9 @@ use crate::signal::Signal;
 use crate::startup::{ClientInfo, refuse, shutting_down};
 use crate::wire::{Wire, WireError, protocol_violation};
 use crate::{copy, fields, replication};
+
+/// The parameter that a reusable session reports as `on` before each ReadyForQuery at which it is as new.
+pub(crate) const REUSABLE: &str = "quire.is_reusable";
 
 /// A client connection that has finished startup, with its session and protocol state.
 pub(crate) struct Connection {
@@ -66,6 +69,8 @@ pub(crate) struct Connection {
     is_replication: bool,
     /// The lock that stands for the snapshot which CREATE_REPLICATION_SLOT has exported, until the next query string.
     pub(crate) exported: Option<Box<SessionLocks>>,
+    /// The settings with which the session has begun, if it may serve one request over HTTP after another.
+    first_settings: Option<FirstSettings>,
 }
 
 /// The command tag and row count of an executed statement.
@@ -129,7 +134,13 @@ impl Connection {
             skipping: false,
             is_replication,
             exported: None,
+            first_settings: None,
         }
+    }
+
+    /// Makes the session renew itself after each transaction, and report [`REUSABLE`] if nothing is left of it.
+    pub(crate) fn allow_reuse(&mut self) {
+        self.first_settings = Some(self.session.first_settings());
     }
 
     /// Serves messages until the client disconnects, the server stops, or another session terminates this one.
@@ -328,12 +339,16 @@ impl Connection {
             TransactionStatus::Failed => Status::Error,
         };
         (self.silence, self.is_at_rest) = (self.session.silence(), true);
+        let is_as_new = self.first_settings.as_ref().is_some_and(|first| self.session.renew(first));
         self.send_state_to_proxy();
         if let Some(relayed) = &mut self.relayed {
             if std::mem::take(&mut relayed.was_ready) {
                 return self.wire.flush().await;
             }
             put_control(&mut self.wire.output, ANSWERED, &[&self.wire.taken.to_be_bytes()]);
+        }
+        if is_as_new {
+            self.wire.send(Out::ParameterStatus(ParameterStatus::new(REUSABLE.into(), "on".into())));
         }
         self.wire.send(Out::ReadyForQuery(ReadyForQuery::new(status)));
         self.wire.flush().await

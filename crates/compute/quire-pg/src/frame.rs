@@ -104,7 +104,7 @@ pub(crate) fn cut(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Byte
     Ok(Some(body.freeze()))
 }
 
-/// The body of a SASL message that a client sends during authentication.
+/// The body of a SASL or password message that a client sends during authentication.
 pub(crate) struct LoginMessage(pub(crate) Bytes);
 
 impl LoginMessage {
@@ -115,6 +115,12 @@ impl LoginMessage {
             Some(&startup::MESSAGE_TYPE_BYTE_PASSWORD_MESSAGE_FAMILY) => Ok(cut(buffer, SMALL_MESSAGE_BYTES_MAX)?.map(LoginMessage)),
             Some(other) => Err(SqlError::new(sqlstate::PROTOCOL_VIOLATION, format!("expected SASL response, got message type {other}"))),
         }
+    }
+
+    /// Reads a PasswordMessage. The error never quotes it.
+    pub(crate) fn password(self) -> Result<String, SqlError> {
+        let text = self.0.strip_suffix(b"\0").and_then(|bytes| std::str::from_utf8(bytes).ok());
+        text.map(str::to_string).ok_or_else(|| SqlError::new(sqlstate::PROTOCOL_VIOLATION, "invalid password message"))
     }
 
     /// Parses a SASLInitialResponse into the chosen mechanism and the client's first message.

@@ -10,6 +10,8 @@
 //!
 //! In `quire proxy`, an authenticated client goes to `proxy` instead, which relays its session to a compute node. There, `relayed` accepts
 //! the session.
+//!
+//! `sql_http` is a second port, for SQL over HTTP and WebSocket. Its clients reach the same sessions through connections in memory.
 #![forbid(unsafe_code)]
 
 mod serve;
@@ -44,6 +46,9 @@ pub use proxy::{ProxyOptions, Scale, ScalingConfig};
 mod console_sessions;
 pub use console_sessions::{Browser, ConsoleUser, Failure, Outcome};
 
+mod sql_http;
+pub use sql_http::origin::{header_text, is_local, is_same_origin};
+
 mod tokens;
 pub use tokens::TOKEN_LIFETIME;
 
@@ -74,5 +79,6 @@ mod params;
 mod reporting;
 
 mod login_attempts;
+mod verified_passwords;
 
 mod fields;

@@ -109,6 +109,8 @@ pub(crate) struct Hello {
     pub(crate) is_superuser: bool,
     /// The incarnation of the node that the proxy expels if it loses the session.
     pub(crate) incarnation: Option<quire_types::Incarnation>,
+    /// Whether the session says when it is as new, so that it can serve another request over HTTP.
+    pub(crate) is_reusable: bool,
 }
 
 impl Hello {
@@ -150,6 +152,9 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, connection: quir
     match opened.unwrap_or_else(|_| Err(protocol_violation("no startup packet in time"))) {
         Ok((session, place, client_info, relayed)) => {
             let mut connection = Connection::new(shared.clone(), wire, session, client_info);
+            if relayed.is_reusable {
+                connection.allow_reuse();
+            }
             connection.relayed = Some(relayed);
             let ended = connection.run().await;
             // The proxy sends the next session as soon as this connection is closed.
@@ -220,7 +225,9 @@ async fn open(shared: &Arc<ServerState>, wire: &mut Wire) -> Result<(Session, Op
         send_login_success(wire, &session, pid, secret);
     }
     hello.lost_block.into_iter().for_each(|is_untold| session.lose_block(is_untold));
-    Ok((session, place, client_info, RelayedState { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty() }))
+    let relayed =
+        RelayedState { pin: None, state: StateAccount::new(&state), was_ready: !state.is_empty(), is_reusable: hello.is_reusable };
+    Ok((session, place, client_info, relayed))
 }
 
 fn check(shared: &ServerState, hello: &Hello) -> Result<(), SqlError> {
@@ -245,6 +252,7 @@ pub(crate) struct RelayedState {
     state: StateAccount,
     /// Whether the client has already received its ReadyForQuery from the session's previous node.
     pub(crate) was_ready: bool,
+    is_reusable: bool,
 }
 
 impl Connection {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -13,7 +13,7 @@ use quire_error::sqlstate;
 use quire_kit::{Shutdown, clock, task};
 use quire_sql::statement_events::Sampling;
 use quire_sql::{DEFAULT_GROUP, Engine, SessionOptions, SqlError};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::access::Access;
@@ -73,7 +73,9 @@ pub(crate) struct ServerState {
     pub(crate) proxy: Option<Proxy>,
     pub(crate) starting: ConnectionsStarting,
     /// The number of open connections, including those still in startup.
-    connections: AtomicUsize,
+    pub(crate) connections: AtomicUsize,
+    /// The number of connections that both client ports have accepted.
+    arrivals: AtomicU64,
     sessions_open: AtomicUsize,
     pub(crate) statements: StatementMetrics,
     next_pid: AtomicI32,
@@ -174,8 +176,27 @@ impl ServerState {
         }
     }
 
+    /// Waits for a client's connection, and numbers it in the order of acceptance. Returns `None` once the server accepts no more clients.
+    pub(crate) async fn next_client(&self, listener: &TcpListener) -> Option<(TcpStream, SocketAddr, u64)> {
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = self.stop.close.triggered() => return None,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, peer)) => return Some((stream, peer, self.arrivals.fetch_add(1, Ordering::Relaxed))),
+                Err(error) => {
+                    // Out of file descriptors, most likely: connections that end will make room.
+                    tracing::warn!(%error, "cannot accept a connection");
+                    clock::sleep(Duration::from_millis(50)).await;
+                }
+            }
+        }
+    }
+
     /// Spawns a task that serves a connection, and counts the connection while the task runs.
-    fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<ServerState>, connection: impl FnOnce(Arc<ServerState>) -> F) {
+    pub(crate) fn spawn<F: Future<Output = ()> + Send + 'static>(self: &Arc<ServerState>, connection: impl FnOnce(Arc<ServerState>) -> F) {
         let (counted, connection) = (ConnectionGuard::new(self), connection(self.clone()));
         task::spawn("connection", async move {
             let abandon = counted.0.stop.abandon.clone();
@@ -208,6 +229,7 @@ impl Server {
             stop,
             starting: ConnectionsStarting::default(),
             connections: AtomicUsize::new(0),
+            arrivals: AtomicU64::new(0),
             sessions_open: AtomicUsize::new(0),
             statements: StatementMetrics::new(),
             // Pids start at random, because system views list the sessions of all nodes together and signals address them by pid.
@@ -216,8 +238,14 @@ impl Server {
         }))
     }
 
-    /// Serves clients and relayed sessions until the node stops and the last connection has ended.
-    pub fn serve(self, listener: TcpListener, mut relayed: mpsc::Receiver<quire_link::Connection>) -> BoxFuture<'static, ()> {
+    /// Serves clients and relayed sessions until the node stops and the last connection has ended. `sql_http` is the port for SQL
+    /// over HTTP and WebSocket.
+    pub fn serve(
+        self,
+        listener: TcpListener,
+        sql_http: Option<TcpListener>,
+        mut relayed: mpsc::Receiver<quire_link::Connection>,
+    ) -> BoxFuture<'static, ()> {
         // Boxed here, so that the future is compiled in this crate and not again in the caller's.
         async move {
             let shared = &self.0;
@@ -236,8 +264,9 @@ impl Server {
                 }
             };
             let jobs = futures::future::OptionFuture::from(shared.proxy.is_none().then_some(jobs));
+            let requests = futures::future::OptionFuture::from(sql_http.map(|listener| crate::sql_http::accept(shared.clone(), listener)));
             tokio::select! {
-                _ = futures::future::join(accept(shared, listener), jobs) => {}
+                _ = futures::future::join3(accept(shared, listener), requests, jobs) => {}
                 _ = futures::future::join(take_relayed, follow) => {}
             }
         }
@@ -246,21 +275,8 @@ impl Server {
 }
 
 async fn accept(shared: &Arc<ServerState>, listener: TcpListener) {
-    for arrival in 0.. {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = shared.stop.close.triggered() => break,
-        };
-        match accepted {
-            Ok((stream, peer)) => {
-                shared.spawn(|shared| async move { Box::pin(startup::serve_connection(&shared, stream, peer, arrival)).await })
-            }
-            Err(error) => {
-                // Out of file descriptors, most likely: connections that end will make room.
-                tracing::warn!(%error, "cannot accept a connection");
-                clock::sleep(Duration::from_millis(50)).await;
-            }
-        }
+    while let Some((stream, peer, arrival)) = shared.next_client(&listener).await {
+        shared.spawn(|shared| async move { Box::pin(startup::serve_connection(&shared, stream, peer, arrival)).await });
     }
     drop(listener);
     // Each connection ends at the latest a moment after it is abandoned.

@@ -25,15 +25,17 @@ use crate::wire::{Wire, WireError, protocol_violation};
 
 /// The length of a cancel key in protocol 3.0. From 3.2 on, keys are longer.
 const KEY_BYTES: usize = 4;
-const LONG_KEY_BYTES: usize = 32;
+pub(crate) const LONG_KEY_BYTES: usize = 32;
 
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 
 /// The session options and connection permit of an authenticated client.
-struct AdmittedClient {
+pub(crate) struct AdmittedClient {
     options: SessionOptions,
     place: SessionPermit,
+    /// Whether the session says when it is as new, so that it can serve another request over HTTP.
+    pub(crate) is_reusable: bool,
 }
 
 /// The user, database, address and pid of a connection, for logs.
@@ -50,7 +52,12 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
-    let mut wire = Wire::over(Stream::Clear(stream));
+    Box::pin(serve_stream(shared, Stream::Clear(stream), peer, arrival)).await;
+}
+
+/// Serves a socket or a tunnel from its startup packet to its end.
+pub(crate) async fn serve_stream(shared: &Arc<ServerState>, stream: Stream, peer: SocketAddr, arrival: u64) {
+    let mut wire = Wire::over(stream);
     let starting = shared.starting.enter(arrival, shared.options.connections_max);
     let opening = tokio::select! {
         opening = clock::timeout(shared.options.startup_timeout, open(shared, &mut wire, peer, &starting)) => opening,
@@ -62,14 +69,19 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
         Ok(opened) => opened,
         Err(_) => Err(WireError::Protocol(SqlError::new(sqlstate::PROTOCOL_VIOLATION, "no startup packet in time"))),
     };
-    let AdmittedClient { options, place } = match opened {
-        Ok(Some(admitted)) => admitted,
-        Ok(None) => return wire.close().await,
-        Err(error) => return refuse(wire, error).await,
-    };
+    match opened {
+        Ok(Some(admitted)) => Box::pin(serve_admitted(shared, wire, peer, admitted)).await,
+        Ok(None) => wire.close().await,
+        Err(error) => refuse(wire, error).await,
+    }
+}
+
+/// Opens or relays the session of an authenticated client, and serves it to its end.
+pub(crate) async fn serve_admitted(shared: &Arc<ServerState>, mut wire: Wire, peer: SocketAddr, admitted: AdmittedClient) {
+    let AdmittedClient { options, place, is_reusable } = admitted;
     if let Some(proxy) = &shared.proxy {
         let Some(client) = wire.into_pipe() else { return };
-        return Box::pin(relay::run(shared, proxy, client, Hello::of(shared, options))).await;
+        return Box::pin(relay::run(shared, proxy, client, Hello { is_reusable, ..Hello::of(shared, options) })).await;
     }
     let (pid, secret) = (options.backend_pid, options.cancel_secret.clone());
     let client_info = ClientInfo { user: options.user.clone(), database: options.database.clone(), peer, pid };
@@ -79,9 +91,13 @@ pub(crate) async fn serve_connection(shared: &Arc<ServerState>, stream: TcpStrea
     };
     send_login_success(&mut wire, &session, pid, secret);
     let mut connection = Connection::new(shared.clone(), wire, session, client_info);
+    if is_reusable {
+        connection.allow_reuse();
+    }
     let ended = connection.run().await;
-    connection.end(ended).await;
+    // The client's next request may come as soon as this connection is closed.
     drop(place);
+    connection.end(ended).await;
 }
 
 pub(crate) async fn open_session(shared: &ServerState, options: SessionOptions) -> Result<Session, WireError> {
@@ -146,8 +162,8 @@ async fn open(
     peer: SocketAddr,
     starting: &StartingConnection<'_>,
 ) -> Result<Option<AdmittedClient>, WireError> {
-    // Read once, so that a certificate reload affects only later connections.
-    let tls = shared.access.tls();
+    // Read once, so that a certificate reload affects only later connections. A tunnel has the encryption of its HTTP connection.
+    let tls = if wire.web_client().is_some() { None } else { shared.access.tls() };
     let mut encrypted: Option<TlsInfo> = None;
     if let Some(tls) = &tls
         && wire.begins_with_tls().await?
@@ -241,13 +257,21 @@ async fn start(
     let local = wire.local_address()?;
     let (from, to) = (peer.ip().to_canonical(), local.ip().to_canonical());
     let login = shared.engine.login_if_available(user).await.map_err(WireError::Protocol)?;
-    let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encrypted.is_some() };
-    shared.access.admit(wire, caller, &login, encrypted, starting).await?;
-    starting.moves_to(Stage::Served);
-    if shared.stop.drain.is_triggered() {
-        return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));
+    let web_client = wire.web_client().cloned();
+    let encryption = web_client.as_ref().map_or_else(|| encrypted.map(TlsInfo::shown), |client| client.encryption.clone());
+    let caller = Caller { role: user, groups: login.groups(), database, from, to, is_encrypted: encryption.is_some() };
+    match web_client {
+        Some(client) => {
+            // The driver sends its password without waiting to be asked, so it is read whatever the rules say.
+            starting.moves_to(Stage::Asked);
+            let password = ask_for_clear_password(wire).await?;
+            shared.access.admit_with_password(caller, &login, password, client.may_trust).await.map_err(WireError::Protocol)?;
+            client.logged_in.trigger();
+        }
+        None => shared.access.admit(wire, caller, &login, encrypted, starting).await?,
     }
-    let mut options = SessionOptions {
+    starting.moves_to(Stage::Served);
+    let options = SessionOptions {
         login: Some(login),
         user: user.clone(),
         database: database.clone(),
@@ -259,10 +283,24 @@ async fn start(
             .collect(),
         peer: peer.to_string(),
         local: Some(local),
-        encryption: encrypted.map(TlsInfo::shown),
+        encryption,
         keepalive: wire.keepalive,
         ..shared.new_options(if version == ProtocolVersion::PROTOCOL3_2 { LONG_KEY_BYTES } else { KEY_BYTES })
     };
+    take_place(shared, options)
+}
+
+async fn ask_for_clear_password(wire: &mut Wire) -> Result<String, WireError> {
+    wire.send(Out::Authentication(Authentication::CleartextPassword));
+    wire.flush().await?;
+    wire.read_login().await?.password().map_err(WireError::Protocol)
+}
+
+/// Gives an authenticated client a place within the connection limit, and chooses its compute group.
+pub(crate) fn take_place(shared: &Arc<ServerState>, mut options: SessionOptions) -> Result<AdmittedClient, WireError> {
+    if shared.stop.drain.is_triggered() {
+        return Err(WireError::Protocol(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, "the database system is shutting down")));
+    }
     // A role that does not exist or may not log in gets its own error when the session is opened.
     let role = options.login.as_ref().and_then(|login| login.role.as_ref());
     if asks_for_replication(&options.parameters) && role.is_some_and(|role| role.logs_in && !role.superuser && !role.replicates) {
@@ -272,5 +310,5 @@ async fn start(
     // Taken only after authentication, so that rejected clients do not use up the limit.
     let place = shared.place(options.is_superuser())?;
     options.group = shared.group_of(&options).map_err(WireError::Protocol)?;
-    Ok(AdmittedClient { options, place })
+    Ok(AdmittedClient { options, place, is_reusable: false })
 }

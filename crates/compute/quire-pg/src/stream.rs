@@ -1,20 +1,62 @@
-//! A connection's socket, with or without TLS.
+//! A connection's socket, with or without TLS, or a tunnel in memory.
 
 use std::io;
 use std::mem;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use quire_kit::Shutdown;
+use quire_sql::Encryption;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConnection;
 use tokio_rustls::server::TlsStream;
 
+/// The bytes that a tunnel holds in each direction. A writer waits beyond them, as for a full socket.
+const TUNNEL_BYTES: usize = 64 << 10;
+
+/// A client of the port for SQL over HTTP.
+#[derive(Clone)]
+pub(crate) struct WebClient {
+    pub(crate) from: SocketAddr,
+    pub(crate) to: SocketAddr,
+    pub(crate) encryption: Option<Encryption>,
+    /// Whether a rule with the method `trust` applies: the client is a program on this machine.
+    pub(crate) may_trust: bool,
+    /// Triggered at the first login on the client's connection, which lifts the limits on strangers.
+    pub(crate) logged_in: Shutdown,
+}
+
+/// The session's end of a connection in memory.
+pub(crate) struct Tunnel {
+    pub(crate) io: DuplexStream,
+    pub(crate) gone: Shutdown,
+    pub(crate) client: WebClient,
+}
+
+/// A guard that tells a tunnel's session that its client is gone, when dropped.
+pub(crate) struct HangUp(Shutdown);
+
+impl Drop for HangUp {
+    fn drop(&mut self) {
+        self.0.trigger();
+    }
+}
+
+/// Opens a connection in memory. Returns the session's end, the client's end, and the guard that goes with the client's end.
+pub(crate) fn tunnel(client: WebClient) -> (Stream, DuplexStream, HangUp) {
+    let (near, far) = tokio::io::duplex(TUNNEL_BYTES);
+    let gone = Shutdown::new();
+    (Stream::Tunnel(Box::new(Tunnel { io: far, gone: gone.clone(), client })), near, HangUp(gone))
+}
+
 pub(crate) enum Stream {
     Clear(TcpStream),
     Encrypted(Box<TlsStream<TcpStream>>),
+    Tunnel(Box<Tunnel>),
     /// The socket was consumed by a TLS handshake that did not complete, so nothing more can be sent.
     Lost,
 }
@@ -25,7 +67,7 @@ impl Stream {
         match self {
             Stream::Clear(socket) => Ok(socket),
             Stream::Encrypted(stream) => Ok(stream.get_ref().0),
-            Stream::Lost => Err(io::ErrorKind::NotConnected.into()),
+            Stream::Tunnel(_) | Stream::Lost => Err(io::ErrorKind::NotConnected.into()),
         }
     }
 
@@ -49,6 +91,7 @@ impl Stream {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read,
             },
+            Stream::Tunnel(tunnel) => tunnel.io.read_buf(buffer).await,
             Stream::Lost => Err(io::ErrorKind::NotConnected.into()),
         }
     }
@@ -62,6 +105,7 @@ impl Stream {
                 // Encrypted bytes stay in a buffer while the socket is full.
                 stream.flush().await
             }
+            Stream::Tunnel(tunnel) => tunnel.io.write_all(bytes).await,
             Stream::Lost => Err(io::ErrorKind::NotConnected.into()),
         }
     }
@@ -71,6 +115,7 @@ impl Stream {
         let socket: &mut (dyn AsyncWrite + Unpin) = match self {
             Stream::Clear(socket) => socket,
             Stream::Encrypted(stream) => stream,
+            Stream::Tunnel(tunnel) => &mut tunnel.io,
             Stream::Lost => return Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         };
         while *written < bytes.len() {
@@ -86,6 +131,7 @@ impl Stream {
         match self {
             Stream::Clear(socket) => socket.shutdown().await,
             Stream::Encrypted(stream) => stream.shutdown().await,
+            Stream::Tunnel(tunnel) => tunnel.io.shutdown().await,
             Stream::Lost => Ok(()),
         }
     }

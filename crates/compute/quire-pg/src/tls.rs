@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use quire_link::Duplex;
 use quire_sql::Encryption;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
@@ -25,7 +27,7 @@ const PROTOCOL: &[u8] = b"postgresql";
 /// The server's TLS configuration. It is replaced as a whole, so that a handshake never mixes two certificates.
 pub(crate) struct Tls {
     acceptor: TlsAcceptor,
-    /// The TLS acceptor for the console's HTTPS, with the certificate of the PostgreSQL port.
+    /// The TLS acceptor for HTTPS, with the certificate of the PostgreSQL port.
     pub(crate) https: TlsAcceptor,
     /// The hash of the server's certificate, for SCRAM channel binding.
     hash: Option<Vec<u8>>,
@@ -87,6 +89,14 @@ impl Tls {
         let mut https = config.clone();
         https.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Tls { acceptor: Arc::new(config).into(), https: Arc::new(https).into(), hash: hash.filter(|_| binding) })
+    }
+
+    /// Performs the TLS handshake with a client of the port for SQL over HTTP. Its certificate, if it shows one, counts for nothing.
+    pub(crate) async fn accept_https(&self, socket: TcpStream) -> io::Result<(Box<dyn Duplex>, Encryption)> {
+        let stream = Box::pin(self.https.accept(socket)).await?;
+        let suite = stream.get_ref().1.negotiated_cipher_suite();
+        let stream: Box<dyn Duplex> = Box::new(stream);
+        Ok((stream, TlsInfo { certificate_hash: None, client: None, names_protocol: false, suite }.shown()))
     }
 
     /// Performs the TLS handshake with a client.

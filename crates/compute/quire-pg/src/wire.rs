@@ -18,7 +18,7 @@ use crate::keepalive;
 use crate::proxy::pipe::Pipe;
 use crate::relayed::{CONTROL, is_counted};
 use crate::rows::{Formats, row_description};
-use crate::stream::Stream;
+use crate::stream::{Stream, WebClient};
 use crate::tls::{Tls, TlsInfo};
 
 /// The size limit of a client message; a larger one is a protocol error that ends the connection. A COPY row or a parameter is well below
@@ -32,7 +32,7 @@ const FLUSH_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 8 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
 /// The first byte of a TLS handshake. No startup packet begins with it: it would be too long.
-const TLS_HANDSHAKE: u8 = 0x16;
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 
 /// An error that ends a connection.
 #[derive(Debug)]
@@ -94,11 +94,20 @@ impl Wire {
         }
     }
 
+    /// Returns the client, if it has come through the port for SQL over HTTP.
+    pub(crate) fn web_client(&self) -> Option<&WebClient> {
+        match &self.stream {
+            Stream::Tunnel(tunnel) => Some(&tunnel.client),
+            _ => None,
+        }
+    }
+
     /// Converts the connection into a pipe, through which a proxy forwards the client's messages.
     pub(crate) fn into_pipe(self) -> Option<Pipe> {
         let io: Box<dyn Duplex> = match self.stream {
             Stream::Clear(socket) => Box::new(socket),
             Stream::Encrypted(stream) => stream,
+            Stream::Tunnel(tunnel) => Box::new(tunnel.io),
             Stream::Lost => return None,
         };
         Some(Pipe::new(io, self.input, BytesMut::from(&self.output[..])))
@@ -121,7 +130,7 @@ impl Wire {
 
     /// Applies the session's TCP keep-alive settings to the socket if they have changed.
     pub(crate) fn keep_alive(&mut self, wanted: Keepalive) {
-        if wanted == self.keepalive {
+        if wanted == self.keepalive || self.web_client().is_some() {
             return;
         }
         self.keepalive = wanted;
@@ -247,7 +256,10 @@ impl Wire {
 
     /// The server's own address on this connection.
     pub(crate) fn local_address(&self) -> Result<SocketAddr, WireError> {
-        Ok(self.stream.socket()?.local_addr()?)
+        match self.web_client() {
+            Some(client) => Ok(client.to),
+            None => Ok(self.stream.socket()?.local_addr()?),
+        }
     }
 
     /// Whether the client starts with a TLS handshake instead of an SSLRequest. No input is consumed.
@@ -261,7 +273,7 @@ impl Wire {
         Ok(tls.accept(&mut self.stream).await?)
     }
 
-    /// Reads the client's next SASL message during authentication.
+    /// Reads the client's next SASL or password message during authentication.
     pub(crate) async fn read_login(&mut self) -> Result<LoginMessage, WireError> {
         loop {
             if let Some(message) = LoginMessage::split(&mut self.input).map_err(WireError::Protocol)? {
@@ -360,6 +372,9 @@ impl Wire {
 
     /// Completes when the client has disconnected. Never completes while the socket has unread data.
     pub(crate) async fn gone(&self) {
+        if let Stream::Tunnel(tunnel) = &self.stream {
+            return tunnel.gone.triggered().await;
+        }
         let mut byte = [0];
         let Ok(socket) = self.stream.socket() else { return };
         match socket.peek(&mut byte).await {
