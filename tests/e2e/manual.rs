@@ -15,12 +15,12 @@ use page::{Language, Step};
 
 /// The line that a script prints after each step.
 const STEP_END: &str = "== end of a step ==";
-/// The timeout of a page's script, in seconds. The tour's first run also installs DuckDB.
+/// The timeout of a page's script, in seconds. Some pages also install packages.
 const TIMEOUT_SECONDS: &str = "240";
 /// The number of pages that run at once, each on a server of its own.
 const PAGES_AT_ONCE: usize = 3;
-/// The ports that the tour names.
-const TOUR_PORTS: [&str; 5] = ["5433", "5434", "7101", "7102", "7103"];
+/// The ports that a page's shell commands may name.
+const PAGE_PORTS: [&str; 6] = ["5433", "5434", "5480", "7101", "7102", "7103"];
 /// The folder into which the tour installs DuckDB.
 const TOUR_VENV: &str = "./venv";
 
@@ -53,12 +53,22 @@ async fn the_page_of_the_standby_runs() -> Result<()> {
     run_shell("docs/operating/standby.md").await
 }
 
-/// Runs a page's shell commands as one script. The page may name the tour's ports.
+#[tokio::test]
+async fn the_page_of_tenants_runs() -> Result<()> {
+    run_shell("docs/guide/tenants.md").await
+}
+
+#[tokio::test]
+async fn the_page_of_sql_over_http_runs() -> Result<()> {
+    run_shell("docs/guide/serverless.md").await
+}
+
+/// Runs a page's shell commands as one script, with free ports in place of [`PAGE_PORTS`].
 async fn run_shell(path: &str) -> Result<()> {
     let steps = page::parse_steps(&std::fs::read_to_string(repository().join(path))?, &[Language::Shell])?;
     ensure!(steps.iter().any(|step| step.answer.is_some()), "{path} shows no answer");
     // A stopped server keeps its ports reserved against other tests.
-    let mut reservation = Quire::builder().compute_nodes(TOUR_PORTS.len().try_into()?).start().await?;
+    let mut reservation = Quire::builder().compute_nodes(PAGE_PORTS.len().try_into()?).start().await?;
     reservation.kill9()?;
     let ports: Vec<&str> = reservation.addresses().iter().filter_map(|address| address.rsplit(':').next()).collect();
     let venv = format!("'{}'", find_cache()?.join("tour-venv").display());
@@ -104,7 +114,9 @@ async fn run_script(arguments: &[&str], script: &str) -> Result<String> {
             command.env_remove(name);
         }
     }
-    command.env("PATH", format!("{}:{}", folder.path().display(), std::env::var("PATH")?));
+    // `make setup-tests` installs Node.js into the cache if the machine has none that is new enough.
+    let node = find_cache()?.join("node/bin");
+    command.env("PATH", format!("{}:{}:{}", folder.path().display(), node.display(), std::env::var("PATH")?));
     command.env("PSQLRC", "/dev/null").env("LC_ALL", "C.UTF-8");
     let mut child = command.stdin(File::open(file("script"))?).stdout(output.try_clone()?).stderr(output).spawn()?;
     let group = child.id().context("the script has no process id")?;
@@ -128,12 +140,12 @@ fn check_output(steps: &[Step], output: &str) -> Result<()> {
     Ok(())
 }
 
-/// Replaces each number that is one of [`TOUR_PORTS`] by the port at the same index.
+/// Replaces each number that is one of [`PAGE_PORTS`] by the port at the same index.
 fn replace_ports(commands: &str, ports: &[&str]) -> String {
     let mut replaced = String::new();
     for piece in commands.split_inclusive(|c: char| !c.is_ascii_digit()) {
         let number = piece.trim_end_matches(|c: char| !c.is_ascii_digit());
-        replaced += TOUR_PORTS.iter().position(|port| *port == number).map_or(number, |index| ports[index]);
+        replaced += PAGE_PORTS.iter().position(|port| *port == number).map_or(number, |index| ports[index]);
         replaced += &piece[number.len()..];
     }
     replaced
