@@ -24,6 +24,7 @@ from .nesting import nesting
 from .page_servers import PAGE_SERVER_TARGETS
 from .replication import replication
 from .samples import TABLES
+from .sql_http import SQL_HTTP_TARGETS
 from .standalone import STANDALONE_TARGETS, strict_node
 from .targets import TARGETS, Case
 from .text_files import TEXT_FILE_TARGETS
@@ -43,6 +44,7 @@ WITH_OWN_PROCESSES = (
     | LOAD_TARGETS
     | LOCATION_TARGETS
     | MIGRATE_TARGETS
+    | SQL_HTTP_TARGETS
     | TEXT_FILE_TARGETS
     | TRACE_TARGETS
 )
