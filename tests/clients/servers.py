@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 import harness
-from harness import HOST, Compute, Dev, Failed, Node, Postgres, Process, psql
+from harness import HOST, Compute, Dev, Failed, Node, Postgres, Process, free_ports, psql
 
 NAME = "quire"
 # Some faults do not show in the first database of a cluster, which is called quire.
@@ -44,6 +44,8 @@ class Server:
     guard: Guard | None
     # Of another compute node of the same database, or the same as `port`.
     second_port: int
+    # The port for SQL over HTTP and WebSocket. PostgreSQL has none: 0.
+    sql_http_port: int
     database: str = NAME
 
     def url(self, scheme: str = "postgresql") -> str:
@@ -52,6 +54,8 @@ class Server:
     def environment(self) -> dict[str, str]:
         """What libpq and its kin read."""
         common = {"PGPORT": str(self.port), "PGUSER": NAME, "PGDATABASE": self.database}
+        if self.sql_http_port:
+            common["SQL_HTTP_PORT"] = str(self.sql_http_port)
         if self.guard is None:
             return {**common, "PGHOST": HOST, "PGSSLMODE": "disable"}
         # The certificate has the name.
@@ -67,7 +71,9 @@ class OnPostgres:
     programs: pathlib.Path
     name = "postgres"
 
-    def servers(self, work: pathlib.Path, log: pathlib.Path, guard: Guard | None, _has_second_node: bool) -> Sequence[Postgres]:
+    def servers(
+        self, work: pathlib.Path, log: pathlib.Path, guard: Guard | None, _has_second_node: bool, _sql_http_port: int
+    ) -> Sequence[Postgres]:
         settings: dict[str, object] = {"timezone": "UTC", "fsync": "off"}
         initdb = ["--locale=C.UTF-8"]
         if guard is not None:
@@ -86,13 +92,15 @@ class OnQuire:
     postgres_version: int
     name = "quire"
 
-    def servers(self, work: pathlib.Path, log: pathlib.Path, guard: Guard | None, has_second_node: bool) -> Sequence[Node]:
+    def servers(
+        self, work: pathlib.Path, log: pathlib.Path, guard: Guard | None, has_second_node: bool, sql_http_port: int
+    ) -> Sequence[Node]:
         version = ["--postgres-version", self.postgres_version]
         secrets: list[object] = []
         if guard is not None:
             secrets += ["--tls-cert", guard.certificate, "--tls-key", guard.key]
             secrets += ["--admin-password-file", guard.password_file, "--hba-file", guard.rules]
-        dev = Dev(self.program, work / "data", log, "--storage-nodes", 1, *version, *secrets)
+        dev = Dev(self.program, work / "data", log, "--storage-nodes", 1, "--sql-http", f"{HOST}:{sql_http_port}", *version, *secrets)
         nodes = [dev, Compute(self.program, dev.storage, log.with_stem(f"{log.stem}-second"), *version)] if has_second_node else [dev]
         for node in nodes:
             node.env.setdefault("QUIRE_LOG", "warn")
@@ -118,11 +126,12 @@ def running(kind: Kind, count: int, logs: pathlib.Path, is_guarded: bool, has_se
         for number in range(count):
             work = stack.enter_context(harness.folder("clients"))
             guard = Guard.make(work) if is_guarded else None
-            processes = kind.servers(work, logs / f"{kind.name}-{number}.log", guard, has_second_node)
+            sql_http_port = free_ports(1) if isinstance(kind, OnQuire) else 0
+            processes = kind.servers(work, logs / f"{kind.name}-{number}.log", guard, has_second_node, sql_http_port)
             for process in processes:
                 stack.callback(stop, process)
                 process.start()
-            server = Server(processes[0].port, guard, processes[-1].port)
+            server = Server(processes[0].port, guard, processes[-1].port, sql_http_port)
             if isinstance(kind, OnPostgres):
                 dataclasses.replace(server, database="postgres").run(f"CREATE DATABASE {NAME}")
             # PostgreSQL keeps the parameter as a user's own, so both servers show the same role.

@@ -338,6 +338,8 @@ def logins(shelf: Shelf) -> Run:
 # An extension of DuckDB's fits one version of it.
 READERS = ["polars", "connectorx", "adbc-driver-postgresql", "pyarrow", "duckdb==1.4.4", "duckdb-ext-postgres==1.4.4.20260205", "pytz"]
 PGVECTOR = ["pgvector", "asyncpg", "sqlalchemy", "numpy"]
+# On PostgreSQL, which has no port for the driver, the checks run through pg.
+SERVERLESS = ["@neondatabase/serverless", "pg"]
 
 SUITES = {
     "logins": Suite("psycopg, pgjdbc, node-postgres: passwords over TLS", logins, is_guarded=True),
@@ -362,4 +364,6 @@ SUITES = {
     "kysely": Suite("Kysely", orm("kysely", ["kysely", "pg"])),
     "sequelize": Suite("Sequelize", orm("sequelize", ["sequelize", "pg", "pg-hstore"])),
     "typeorm": Suite("TypeORM", orm("typeorm", ["typeorm", "pg", "reflect-metadata"])),
+    "serverless": Suite("Neon's serverless driver", orm("serverless", SERVERLESS), is_guarded=True),
+    "drizzle": Suite("Drizzle over HTTP and WebSocket", orm("drizzle", ["drizzle-orm", *SERVERLESS]), is_guarded=True),
 }
