@@ -226,7 +226,8 @@ fuzz: setup-tests release #: send broken input to each parser
 
 # A target of each kind, but not `nesting`, which is timed.
 fuzz-slice:
-	@$(TIMED) fuzz $(SUITE) fuzz --cases 50 messages copy-csv dates documents regular-expressions statements load-text storage-scans
+	@$(TIMED) fuzz $(SUITE) fuzz --cases 50 messages copy-csv dates documents regular-expressions statements load-text storage-scans \
+		http-bodies websocket-frames
 
 random-queries: setup-tests release #: compare the answers to random statements, and how their times grow, with PostgreSQL's and DuckDB's
 ifeq ($(filter growth analysts,$(FAMILY)),)
@@ -259,7 +260,7 @@ elastic-slice:
 	@$(TIMED) elastic $(SUITE) elastic --only moves kill queues crowd --untimed --scale 0.01 --branches 1 --rounds 1 --seconds 1 \
 		--queues procrastinate --sessions 60 --max-connections 20
 
-jobs: setup-tests release #: run scheduled jobs while nodes are killed, and while their group sleeps
+jobs: setup-tests release #: run scheduled jobs while nodes are killed, and jobs and expiries while their group sleeps
 	@$(SUITE) jobs $(SECONDS_FLAG)
 
 soak: setup-tests release #: run mixed loads while nodes of each kind are killed; MINUTES=30
@@ -279,7 +280,7 @@ distributed-sql: setup-tests release #: run the SQL tests and random statements 
 page-kills: setup-tests release #: kill page servers under TPC-H, pgbench and compaction; KILLS=50
 	@$(SUITE) pages
 
-branches: setup-tests release #: check the time, size and contents of branches
+branches: setup-tests release #: check the time, size and contents of branches, and the cost of idle ones; BRANCHES=5000
 	@$(SUITE) branches
 
 files: setup release #: load other programs' files, and compare with pandas and DuckDB; ONLY= chooses parts
@@ -341,7 +342,7 @@ kubernetes: setup-tests release #: try the Helm chart on a real cluster of one n
 # `scripts/suite.sh PROGRAM tpch --help` lists the options of WHAT=tpch, and so on. Each option is a variable here: make bench WHAT=tpch SCALE=10
 WHAT ?= quick
 BENCHES := quick analysts commits clicks joins keys kinds lake links load memory planning ssb start tpcds tpch-versions views
-BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences standby statements steady storage text-search tpch traces transaction vectors versions writers
+BENCHES_WITH_POSTGRESQL := applications catalogs cold log-store mixed pgbench replication results scaling sequences sql-http standby statements steady storage text-search tpch traces transaction vectors versions writers
 
 # The program of benches/ and its flags, where the name alone does not say them.
 BENCH_analysts := asof_frames
@@ -352,6 +353,7 @@ BENCH_log-store := log_store $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_replication := streaming
 BENCH_results := large_results
 BENCH_planning := planning --before $(abspath $(FROM))
+BENCH_sql-http := sql_http
 BENCH_storage := storage $(if $(FROM),--before $(abspath $(FROM)))
 BENCH_text-search := text_search
 BENCH_tpch-versions := tpch_versions --before $(abspath $(FROM))
