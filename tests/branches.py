@@ -7,10 +7,25 @@ import pathlib
 import re
 import statistics
 import subprocess
+import time
 
 import harness
 import psycopg
-from harness import Connection, Dev, Shelf, milliseconds, output, parts, postgres_programs, require, row
+from harness import (
+    QUIET,
+    Cluster,
+    Connection,
+    Dev,
+    Node,
+    Shelf,
+    milliseconds,
+    output,
+    parts,
+    postgres_programs,
+    require,
+    row,
+)
+from tpch.memory import fields, processor_seconds
 
 BRANCH_MS_MAX = 200
 GROWTH_MAX = 0.01
@@ -19,6 +34,14 @@ BRANCHES = 200
 # Of each of these branches, beside pgbench's four.
 TABLES = 25
 ROUNDS = 5
+# The part `thousands` compares the times at so few branches with those at --branches.
+FEW_BRANCHES = 20
+TENANT_TABLES = 20
+TENANT_SLOWDOWN_MAX = 2.0
+IDLE_MS_PER_SECOND_MAX = 20.0
+# Each window holds several rounds of every background loop. Their median leaves out a checkpoint that the branches still owe.
+IDLE_WINDOWS = 3
+IDLE_WINDOW_SECONDS = 10
 DJANGO_LABELS = ["aggregation", "basic", "bulk_create", "delete", "many_to_many", "transactions", "update"]
 
 
@@ -26,12 +49,12 @@ def serving(args: argparse.Namespace, name: str = "quire") -> Dev:
     return Dev(args.quire, args.work / name, args.logs / f"{name}.log")
 
 
-def url(quire: Dev, database: str) -> str:
-    return f"postgres://quire@{quire.address}/{database}"
+def url(quire: Node, database: str, user: str = "quire") -> str:
+    return f"postgres://{user}@{quire.address}/{database}"
 
 
-def connect(quire: Dev, database: str = "quire") -> Connection:
-    return psycopg.connect(url(quire, database), autocommit=True)
+def connect(quire: Node, database: str = "quire", user: str = "quire") -> Connection:
+    return psycopg.connect(url(quire, database, user), autocommit=True)
 
 
 def output_of(program: str, *arguments: object) -> str:
@@ -113,6 +136,84 @@ def many(args: argparse.Namespace) -> str:
     return said
 
 
+def create_source(node: Node) -> None:
+    """Makes the database `source`, whose tables belong to the ordinary role `tenant`."""
+    with connect(node) as admin:
+        admin.execute("CREATE ROLE tenant LOGIN")
+        admin.execute("CREATE DATABASE source OWNER tenant")
+    with connect(node, "source", "tenant") as tenant:
+        for n in range(TENANT_TABLES):
+            tenant.execute(f"CREATE TABLE t{n} (id serial PRIMARY KEY, name text)")
+            tenant.execute(f"INSERT INTO t{n} (name) SELECT md5(n::text) FROM generate_series(1, 100) n")
+
+
+def branch_source(admin: Connection, name: str) -> None:
+    admin.execute(f"CREATE DATABASE {name} TEMPLATE source OWNER tenant")
+
+
+def log_in(node: Node, database: str) -> None:
+    with connect(node, database, "tenant") as tenant:
+        tenant.execute("SELECT 1")
+
+
+def idle_ms_per_second(*nodes: Node) -> list[float]:
+    """Returns the processor time of each node in its median window."""
+    windows = []
+    for _ in range(IDLE_WINDOWS):
+        before = [processor_seconds(node.pid) for node in nodes]
+        time.sleep(IDLE_WINDOW_SECONDS)
+        used = [processor_seconds(node.pid) - then for node, then in zip(nodes, before, strict=True)]
+        windows.append([seconds * 1e3 / IDLE_WINDOW_SECONDS for seconds in used])
+    for node, times in zip(nodes, zip(*windows, strict=True), strict=True):
+        node.require_running()
+        shown = ", ".join(f"{one:.0f}" for one in times)
+        print(f"{node.name}: idle {shown} ms a second, {fields(node.pid)['VmRSS'] >> 20} MiB", flush=True)
+    return [statistics.median(times) for times in zip(*windows, strict=True)]
+
+
+def tenant_costs(node: Node, count: int) -> dict[str, float]:
+    """Returns the median milliseconds of a branch, a login and an insert among so many branches."""
+    branches = []
+    with connect(node) as admin:
+        for _ in range(50):
+            branches.append(milliseconds(branch_source, admin, "timed"))
+            admin.execute("DROP DATABASE timed")
+    logins = [milliseconds(log_in, node, f"branch_{n * count // 200}") for n in range(200)]
+    with connect(node, f"branch_{count - 1}", "tenant") as tenant:
+        inserts = [milliseconds(tenant.execute, "INSERT INTO t0 (name) VALUES ('new')") for _ in range(500)]
+    return {"a branch": statistics.median(branches), "a login": statistics.median(logins), "an insert": statistics.median(inserts)}
+
+
+def add_and_measure(cluster: Cluster, numbers: range) -> tuple[float, dict[str, float]]:
+    """Makes the branches with these numbers. Returns the idle time of storage, and the costs of a tenant."""
+    with connect(cluster.compute) as admin:
+        for n in numbers:
+            branch_source(admin, f"branch_{n}")
+    cluster.wait_sealed(600)
+    print(f"with {numbers.stop:,} branches", flush=True)
+    idle, _compute = idle_ms_per_second(cluster.storage[0], cluster.compute)
+    return idle, tenant_costs(cluster.compute, numbers.stop)
+
+
+def thousands(args: argparse.Namespace) -> str:
+    """Idle branches take next to no time from storage, and do not slow a branch, a login or an insert."""
+    require(args.branches > FEW_BRANCHES, f"--branches must be more than {FEW_BRANCHES}")
+    with Cluster(args.quire, args.work, args.logs, env=QUIET, storage_nodes=1, storage_flags=["--seal-age", "5s"]) as cluster:
+        create_source(cluster.compute)
+        # A branch copies the rows that are in no segment.
+        cluster.wait_sealed(600)
+        idle_before, before = add_and_measure(cluster, range(FEW_BRANCHES))
+        idle, after = add_and_measure(cluster, range(FEW_BRANCHES, args.branches))
+        cluster.compute.stop()
+        first_ms = milliseconds(cluster.compute.start) + milliseconds(harness.psql, url(cluster.compute, "branch_0"), "TABLE t0")
+    said = f"from {FEW_BRANCHES} to {args.branches:,} branches of {TENANT_TABLES} tables"
+    said += f" idle storage goes from {idle_before:.0f} to {idle:.0f} ms a second"
+    said += "".join(f", {what} from {before[what]:.2f} to {after[what]:.2f} ms" for what in before)
+    said += f"; a compute node that starts answers after {first_ms:.0f} ms"
+    require(idle <= IDLE_MS_PER_SECOND_MAX and all(after[what] <= TENANT_SLOWDOWN_MAX * before[what] for what in before), said)
+    return said
+
+
 def django(args: argparse.Namespace) -> str:
     """Django gives each process of a parallel run a branch of the test database."""
     shelf = Shelf(args.packages)
@@ -133,4 +234,5 @@ if __name__ == "__main__":
     parser = parts.parser("branches", __doc__)
     harness.option(parser, "scale", 1.0, type=float, help="of TPC-H")
     harness.option(parser, "sql", ["tests/golden/released/3242435/make.sql"], nargs="+", help="scripts, such as Pagila's")
-    parts.run(parser, tpch, scripts, many, django)
+    harness.option(parser, "branches", 5000, type=int, help="of the part thousands")
+    parts.run(parser, tpch, scripts, many, thousands, django)
