@@ -9,7 +9,7 @@ from elastic.stage import Stage
 from harness import parts
 
 from .kills import kills
-from .wake import wake
+from .wake import expiry, wake
 
 
 @contextlib.contextmanager
@@ -23,4 +23,4 @@ if __name__ == "__main__":
     parser = parts.parser("jobs", __doc__)
     harness.option(parser, "jobs", 40, type=int, help="that are due each second while nodes are killed")
     harness.option(parser, "seconds", 30, type=int, help="of the kills")
-    parts.run(parser, kills, wake, stage=staged, is_bound=False)
+    parts.run(parser, kills, wake, expiry, stage=staged, is_bound=False)
