@@ -20,6 +20,8 @@ STORAGE_NODES = (1, 2, 3)
 QUIET = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "info,quire::statement=off,openraft=error,foyer=error")}
 # A compute node that does not load the pages of its group when it starts.
 COLD = {"QUIRE_WARM_UP_TIME": "0s"}
+# A compute node commits the usage of a statement up to so long after it.
+USAGE_SECONDS = 60
 
 
 class Node(Process):
@@ -71,14 +73,18 @@ class Served:
         raise NotImplementedError
 
     def wait_sealed(self, seconds_max: float) -> float:
-        """Until all rows are in segments. A node that has not yet said how many rows it has may have any."""
+        """Until all rows are in segments. A node that has not yet said how many rows it has may have any.
+
+        The rows of `quire_usage` come later than those of the last statement, so the limit is that much longer.
+        """
 
         def delta_rows() -> list[float]:
             return self.storage_metrics().values("quire_storage_delta_rows")
 
         time.sleep(GAUGE_SECONDS)
         sealed = [0] * self.storage_nodes
-        return GAUGE_SECONDS + wait_until("all rows are in segments", lambda: delta_rows() == sealed, seconds_max, 1, details=delta_rows)
+        limit = seconds_max + USAGE_SECONDS
+        return GAUGE_SECONDS + wait_until("all rows are in segments", lambda: delta_rows() == sealed, limit, 1, details=delta_rows)
 
 
 class Dev(Node, Served):
