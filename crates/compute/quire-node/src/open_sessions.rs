@@ -178,7 +178,7 @@ pub struct OpenSession {
     pub is_replication: bool,
     /// Whether a client has just connected. A session that has moved here was counted on its first node.
     is_new_client: bool,
-    /// Whether the session or one of its functions has prepared a named statement.
+    /// Whether the session or one of its functions has prepared a named statement or numbered a cursor.
     pub has_prepared: AtomicBool,
     /// Whether the session is between two requests over HTTP, and so has no client.
     is_spare: AtomicBool,

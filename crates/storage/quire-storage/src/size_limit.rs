@@ -9,9 +9,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quire_kit::clock::Instant;
 use quire_types::{
-    CatalogChange, Commit, DatabaseChange, DatabaseId, SchemaId, SegmentId, Share, SharedSegment, TableId, TableWrite, View,
+    CatalogChange, Commit, ConstraintKind, DatabaseChange, DatabaseId, SchemaId, SegmentId, Share, SharedSegment, TableDef, TableId,
+    TableWrite, View,
 };
 
+/// About the least that an index takes for a row: its position and a short key.
+const INDEX_ENTRY_BYTES: u64 = 4;
 /// How long commits pass by an estimate of their database's size, which misses what seals and indexes add. A measurement visits each table.
 const ESTIMATE_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -68,10 +71,18 @@ fn limit_of(view: &View, database: DatabaseId) -> Option<u64> {
 fn growth_of_limited(view: &View, commit: &Commit) -> BTreeMap<DatabaseId, u64> {
     let created = Created::by(commit);
     let mut growth: BTreeMap<DatabaseId, u64> = BTreeMap::new();
-    for write in &commit.writes {
-        if let Some(database) = created.old_database_of(view, write.table).filter(|database| limit_of(view, *database).is_some()) {
+    let mut grow = |table: TableId, added: &dyn Fn() -> u64| {
+        if let Some(database) = created.old_database_of(view, table).filter(|database| limit_of(view, *database).is_some()) {
             let bytes = growth.entry(database).or_default();
-            *bytes = bytes.saturating_add(added_bytes(view, write));
+            *bytes = bytes.saturating_add(added());
+        }
+    };
+    for write in &commit.writes {
+        grow(write.table, &|| added_bytes(view, write));
+    }
+    for change in &commit.catalog {
+        if let CatalogChange::ReplaceTable(table) = change {
+            grow(table.id, &|| new_index_bytes(view, table));
         }
     }
     if growth.is_empty() {
@@ -85,6 +96,16 @@ fn growth_of_limited(view: &View, commit: &Commit) -> BTreeMap<DatabaseId, u64> 
     }
     growth.retain(|_, bytes| *bytes > 0);
     growth
+}
+
+/// Estimates the bytes of the indexes that a table's new definition adds. They are built later, and then without a check.
+fn new_index_bytes(view: &View, table: &TableDef) -> u64 {
+    let is_index =
+        |kind: &ConstraintKind| matches!(kind, ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Index { .. });
+    let indexes = |def: &TableDef| def.constraints.iter().filter(|constraint| is_index(&constraint.kind)).count() as u64;
+    let Some((old, rows)) = view.catalog.tables.get(&table.id).zip(view.tables.get(&table.id)) else { return 0 };
+    let row_count = rows.segments.iter().map(|segment| segment.rows).fold(rows.delta.rows(), u64::saturating_add);
+    indexes(table).saturating_sub(indexes(old)).saturating_mul(row_count).saturating_mul(INDEX_ENTRY_BYTES)
 }
 
 /// The objects that a commit creates. Their random ids may be taken in a full database. That is a conflict, after which the transaction

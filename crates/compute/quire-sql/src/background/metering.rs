@@ -25,7 +25,7 @@ const WRITE_EVERY: Duration = Duration::from_secs(60);
 /// How long a node that stops tries to write its last counts, and its pause between attempts.
 const LAST_DEADLINE: Duration = Duration::from_secs(3);
 const LAST_PAUSE: Duration = Duration::from_millis(100);
-/// The feature level from which usage is written. Compute nodes of earlier releases would copy the tables with `template1`.
+/// The feature level from which usage is written. Below it, a cluster can still return to an earlier release.
 const USAGE_LEVEL: u32 = 11;
 
 /// Creates the tables. The columns of `usage` have the order and the types of those of `quire_usage`, which scans it directly.
@@ -112,7 +112,7 @@ async fn write_batch(engine: &Arc<Engine>) -> Result<bool, SqlError> {
     Ok(true)
 }
 
-/// Adds a batch to the table, unless the log cannot take it: that of a standby, or one below the feature level.
+/// Adds a batch to the table, except on a standby and before an upgrade is complete.
 async fn store(engine: &Arc<Engine>, batch: Arc<Batch>) -> Result<(), SqlError> {
     let client = &engine.client;
     let view = client.snapshot().await.map_err(client_error)?;
@@ -122,8 +122,13 @@ async fn store(engine: &Arc<Engine>, batch: Arc<Batch>) -> Result<(), SqlError> 
     if client.known_level() < USAGE_LEVEL && client.level().await.map_err(client_error)? < USAGE_LEVEL {
         return Ok(());
     }
-    // The loser of a race fails here, and finds the schema at its next attempt.
     if !is_installed(&view.catalog) {
+        // The level rises before the compute nodes are replaced, and those of earlier releases would copy the tables with `template1`.
+        let own = engine.peers.own();
+        if engine.peers.watch().borrow().iter().any(|peer| peer.version != own.version) {
+            return Ok(());
+        }
+        // The loser of a race fails here, and finds the schema at its next attempt.
         run_bookkeeping(engine, APPLICATION, INSTALL.into()).await?;
     }
     // Measuring thousands of databases would hold up a serving thread.

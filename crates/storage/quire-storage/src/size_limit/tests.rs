@@ -77,6 +77,15 @@ fn admits(limits: &SizeLimits, view: &View, bytes: usize, now: Instant) -> bool 
 }
 
 #[test]
+fn a_new_index_needs_room() {
+    let mut indexed = table(SEALED.0, SCHEMA);
+    assert!(passes(1, vec![CatalogChange::ReplaceTable(indexed.clone())], vec![]));
+    indexed.constraints.push(quire_types::ConstraintDef::new("key".to_string(), ConstraintKind::Unique(vec![])));
+    assert!(passes(130, vec![CatalogChange::ReplaceTable(indexed.clone())], vec![]));
+    assert!(!passes(129, vec![CatalogChange::ReplaceTable(indexed)], vec![]));
+}
+
+#[test]
 fn a_database_may_reach_its_limit_but_not_exceed_it() {
     assert!(admits(&SizeLimits::default(), &view(None), 1000, clock::now()));
     assert!(passes(100, vec![], vec![insert(SEALED, 4), insert(UNSEALED, 6)]));
