@@ -10,7 +10,7 @@ import time
 
 import harness
 import psycopg
-from harness import Cluster, wait_until
+from harness import UNMETERED, Cluster, wait_until
 from tpch.memory import fields
 
 # What a node's first statement is.
@@ -44,7 +44,7 @@ def first_answer(cluster: Cluster, statement: str) -> tuple[float, float]:
 
 def measured(args: argparse.Namespace) -> None:
     work = args.data or args.work
-    with Cluster(args.quire, work, args.logs) as cluster:
+    with Cluster(args.quire, work, args.logs, env=UNMETERED) as cluster:
         if not args.data:
             harness.tool(args.quire, "tpch", "load", "--url", cluster.url, "--scale", f"{args.scale:g}")
             cluster.wait_sealed(600)

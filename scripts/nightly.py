@@ -56,7 +56,7 @@ SUITES = (
     Suite("log-store", 10, "bench WHAT=log-store ONLY=kills KILLS=20 SEED={SEED}"),
     Suite("standby", 10, "bench WHAT=standby KILLS=5 DURATION=10 SEED={SEED}"),
     Suite("soak", 35, "soak SEED={SEED}"),
-    Suite("branches", 10),
+    Suite("branches", 25),
     Suite("files", 10),
     Suite("lake", 40, "lake SEED={SEED}"),
     Suite("migrate", 15, "migrate SEED={SEED}"),

@@ -5,7 +5,7 @@ import statistics
 import sys
 
 import harness
-from harness import QUIET, Cluster, require
+from harness import QUIET, UNMETERED, Cluster, require
 from tpch import memory, texts
 from tpch.again import Again, Recording
 from tpch.measure import Result
@@ -33,7 +33,7 @@ def tell(text: str) -> None:
 class Stage:
     def __init__(self, args: argparse.Namespace, store: Store) -> None:
         self.args, self.store, self.again = args, store, Again(args.scale)
-        self.cluster = Cluster(args.quire, args.work, args.logs, "s3://quire/cold", store.env | QUIET)
+        self.cluster = Cluster(args.quire, args.work, args.logs, "s3://quire/cold", store.env | QUIET | UNMETERED)
         for voter in self.cluster.storage:
             voter.flags = SEALED
 

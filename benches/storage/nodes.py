@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
 
-from harness import QUIET, STORAGE_NODES, Cluster, Metrics, PageServer, Process, since, wait_until
+from harness import QUIET, STORAGE_NODES, UNMETERED, Cluster, Metrics, PageServer, Process, since, wait_until
 from scaling.quota import Quota, Share, quota
 from scaling.team import Team, team
 from tpch.memory import REST_SECONDS, REST_SHARE, peaks, processor_seconds
@@ -36,13 +36,13 @@ def sent_bytes(before: Metrics, now: Metrics) -> int:
 def page_server(storage: Cluster, name: str, cache: pathlib.Path, flags: Sequence[str]) -> PageServer:
     own = ["--node-name", name, "--cache-dir", cache, *flags]
     server = PageServer(storage.quire, storage.storage_addresses, storage.object_store, storage.logs / f"{name}.log", *own)
-    server.env |= QUIET
+    server.env |= QUIET | UNMETERED
     return server
 
 
 class Storage(Cluster):
     def __init__(self, args: argparse.Namespace, quire: pathlib.Path, work: pathlib.Path, flags: Sequence[str]) -> None:
-        super().__init__(quire, work, args.logs, env=QUIET, compute_nodes=0, storage_flags=flags)
+        super().__init__(quire, work, args.logs, env=QUIET | UNMETERED, compute_nodes=0, storage_flags=flags)
         self.args = args
         self.servers: list[PageServer] = []
         # By the voter's name; empty if voters have no shares.

@@ -12,6 +12,7 @@ from .servers import (
     COLD,
     QUIET,
     STORAGE_NODES,
+    UNMETERED,
     Cluster,
     Compute,
     Dev,

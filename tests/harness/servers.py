@@ -20,6 +20,8 @@ STORAGE_NODES = (1, 2, 3)
 QUIET = {"QUIRE_LOG": os.environ.get("QUIRE_LOG", "info,quire::statement=off,openraft=error,foyer=error")}
 # A compute node that does not load the pages of its group when it starts.
 COLD = {"QUIRE_WARM_UP_TIME": "0s"}
+# A compute node that commits no usage, for measurements that count segments or wait for seals.
+UNMETERED = {"QUIRE_USAGE_HISTORY": "0s"}
 # A compute node commits the usage of a statement up to so long after it.
 USAGE_SECONDS = 60
 
