@@ -157,7 +157,7 @@ mod tests {
         assert!(own.try_grow(60).is_ok());
         let error = datafusion_error(reservation(&memories, 1).try_grow(41).expect_err("it exceeds the limit"));
         assert_eq!(error.code, "53200");
-        assert!(error.hint.is_some_and(|hint| hint.contains("superuser")));
+        assert!(error.hint.as_ref().is_some_and(|hint| hint.contains("superuser")));
         let other = reservation(&memories, 2);
         assert!(other.try_grow(500).is_ok());
         assert_eq!([limited.reserved(), memories.node.reserved()], [60, 560]);
