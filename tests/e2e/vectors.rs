@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::pin::pin;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, TryStreamExt};
 use quire_tests::{Cluster, Quire, Random, connect_with, lines, program, sqlstate, until_lines};
@@ -372,17 +372,19 @@ async fn lists_and_words_of_one_table_outlast_a_paused_leader_a_rewind_and_a_res
     cluster.storage(leader).pause()?;
     until_lines(&client, UNINDEXED, &["0"]).await?;
     cluster.storage(leader).resume()?;
-    finds_by_lists(&client).await?;
+    finds_by_lists(&client).await.context("after the pause")?;
     let best = lines(&client, BEST).await?;
     ensure!(best.len() == 10, "{best:?}");
 
+    // The history gets an event that is later than the lists.
+    client.batch_execute("CREATE TABLE later (id int)").await?;
     let rewind = undo::point(&client).await?.replace("AS OF", "REWIND DATABASE quire TO");
     client.batch_execute("TRUNCATE doc").await?;
     drop(client);
     until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'quire'", &["0"]).await?;
     admin.batch_execute(&rewind).await?;
     let client = cluster.connect(0).await?;
-    finds_by_lists(&client).await?;
+    finds_by_lists(&client).await.context("after the rewind")?;
     assert_eq!(lines(&client, BEST).await?, best);
 
     archived(&cluster.storage_addresses()).await?;
@@ -393,7 +395,7 @@ async fn lists_and_words_of_one_table_outlast_a_paused_leader_a_rewind_and_a_res
     program::run(&["restore", "--from", &from, "--data-dir", &cluster.data_dir(1).to_string_lossy(), "--old-is-gone"]).await?.ok()?;
     cluster.restart_all().await?;
     let client = cluster.connect(0).await?;
-    finds_by_lists(&client).await?;
+    finds_by_lists(&client).await.context("after the restore")?;
     assert_eq!(lines(&client, BEST).await?, best);
     cluster.stop().await
 }
