@@ -49,11 +49,17 @@ function overPool(pool) {
   return async (id) => (await pool.query(QUERY, [id])).rows
 }
 
-/** @param {boolean} coalesceWrites */
+/**
+ * @param {boolean} coalesceWrites
+ * @returns {Ask}
+ */
 function overWebSocket(coalesceWrites) {
-  const pool = new Pool({ connectionString: urlAt(port), idleTimeoutMillis: 0 })
-  pool.on('connect', (/** @type {{neonConfig: object}} */ client) => Object.assign(client.neonConfig, { coalesceWrites }))
-  return overPool(pool)
+  const ask = overPool(new Pool({ connectionString: urlAt(port), idleTimeoutMillis: 0 }))
+  return (id) => {
+    // The driver reads this global setting at each write. A change between the writes of one query would reorder them.
+    neonConfig.coalesceWrites = coalesceWrites
+    return ask(id)
+  }
 }
 
 /**
