@@ -278,9 +278,9 @@ async fn a_dump_of_all_databases_has_their_limits_and_expiry_but_no_usage() -> R
     from.restart().await?;
     assert_eq!(lines(&from.connect().await?, "SELECT count(*) > 0 FROM quire_usage").await?, ["t"]);
 
-    // Each cluster has the role and the database `quire` from its start.
+    // Each cluster has the role and the database `quire` from its start, and its `template1` takes no comment.
     let url = format!("postgres://quire@{}/quire", from.address());
-    let dumped = Command::new("pg_dumpall").args(["--dbname", &url, "--exclude-database", "quire"]).output()?;
+    let dumped = Command::new("pg_dumpall").args(["--dbname", &url, "--exclude-database", "quire", "--no-comments"]).output()?;
     ensure!(dumped.status.success(), "{}", String::from_utf8_lossy(&dumped.stderr));
     let script = String::from_utf8(dumped.stdout)?.replace("CREATE ROLE quire;", "");
     ensure!(script.contains("template1") && !script.contains("pg_quire"), "{script}");
