@@ -422,6 +422,17 @@ async fn vectors_of_ten_times_the_memory_limit_are_indexed_and_searched() -> Res
 }
 
 #[tokio::test]
+async fn a_cross_join_keeps_the_batch_size_that_wide_vectors_need() -> Result<()> {
+    let quire = Quire::builder().flag("--memory-limit", "32MiB").start().await?;
+    let client = quire.connect().await?;
+    load_near_duplicates(&client, 3000).await?;
+    undo::each(&client, &["SET quire.row_programs = off", "SET quire.batch_rows = 32"]).await?;
+    let wide = "SELECT count(embedding || array_fill(0, ARRAY[15000])::vector) FROM doc, generate_series(1, 2)";
+    assert_eq!(lines(&client, wide).await?, ["6000"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_query_vector_may_come_from_a_row() -> Result<()> {
     let (_quire, client) = loaded("vector(128)", INDEX).await?;
     let lateral = "SELECT d.id, n.id FROM doc d, LATERAL (SELECT id FROM doc ORDER BY embedding <-> d.embedding LIMIT 1) n

@@ -303,10 +303,11 @@ impl ExecutionPlan for ManagedExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let Some((keeps, accounts)) = &self.keeps else {
+            let batch_rows = context.session_config().batch_size();
             let rows = self.rows(partition, context)?;
             let may_be_few =
                 self.has_small_batches || self.operator.is::<CrossJoinExec>() || copied_arrays::is_filter_of_parts(self.operator.as_ref());
-            return Ok(if may_be_few { few_rows::together(rows) } else { rows });
+            return Ok(if may_be_few { few_rows::together(rows, batch_rows) } else { rows });
         };
         let found = self.schema().fields().len().saturating_sub(self.children().iter().map(|input| input.schema().fields().len()).sum());
         let reserved = MemoryConsumer::new(format!("{}[{partition}]", self.name())).register(context.memory_pool());

@@ -19,8 +19,9 @@ const ROWS_MAX: usize = 4096;
 /// The size in bytes at which the concatenation of small batches stops.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Concatenates the small batches of a stream, keeping the order of rows. Rows that have arrived never wait for more.
-pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+/// Concatenates the small batches of a stream, keeping the order of rows. Rows that have arrived never wait for more. No
+/// concatenation has more than `batch_rows` rows, since the query's batch size bounds the memory of its functions.
+pub(super) fn together(mut rows: SendableRecordBatchStream, batch_rows: usize) -> SendableRecordBatchStream {
     let schema = rows.schema();
     // What has ended a run of small batches, and comes behind them.
     let mut behind: Option<Option<Result<RecordBatch>>> = None;
@@ -29,9 +30,10 @@ pub(super) fn together(mut rows: SendableRecordBatchStream) -> SendableRecordBat
             return Poll::Ready(next);
         }
         let (mut small, mut count, mut bytes) = (vec![], 0, 0);
-        while count < ROWS_MAX && bytes < BYTES_MAX && behind.is_none() {
+        while count < ROWS_MAX.min(batch_rows) && bytes < BYTES_MAX && behind.is_none() {
+            let few = FEW.min(batch_rows - count + 1);
             match rows.poll_next_unpin(context) {
-                Poll::Ready(Some(Ok(batch))) if batch.num_rows() < FEW && bytes_of_rows(&batch) < BYTES_MAX => {
+                Poll::Ready(Some(Ok(batch))) if batch.num_rows() < few && bytes_of_rows(&batch) < BYTES_MAX => {
                     count += batch.num_rows().max(1);
                     bytes += bytes_of_rows(&batch);
                     small.push(batch);
