@@ -287,6 +287,20 @@ async fn no_filter_join_delete_or_policy_shortens_the_result() -> Result<()> {
 }
 
 #[tokio::test]
+async fn pages_of_equal_scores_follow_each_other_whatever_the_limit() -> Result<()> {
+    let (_quire, client) = loaded(ROWS).await?;
+    for query in QUERIES {
+        let page = |clause: &str| asking(query, &format!("SELECT id FROM doc ORDER BY body <@> $q {clause}"));
+        let mut paged = vec![];
+        for offset in (0..200).step_by(10) {
+            paged.extend(lines(&client, &page(&format!("LIMIT 10 OFFSET {offset}"))).await?);
+        }
+        assert_eq!(paged, lines(&client, &page("LIMIT 200")).await?, "{query}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_ranking_window_over_the_same_order_uses_the_index() -> Result<()> {
     let (_quire, client) = loaded(ROWS).await?;
     finds(&client, "SELECT body <@> $q, rank() OVER (ORDER BY body <@> $q) FROM doc ORDER BY body <@> $q LIMIT 10").await

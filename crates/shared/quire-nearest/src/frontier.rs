@@ -60,9 +60,9 @@ impl Frontier {
         Frontier { lists: Ranking::new(bounds), ..Frontier::default() }
     }
 
-    /// Begins a search over rows whose scores are known.
-    pub fn of_scores(scores: Vec<f32>, rows: RowNumbers) -> Frontier {
-        Frontier { rows: vec![(Ranking::new(scores), rows)], is_exact: true, ..Frontier::default() }
+    /// Begins a search over rows whose scores are known. `rest` is the bound of one list with further rows, and is above all the scores.
+    pub fn of_scores(scores: Vec<f32>, rows: RowNumbers, rest: Option<f32>) -> Frontier {
+        Frontier { rows: vec![(Ranking::new(scores), rows)], is_exact: true, ..Frontier::of_lists(rest.into_iter().collect()) }
     }
 
     /// Adds rows with their lower bounds. The rows of a list must not have lower bounds than the list.

@@ -9,12 +9,13 @@ mod blocks;
 mod codes;
 mod lists;
 mod numbered_rows;
+mod words;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use quire_error::SqlError;
-use quire_nearest::{Frontier, Key, Ranked, RowNumbers, Target};
+use quire_nearest::{Frontier, Key, Ranked, Target};
 use quire_segment::CodeRun;
 use quire_types::VectorKind;
 use quire_values::RowValue;
@@ -22,9 +23,9 @@ use quire_values::text_search::bm25::Weights;
 
 use self::lists::ListedSegments;
 use self::numbered_rows::{Columns, NumberedRows};
+use self::words::WordSearch;
 use crate::access::{AccessPath, OpenTable};
 use crate::cursor::{CursorCounts, Step};
-use crate::text_search::{self, IndexedTable, TablePart};
 
 /// The most rows whose values are requested together.
 const ROUND_ROWS_MAX: usize = 1024;
@@ -81,6 +82,9 @@ struct Progress {
     frontier: Frontier,
     /// `None` if the bounds are exact scores.
     vectors: Option<VectorSearch>,
+    words: Option<WordSearch>,
+    /// Whether the next load scores the rows that the first pass of `words` has left out.
+    wants_rest: bool,
     candidates: VecDeque<Ranked>,
     /// The chosen candidates whose vectors must be fetched.
     unscored: VecDeque<Ranked>,
@@ -123,7 +127,12 @@ impl NearestRows {
                 let target = Target::new(index.metric, kind, stored.unwrap_or_default()).with_effort(effort);
                 self.bound_vectors(&places, index.kind, Arc::new(target)).await?;
             }
-            Sought::Words(Some(weights)) => self.progress.frontier = self.score_words(&places, &Weights::from_bytes(weights)?).await?,
+            Sought::Words(Some(weights)) => {
+                let mut words = WordSearch::new(&self.rows, places, Weights::from_bytes(weights)?, wanted);
+                let best = words.next_pass(&self.rows).await?;
+                self.progress.frontier = Frontier::of_scores(best.scores, best.rows, best.rest);
+                self.progress.words = Some(words);
+            }
             Sought::Words(None) => {}
         }
         self.progress.frontier.aim_at(wanted.min(ROUND_ROWS_MAX));
@@ -139,33 +148,6 @@ impl NearestRows {
         let round_lists = lists.segment_count().clamp(1, ROUND_LISTS_MAX);
         self.progress.vectors = Some(VectorSearch { target, kind, lists, wanted_lists: vec![], round_lists });
         Ok(())
-    }
-
-    async fn score_words(&self, places: &[usize], weights: &Weights) -> Result<Frontier, SqlError> {
-        let indexed = |place: &usize| {
-            let searched = &self.rows.tables[*place].searched;
-            let SearchedIndex::Words(path) = &searched.index else { unreachable!("a search for words has indexes of words") };
-            IndexedTable { table: searched.table.clone(), index: path.index.clone() }
-        };
-        let tables: Vec<IndexedTable> = places.iter().map(indexed).collect();
-        let matches = text_search::matching_rows(&tables, weights, &self.rows.tables[places[0]].fetched).await?;
-        let first_row = |found: &text_search::PartMatches| {
-            let table = &self.rows.tables[places[found.table]];
-            match found.part {
-                TablePart::Segment(number) => table.segments[number].first_row,
-                TablePart::Batch(number) => table.batches[number].first_row,
-            }
-        };
-        let mut matches: Vec<_> = matches.into_iter().map(|found| (first_row(&found), found)).collect();
-        matches.sort_by_key(|(first_row, found)| found.positions.first().map(|position| first_row + position));
-        let count = matches.iter().map(|(_, found)| found.scores.len()).sum();
-        let mut scores = Vec::with_capacity(count);
-        let mut rows = Vec::with_capacity(count);
-        for (first_row, found) in matches {
-            scores.extend_from_slice(&found.scores);
-            rows.extend(found.positions.iter().map(|position| first_row + position));
-        }
-        Ok(Frontier::of_scores(scores, RowNumbers::Listed(rows)))
     }
 
     /// Advances to the next live candidate. [`Step::End`] means that none is left which could be among the next results.
@@ -252,16 +234,18 @@ impl NearestRows {
 
     /// Fetches the data that the last step did not find in memory.
     pub async fn load(&mut self) -> Result<(), SqlError> {
-        let Progress { frontier, vectors, .. } = &mut self.progress;
-        match vectors {
-            Some(vectors) if !vectors.wanted_lists.is_empty() => {
-                let wanted = std::mem::take(&mut vectors.wanted_lists);
-                let (bounds, rows) = vectors.lists.bound_rows(&self.rows, &wanted).await?;
-                frontier.add_rows(bounds, rows);
-                Ok(())
-            }
-            _ => self.rows.fetch().await,
+        let Progress { frontier, vectors, words, wants_rest, .. } = &mut self.progress;
+        if let Some(vectors) = vectors.as_mut().filter(|vectors| !vectors.wanted_lists.is_empty()) {
+            let wanted = std::mem::take(&mut vectors.wanted_lists);
+            let (bounds, rows) = vectors.lists.bound_rows(&self.rows, &wanted).await?;
+            frontier.add_rows(bounds, rows);
+        } else if let Some(words) = words.as_mut().filter(|_| std::mem::take(wants_rest)) {
+            let rest = words.next_pass(&self.rows).await?;
+            frontier.add_rows(rest.scores, rest.rows);
+        } else {
+            self.rows.fetch().await?;
         }
+        Ok(())
     }
 
     /// Returns the number of the current result's table, and the result's row id.
@@ -312,7 +296,10 @@ impl Progress {
             self.chunk_rows = ROUND_ROWS_MAX.min(2 * self.chunk_rows);
             return None;
         }
-        let Some(vectors) = &mut self.vectors else { return Some(Step::End) };
+        let Some(vectors) = &mut self.vectors else {
+            self.wants_rest = !self.frontier.take_lists(1).is_empty();
+            return Some(if self.wants_rest { Step::Load } else { Step::End });
+        };
         vectors.wanted_lists = self.frontier.take_lists(vectors.round_lists);
         if vectors.wanted_lists.is_empty() {
             return Some(Step::End);

@@ -3,6 +3,7 @@
 //! A search first adds up the [`statistics`] of all segments, the delta and own rows, from which the caller computes the weights of the
 //! query's words. [`matching_rows`] then scores each row that has any of the words. Neither reads a row, and both include deleted ones.
 
+mod best;
 pub(crate) mod keys;
 pub(crate) mod lengths;
 mod parts;
@@ -15,6 +16,8 @@ use quire_error::SqlError;
 use quire_scan::ScanCounters;
 use quire_values::text_search::bm25::{Statistics, Weights};
 
+use crate::text_search::best::ScoredRows;
+pub use crate::text_search::best::Share;
 use crate::text_search::keys::KeyRange;
 use crate::text_search::parts::RunRows;
 pub use crate::text_search::parts::{IndexedTable, TablePart};
@@ -35,6 +38,14 @@ pub struct PartMatches {
     pub scores: Vec<f32>,
 }
 
+/// A [`Share`] of the rows that have any word of a query.
+pub struct Matches {
+    /// In the order of the tables and their rows. A segment may occur several times.
+    pub parts: Vec<PartMatches>,
+    /// The rows that [`Share::Best`] has left out have this score or a worse one.
+    pub rest: Option<f32>,
+}
+
 /// Counts the texts of all the tables, their lexemes, and the texts that have each of the words.
 pub async fn statistics(tables: &[IndexedTable], words: &[(String, u32)], counters: &ScanCounters) -> Result<Statistics, SqlError> {
     let runs = RunRows::of_tables(tables)?;
@@ -50,15 +61,24 @@ pub async fn statistics(tables: &[IndexedTable], words: &[(String, u32)], counte
     Ok(total)
 }
 
-/// Scores the rows that have any of the words. The result is in the order of the tables and their rows, and a segment may occur several
-/// times.
-pub async fn matching_rows(tables: &[IndexedTable], weights: &Weights, counters: &ScanCounters) -> Result<Vec<PartMatches>, SqlError> {
+/// Scores the rows that have any of the words, and returns a share of them.
+pub async fn matching_rows(tables: &[IndexedTable], weights: &Weights, share: Share, counters: &ScanCounters) -> Result<Matches, SqlError> {
     let runs = RunRows::of_tables(tables)?;
-    let scoring = Scoring::new(weights);
+    let scoring = Scoring::new(weights, share);
     let reads: Vec<BoxFuture<'_, _>> = runs.iter().map(|rows| score_run(rows, &scoring, counters).boxed()).collect();
-    let mut matches = read_all(reads).await?;
-    matches.retain(|of_run| !of_run.positions.is_empty());
-    Ok(matches)
+    let scored = read_all(reads).await?;
+    // One limit for all runs keeps rows with equal scores together.
+    let worst = scored.iter().map(|of_run| of_run.worst).fold(f32::INFINITY, f32::min);
+    let mut parts = vec![];
+    for (rows, ScoredRows { mut positions, mut scores, worst: own_worst }) in runs.iter().zip(scored) {
+        if own_worst > worst {
+            (positions, scores) = positions.into_iter().zip(scores).filter(|row| row.1 <= worst).unzip();
+        }
+        if !positions.is_empty() {
+            parts.push(PartMatches { table: rows.table, part: rows.part, positions, scores });
+        }
+    }
+    Ok(Matches { parts, rest: (worst < f32::INFINITY).then(|| worst.next_up()) })
 }
 
 async fn count_run(rows: &RunRows, words: &[KeyRange], counters: &ScanCounters) -> Result<Statistics, SqlError> {
@@ -66,10 +86,9 @@ async fn count_run(rows: &RunRows, words: &[KeyRange], counters: &ScanCounters) 
     run.statistics(lengths, words).await
 }
 
-async fn score_run(rows: &RunRows, scoring: &Scoring<'_>, counters: &ScanCounters) -> Result<PartMatches, SqlError> {
+async fn score_run(rows: &RunRows, scoring: &Scoring<'_>, counters: &ScanCounters) -> Result<ScoredRows, SqlError> {
     let (run, lengths) = rows.open(counters).await?;
-    let scored = run.score(lengths, scoring, rows.may_fail(), rows.first_position()).await?;
-    Ok(PartMatches { table: rows.table, part: rows.part, positions: scored.positions, scores: scored.scores })
+    run.score(lengths, scoring, rows.may_fail(), rows.first_position()).await
 }
 
 /// Runs the reads of several runs concurrently, and returns their results in order.

@@ -17,9 +17,10 @@ use crate::indexes::run_form::FAILED_KEY;
 use crate::page_reader::PageColumns;
 use crate::row_fetch::counted_block;
 use crate::row_reader::run_error;
+use crate::text_search::best::{BestRows, ScoredRows, Share};
 use crate::text_search::keys::KeyRange;
 use crate::text_search::lengths::{Lengths, LengthsBuilder};
-use crate::text_search::sums::{ScoredRows, Sums};
+use crate::text_search::sums::Sums;
 
 /// The most leaves of one run that are fetched at once: about two megabytes, and the rows of a word that each text of a segment has.
 const LEAVES_MAX: usize = 128;
@@ -34,18 +35,43 @@ pub(super) struct Scoring<'a> {
     norms: [f32; 256],
     /// The keys of each word, and last [`FAILED_KEY`].
     ranges: Vec<KeyRange>,
+    share: Share,
+}
+
+/// The scores of a run's rows so far.
+struct Totals {
+    /// `None` if each row has one part, which is then its sum.
+    sums: Option<Sums>,
+    best: BestRows,
+}
+
+impl Totals {
+    #[inline]
+    fn add(&mut self, offsets: &[u32], part_of: impl Fn(u32) -> f32) {
+        match &mut self.sums {
+            Some(sums) => sums.add(offsets, part_of),
+            None => offsets.iter().for_each(|offset| self.best.offer(*offset, part_of(*offset))),
+        }
+    }
+
+    fn finish(mut self, first_position: u32) -> ScoredRows {
+        if let Some(sums) = &mut self.sums {
+            sums.drain(|offset, sum| self.best.offer(offset, sum));
+        }
+        self.best.finish(first_position)
+    }
 }
 
 impl<'a> Scoring<'a> {
-    pub(super) fn new(weights: &'a Weights) -> Scoring<'a> {
+    pub(super) fn new(weights: &'a Weights, share: Share) -> Scoring<'a> {
         let of_words = weights.words().iter().map(|(word, _)| KeyRange::of_word(word));
         let ranges = of_words.chain([KeyRange::of_key(FAILED_KEY)]).collect();
-        Scoring { weights, norms: std::array::from_fn(|byte| weights.norm(byte as u8)), ranges }
+        Scoring { weights, norms: std::array::from_fn(|byte| weights.norm(byte as u8)), ranges, share }
     }
 
     /// Adds the parts that a leaf has for the range with this number. `lengths` has a byte for each row from `first_position` on, and other
     /// rows are left out.
-    fn add_leaf(&self, number: usize, leaf: &Block, first_position: u32, lengths: &[u8], sums: &mut Sums) {
+    fn add_leaf(&self, number: usize, leaf: &Block, first_position: u32, lengths: &[u8], totals: &mut Totals) {
         let range = &self.ranges[number];
         let mut offsets = vec![];
         let read_offsets = |at: usize, offsets: &mut Vec<u32>| {
@@ -59,13 +85,13 @@ impl<'a> Scoring<'a> {
         let Some(weight) = self.weights.words().get(number).map(|word| word.1) else {
             for at in range.entries(leaf) {
                 read_offsets(at, &mut offsets);
-                sums.add(&offsets, |_| f32::INFINITY);
+                totals.add(&offsets, |_| f32::INFINITY);
             }
             return;
         };
         for (at, frequency) in range.frequencies(leaf) {
             read_offsets(at, &mut offsets);
-            sums.add(&offsets, |offset| self.weights.part(weight, frequency, self.norms[usize::from(lengths[offset as usize])]));
+            totals.add(&offsets, |offset| self.weights.part(weight, frequency, self.norms[usize::from(lengths[offset as usize])]));
         }
     }
 }
@@ -143,13 +169,14 @@ impl<'a> OpenRun<'a> {
         first_position: u32,
     ) -> Result<ScoredRows, SqlError> {
         let lengths = &lengths.bytes()[(self.visible.start - self.rows.start) as usize..][..self.visible.len()];
-        let mut sums = Sums::new(lengths.len());
-        let mut leaves = self.leaves(&scoring.ranges[..scoring.weights.words().len() + usize::from(may_fail)])?;
+        let ranges = &scoring.ranges[..scoring.weights.words().len() + usize::from(may_fail)];
+        let mut totals = Totals { sums: (ranges.len() > 1).then(|| Sums::new(lengths.len())), best: BestRows::new(scoring.share) };
+        let mut leaves = self.leaves(ranges)?;
         while let Some((number, leaf)) = leaves.try_next().await? {
             cancel::check()?;
-            scoring.add_leaf(number, &leaf, self.visible.start, lengths, &mut sums);
+            scoring.add_leaf(number, &leaf, self.visible.start, lengths, &mut totals);
         }
-        Ok(sums.finish(first_position))
+        Ok(totals.finish(first_position))
     }
 
     /// Returns the leaves of each range in turn. Later ones are fetched ahead.
@@ -181,7 +208,7 @@ mod tests {
     use quire_values::text_search::Config;
     use quire_values::text_search::bm25::{Statistics, Weights};
 
-    use super::{FAILED_KEY, KeyRange, OpenRun, Scoring};
+    use super::{FAILED_KEY, KeyRange, OpenRun, Scoring, Share};
     use crate::text_search::keys::each_key;
 
     const ROWS: u32 = 6000;
@@ -224,7 +251,7 @@ mod tests {
         let lengths = now(run.read_lengths(run.rows.clone()));
         let statistics = now(run.statistics(lengths.clone(), &ranges));
         let weights = Weights::new(INDEX, words, &statistics);
-        let scored = now(run.score(lengths, &Scoring::new(&weights), may_fail, 0));
+        let scored = now(run.score(lengths, &Scoring::new(&weights, Share::ALL), may_fail, 0));
         (statistics, weights, scored.positions.into_iter().zip(scored.scores.into_iter().map(f32::to_bits)).collect())
     }
 

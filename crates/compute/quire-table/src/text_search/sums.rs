@@ -8,12 +8,6 @@ const WORD_BITS: usize = u64::BITS as usize;
 /// The number of consecutive rows that are added up together. Their sums stay in the processor's first cache.
 const WINDOW_ROWS: usize = WORD_BITS * WORD_BITS;
 
-/// Rows with their negative scores, by ascending position.
-pub(super) struct ScoredRows {
-    pub(super) positions: Vec<u32>,
-    pub(super) scores: Vec<f32>,
-}
-
 /// The parts of consecutive rows. The time to add them up depends on their number, and not on that of the rows.
 pub(super) struct Sums {
     /// The number of parts from which they are added up before more are taken. So memory grows with the rows, and not with the words.
@@ -46,26 +40,29 @@ impl Sums {
         self.parts.extend(offsets.iter().map(|offset| part_of(*offset)));
     }
 
-    /// Returns the rows that have any part. The row at offset 0 gets `first_position`.
-    pub(super) fn finish(mut self, first_position: u32) -> ScoredRows {
-        self.add_up();
-        self.offsets.iter_mut().for_each(|offset| *offset += first_position);
-        self.parts.iter_mut().for_each(|sum| *sum = 0.0 - *sum);
-        ScoredRows { positions: self.offsets, scores: self.parts }
-    }
-
-    /// Replaces all lists by one that has each row's sum.
-    fn add_up(&mut self) {
+    /// Calls `take` with the offset and the sum of each row that has any part, in ascending order of the offsets.
+    #[inline]
+    pub(super) fn drain(&mut self, mut take: impl FnMut(u32, f32)) {
         let mut window = Window { sums: [0.0; WINDOW_ROWS], has_part: [0; WORD_BITS], used_words: 0 };
-        let mut offsets = Vec::with_capacity(self.offsets.len());
-        let mut sums = Vec::with_capacity(self.offsets.len());
         while let Some(first) = self.lists.iter().map(|list| self.offsets[list.start]).min() {
             self.lists.retain_mut(|list| {
                 list.start += window.add(first, &self.offsets[list.start..list.end], &self.parts[list.start..list.end]);
                 list.start < list.end
             });
-            window.take(first, &mut offsets, &mut sums);
+            window.drain(first, &mut take);
         }
+        self.offsets.clear();
+        self.parts.clear();
+    }
+
+    /// Replaces all lists by one that has each row's sum.
+    fn add_up(&mut self) {
+        let mut offsets = Vec::with_capacity(self.offsets.len());
+        let mut sums = Vec::with_capacity(self.offsets.len());
+        self.drain(|offset, sum| {
+            offsets.push(offset);
+            sums.push(sum);
+        });
         self.lists.extend(Some(0..offsets.len()).filter(|all| !all.is_empty()));
         self.offsets = offsets;
         self.parts = sums;
@@ -96,14 +93,13 @@ impl Window {
         offsets.len()
     }
 
-    /// Appends the rows that have a part, and leaves the window empty.
+    /// Passes on the rows that have a part, and leaves the window empty.
     #[inline]
-    fn take(&mut self, first: u32, offsets: &mut Vec<u32>, sums: &mut Vec<f32>) {
+    fn drain(&mut self, first: u32, take: &mut impl FnMut(u32, f32)) {
         for word in set_bits(std::mem::take(&mut self.used_words)) {
             for bit in set_bits(std::mem::take(&mut self.has_part[word])) {
                 let at = word * WORD_BITS + bit;
-                offsets.push(first + at as u32);
-                sums.push(std::mem::take(&mut self.sums[at]));
+                take(first + at as u32, std::mem::take(&mut self.sums[at]));
             }
         }
     }
@@ -138,11 +134,11 @@ mod tests {
             for (offsets, part) in &lists {
                 let offsets: Vec<u32> = offsets.iter().map(|offset| offset * step).collect();
                 sums.add(&offsets, |_| *part);
-                offsets.iter().for_each(|offset| *expected.entry(offset + 7).or_default() += part);
+                offsets.iter().for_each(|offset| *expected.entry(*offset).or_default() += part);
             }
-            let scored = sums.finish(7);
-            prop_assert_eq!(scored.positions, expected.keys().copied().collect::<Vec<_>>());
-            prop_assert_eq!(scored.scores, expected.values().map(|sum| 0.0 - sum).collect::<Vec<_>>());
+            let mut found = vec![];
+            sums.drain(|offset, sum| found.push((offset, sum)));
+            prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
         }
     }
 }
