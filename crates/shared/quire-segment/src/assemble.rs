@@ -24,7 +24,7 @@ use crate::filter::FILTERS_KEY;
 use crate::key_span::SPAN_KEY;
 use crate::member_columns::MemberColumns;
 use crate::run::{RUN_ROWS_MIN, RUNS_KEY};
-use crate::strips::{DirectoryWriter, StripSize};
+use crate::strips::{DirectoryWriter, StripSize, VECTOR_STRIP_BYTES};
 use crate::{SegmentError, interval, lists};
 
 /// The file size beyond which a bulk load omits index data from a segment, so that the file can be uploaded. Compaction adds that data
@@ -237,6 +237,9 @@ fn properties(columns: &[FileColumn], repeats: &[bool], sorting: Option<Vec<Sort
         let below = if column.ty.element().is_some() { lists::LEAF.as_slice() } else { &[] };
         let path = std::iter::once(column.name.as_str()).chain(below.iter().copied()).map(String::from);
         builder = builder.set_column_dictionary_enabled(ColumnPath::new(path.collect()), true);
+    }
+    for column in columns.iter().filter(|column| matches!(column.ty, SqlType::Vector(..))) {
+        builder = builder.set_column_data_page_size_limit(ColumnPath::from(column.name.as_str()), VECTOR_STRIP_BYTES);
     }
     builder.build()
 }

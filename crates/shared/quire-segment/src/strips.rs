@@ -19,6 +19,9 @@ use crate::{RowDecoder, SegmentError, delta, encode_rows};
 pub(crate) const STRIPS_KEY: &str = "quire.strips";
 /// The uncompressed size at which a data page is closed.
 pub(crate) const STRIP_BYTES: usize = 64 << 10;
+/// The size of the data pages of vectors. A search reads one for each candidate, and vectors hardly compress. Smaller pages would make the
+/// directories of large tables outgrow their cache.
+pub(crate) const VECTOR_STRIP_BYTES: usize = 16 << 10;
 /// The stored size up to which a column chunk is only read whole, not by data page. Such a chunk is read and decoded in about the time of
 /// one request.
 pub const WHOLE_BYTES_MAX: u32 = 256 << 10;

@@ -61,6 +61,15 @@ fn the_strips_of_a_page_are_small_and_have_all_its_rows() {
 }
 
 #[test]
+fn the_strips_of_vectors_are_small_without_any_run() {
+    let table = table(&[SqlType::Vector(quire_types::VectorKind::Single, Some(128))]);
+    let vector = |row: usize| (0..128).flat_map(|at| (scattered(128 * row + at) as f32).to_le_bytes()).collect::<Vec<u8>>();
+    let (segment, _, directory) = opened(&table, vec![Arc::new(arrow::array::BinaryViewArray::from_iter_values((0..2000).map(vector)))]);
+    let strips = directory.strips(&segment.meta, 0, table.columns[0].id, &(0..2000));
+    assert!(strips.len() >= 2000 / 32 && strips.iter().all(|strip| strip.rows.len() <= 32), "{strips:?}");
+}
+
+#[test]
 fn marks_are_the_keys_of_evenly_spaced_rows() {
     let table = TableDef { clustering: vec![ColumnId(10), ColumnId(11)], ..table(&[SqlType::Int4, SqlType::Text, SqlType::Int8]) };
     // Equal keys reach over marks, and over the end of a row group.
