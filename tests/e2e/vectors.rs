@@ -425,10 +425,10 @@ async fn vectors_of_ten_times_the_memory_limit_are_indexed_and_searched() -> Res
 async fn a_cross_join_keeps_the_batch_size_that_wide_vectors_need() -> Result<()> {
     let quire = Quire::builder().flag("--memory-limit", "32MiB").start().await?;
     let client = quire.connect().await?;
-    load_near_duplicates(&client, 3000).await?;
+    load_near_duplicates(&client, ROWS).await?;
     undo::each(&client, &["SET quire.row_programs = off", "SET quire.batch_rows = 32"]).await?;
-    let wide = "SELECT count(embedding || array_fill(0, ARRAY[15000])::vector) FROM doc, generate_series(1, 2)";
-    assert_eq!(lines(&client, wide).await?, ["6000"]);
+    let wide = "SELECT count(embedding || array_fill(0, ARRAY[7872])::vector) FROM doc, generate_series(1, 2)";
+    assert_eq!(lines(&client, wide).await?, [(2 * ROWS).to_string()]);
     Ok(())
 }
 
