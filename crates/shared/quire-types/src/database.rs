@@ -188,7 +188,13 @@ impl Catalog {
 
     /// Returns the objects of all other databases, unless they are more than those of this database. Takes time for the smaller number.
     fn fewer_objects_outside(&self, id: DatabaseId) -> Option<Vec<RightsTarget>> {
-        let mut own = self.schemas.values_of(id).flat_map(|schema| self.objects_in(schema.id));
+        let own = || self.schemas.values_of(id).flat_map(|schema| self.objects_in(schema.id));
+        // Each other schema is an object, so among many databases no other schema is visited.
+        let other_schemas = self.schemas.len() - self.schemas.of(id).count();
+        if own().take(other_schemas).count() < other_schemas {
+            return None;
+        }
+        let mut own = own();
         let others = self.schemas.values().filter(|schema| schema.database != id).flat_map(|schema| self.objects_in(schema.id));
         others.map(|object| own.next().map(|_| object)).collect()
     }
