@@ -105,15 +105,18 @@ def scripts(args: argparse.Namespace) -> str:
     return "the dumps are equal"
 
 
-def costs(quire: Dev, database: str) -> tuple[float, float]:
-    """Milliseconds of a transaction of pgbench, and of CREATE TABLE."""
-    report = output_of("pgbench", "--no-vacuum", "--time", 4, url(quire, database))
+def pgbench_ms(quire: Dev, database: str) -> float:
+    report = output_of("pgbench", "--no-vacuum", "--time", 1, url(quire, database))
+    return float(re.findall(r"latency average = ([\d.]+)", report)[0])
+
+
+def create_table_ms(quire: Dev, database: str) -> float:
     times = []
     with connect(quire, database) as connection:
-        for _ in range(100):
+        for _ in range(25):
             times.append(milliseconds(connection.execute, "CREATE TABLE made (id serial PRIMARY KEY, name text)"))
             connection.execute("DROP TABLE made")
-    return float(re.findall(r"latency average = ([\d.]+)", report)[0]), statistics.median(times)
+    return statistics.median(times)
 
 
 def many(args: argparse.Namespace) -> str:
@@ -127,8 +130,10 @@ def many(args: argparse.Namespace) -> str:
         crowded.wait_sealed(600)
         with connect(crowded) as connection:
             times = [milliseconds(connection.execute, f"CREATE DATABASE branch_{n} TEMPLATE quire") for n in range(BRANCHES)]
-        rounds = [(*costs(alone, "quire"), *costs(crowded, "branch_7")) for _ in range(ROUNDS)]
-    pgbench, create, crowded_pgbench, crowded_create = map(statistics.median, zip(*rounds, strict=True))
+        # The turns are short, because the speed of a shared machine changes within seconds.
+        turns = [(cost, *place) for cost in (pgbench_ms, create_table_ms) for place in ((alone, "quire"), (crowded, "branch_7"))]
+        rounds = [[cost(quire, database) for cost, quire, database in turns] for _ in range(4 * ROUNDS)]
+    pgbench, crowded_pgbench, create, crowded_create = map(statistics.median, zip(*rounds, strict=True))
     said = f"with {BRANCHES} branches of {TABLES + 4} tables pgbench takes {crowded_pgbench / pgbench:.2f} of"
     said += f" {pgbench:.2f} ms, CREATE TABLE {crowded_create / create:.2f} of {create:.2f} ms"
     said += f", the last branch {times[-1]:.0f} ms"
