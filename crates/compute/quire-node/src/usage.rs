@@ -76,6 +76,9 @@ impl Meter {
             known.usage.include(usage);
         } else if books.unsent.len() < UNSENT_MAX {
             books.unsent.insert((hour, database), HourOfUse { hour, database, name: session.database.clone(), usage });
+            if books.unsent.len() == UNSENT_MAX {
+                tracing::warn!("too much usage waits for storage: further hours of databases are not counted until it is stored");
+            }
         }
     }
 
