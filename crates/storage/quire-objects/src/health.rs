@@ -118,8 +118,14 @@ impl Health {
     /// Notes the end of a request or a probe. That an object is missing or the store is full is a good answer.
     fn note_answer(&self, error: Option<&ObjectError>) {
         let mut state = self.state.lock();
-        if let Some(ObjectError::Unavailable { reason } | ObjectError::Denied { reason }) = error {
-            state.last_error = Some(reason.clone());
+        let failure = match error {
+            Some(ObjectError::Unavailable { reason }) => Some(reason.clone()),
+            // An outage says that the store is unavailable, so its reason must say that the store denies access.
+            Some(denied @ ObjectError::Denied { .. }) => Some(denied.to_string()),
+            _ => None,
+        };
+        if failure.is_some() {
+            state.last_error = failure;
             return;
         }
         if let Some(outage) = state.outage() {
@@ -255,6 +261,15 @@ mod tests {
             store.is_up.store(true, Ordering::Relaxed);
             clock::sleep(2 * TICK).await;
             assert!(health.outage().is_none());
+        })
+    }
+
+    #[test]
+    fn an_outage_by_refusals_says_that_access_is_denied() -> std::io::Result<()> {
+        simulation::run(1, async {
+            let health = health_of(&Arc::default());
+            health.ask().end(Some(&ObjectError::Denied { reason: "403".into() }));
+            assert_eq!(health.until(|outage| outage).await.reason, "the object store denies access: 403");
         })
     }
 
