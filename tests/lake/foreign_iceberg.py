@@ -28,7 +28,7 @@ from pyspark.sql import SparkSession
 from . import partitions
 from .readers import difference
 from .server import PASSWORD, Lake, secured, started
-from .spark import RUNTIME, rows_by_spark
+from .spark import RUNTIME, rows_by_spark, start_spark
 from .tables import HERE, PUBLISHED, rows_of, wait_published
 
 VISITS = pyarrow.schema(
@@ -435,7 +435,7 @@ def spark_session(args: argparse.Namespace, folder: pathlib.Path) -> SparkSessio
         "spark.sql.catalog.files.type": "hadoop",
         "spark.sql.catalog.files.warehouse": f"file://{folder}",
     }
-    return SparkSession.builder.config(map=settings).getOrCreate()
+    return start_spark(settings)
 
 
 def foreign_iceberg_spark(args: argparse.Namespace) -> str:

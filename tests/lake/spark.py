@@ -10,9 +10,10 @@ import sys
 from collections.abc import Iterator
 
 import pyarrow
-from harness import require, row
+from harness import Failed, require, row
 from psycopg import sql
 from pyiceberg.table import StaticTable
+from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import SparkSession
 
 from . import partitions
@@ -28,6 +29,13 @@ TABLES = """
     CREATE TABLE "Odd Name" AS SELECT 1 AS id; CREATE TABLE altered AS SELECT 1 AS id
 """
 CONDITIONS = {"all_types": "id > 39990 OR c_date < '1960-02-01'", "sales": "year >= 2020 AND id < -16000"}
+
+
+def start_spark(settings: dict[str, str]) -> SparkSession:
+    try:
+        return SparkSession.builder.config(map=settings).getOrCreate()
+    except PySparkRuntimeError as error:
+        raise Failed(f"Spark does not start; it needs Java, and Maven Central or ICEBERG_JAR=: {error}") from error
 
 
 @contextlib.contextmanager
@@ -51,7 +59,7 @@ def session(args: argparse.Namespace, lake: Lake) -> Iterator[SparkSession]:
         "spark.sql.catalog.quire.credential": f"quire:{PASSWORD}",
         "spark.sql.catalog.quire.cache-enabled": "false",
     }
-    with SparkSession.builder.config(map=settings).getOrCreate() as made:
+    with start_spark(settings) as made:
         yield made
 
 
