@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use quire_tests::{Quire, connect_with, lines, program, until_lines};
+use quire_tests::{Quire, connect_with, lines, program};
 use tokio_postgres::Client;
 
 use crate::undo::{each, point};
@@ -178,7 +178,6 @@ async fn large_scans_see_their_own_rows_after_a_branch_and_a_rewind() -> Result<
     dev.batch_execute("UPDATE t SET n = 2").await?;
     assert_eq!(lines(&dev, &sums).await?, ["4000000|2000000"; 2]);
     drop(dev);
-    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await?;
 
     each(&admin, &["CREATE DATABASE branch TEMPLATE shop", &before.replace("AS OF", "REWIND DATABASE shop TO")]).await?;
     for (database, expected) in [("shop", "2000000|2000000"), ("branch", "4000000|2000000")] {

@@ -277,7 +277,6 @@ async fn a_branch_and_a_rewind_know_what_they_have_loaded() -> Result<()> {
     lake.put("in/3.csv", "3,,\n")?;
     assert_eq!(shop.execute(LOAD, &[]).await?, 1);
     drop(shop);
-    until_lines(&lake.client, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await?;
     lake.client.batch_execute(&before.replace("AS OF", "REWIND DATABASE shop TO")).await?;
     let shop = lake.quire.connect_in(0, "shop").await?;
     assert_eq!(shop.execute(LOAD, &[]).await?, 1);

@@ -1,7 +1,7 @@
 //! Databases have nothing in common but their roles.
 
 use anyhow::{Context, Result, ensure};
-use quire_tests::Quire;
+use quire_tests::{Quire, until_lines};
 use tokio_postgres::Client;
 
 async fn one(client: &Client, sql: &str) -> Result<String> {
@@ -70,6 +70,24 @@ async fn its_own_name_may_qualify_names_in_strings_and_bodies() -> Result<()> {
     ensure!(refused(&shop, "SELECT 'quire.public.t'::regclass").await? == "0A000");
     ensure!(refused(&shop, "DO $$ BEGIN PERFORM FROM quire.public.t; END $$").await? == "0A000");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_drop_waits_for_a_session_that_is_about_to_end() -> Result<()> {
+    let quire = Quire::dev().await?;
+    let admin = quire.connect().await?;
+    let watcher = quire.connect().await?;
+    admin.batch_execute("CREATE DATABASE shop").await?;
+    let shop = quire.connect_in(0, "shop").await?;
+    let leaving = async {
+        let drops = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query = 'DROP DATABASE shop'";
+        until_lines(&watcher, drops, &["1"]).await?;
+        drop(shop);
+        anyhow::Ok(())
+    };
+    let (dropped, left) = tokio::join!(admin.batch_execute("DROP DATABASE shop"), leaving);
+    dropped?;
+    left
 }
 
 #[tokio::test]

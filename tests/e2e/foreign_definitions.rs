@@ -176,7 +176,6 @@ async fn a_branch_and_a_rewound_database_have_their_own_servers() -> Result<()> 
     branch.batch_execute("DROP SERVER sales CASCADE").await?;
     assert_eq!(lines(&lake.client, SUMS).await?, ["3|6"]);
     drop(branch);
-    until_lines(&lake.client, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'branch'", &["0"]).await?;
     lake.client.batch_execute(&before.replace("AS OF", "REWIND DATABASE branch TO")).await?;
     let branch = lake.quire.connect_in(0, "branch").await?;
     assert_eq!(lines(&branch, SUMS).await?, ["3|6"]);

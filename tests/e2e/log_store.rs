@@ -192,7 +192,6 @@ async fn a_branch_a_rewind_and_a_slot_survive_a_takeover() -> Result<()> {
     // The first new owner replays batches, and the second one installs the state of a clean stop.
     for id in [2, 3] {
         connect_with(&compute.address, "dbname=trial").await?.batch_execute("DELETE FROM kept").await?;
-        until_lines(&client, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'trial'", &["0"]).await?;
         client.batch_execute(&rewind).await?;
         if id == 2 {
             owner.destroy()?;

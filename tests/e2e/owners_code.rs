@@ -383,7 +383,6 @@ async fn what_runs_by_itself_comes_back_inactive() -> Result<()> {
     assert_eq!(lines(&client, "SELECT kept.active, job.active FROM kept, cron.job").await?, ["t|f"]);
     drop(client);
 
-    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await?;
     let rewind = format!("REWIND DATABASE shop TO {}", before.strip_prefix("AS OF ").context("a point is a clause")?);
     for sql in [format!("CREATE DATABASE branch TEMPLATE shop {before}"), rewind] {
         let expected = [

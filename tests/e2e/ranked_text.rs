@@ -245,7 +245,6 @@ async fn a_branch_and_a_rewound_database_have_their_own_statistics() -> Result<(
     follows_the_formula(&branch).await?;
 
     drop(client);
-    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'quire'", &["0"]).await?;
     admin.batch_execute(&rewind).await?;
     let client = quire.connect().await?;
     assert_eq!(lines(&client, &sql).await?, before);

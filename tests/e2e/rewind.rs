@@ -32,12 +32,7 @@ async fn shop(quire: &Quire) -> Result<(Client, String)> {
     let before = point(&dev).await?;
     dev.batch_execute("REVOKE SELECT ON orders FROM other; UPDATE orders SET n = 0; CREATE TABLE wrong (n int)").await?;
     drop(dev);
-    left(&admin).await?;
     Ok((admin, before))
-}
-
-async fn left(admin: &Client) -> Result<()> {
-    until_lines(admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'", &["0"]).await
 }
 
 /// Checks that the rewound database has its earlier rows, and that its other properties are unchanged.
@@ -81,7 +76,6 @@ async fn the_undo_of_a_migration_keeps_all_of_the_database_itself() -> Result<()
     is_mended(&quire).await?;
 
     let admin = quire.connect_in(0, "postgres").await?;
-    left(&admin).await?;
     admin.batch_execute(&rewind_to(&broken)).await?;
     assert_eq!(lines(&quire.connect_in(0, "shop").await?, SUM).await?, ["49998|0"]);
     Ok(())
@@ -129,7 +123,6 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
     for (node, mistake, drops) in [(0, mistakes, false), (1, "SELECT", false), (1, mistakes, true), (0, "SELECT", true)] {
         let used = draw(node, 200).await?;
         quire.connect_in(node, "shop").await?.batch_execute(mistake).await?;
-        left(&admin).await?;
         if drops {
             admin.batch_execute("DROP DATABASE shop").await?;
         }
@@ -143,7 +136,6 @@ async fn a_rewind_gives_out_no_value_of_a_sequence_again() -> Result<()> {
     let rewind = rewind_to(&point(&quire.connect_in(0, "shop").await?).await?);
     let next = async || lines(&quire.connect_in(0, "shop").await?, "SELECT nextval('small')").await;
     assert_eq!(next().await?, ["1"]);
-    left(&admin).await?;
     admin.batch_execute(&rewind).await?;
     assert_eq!(next().await?, ["2"]);
     Ok(())
@@ -159,7 +151,6 @@ async fn a_dropped_database_comes_back_as_it_was() -> Result<()> {
     // Only a superuser publishes a database.
     connect_with(quire.address(), "user=dev dbname=postgres").await?.batch_execute(&rewind).await?;
     assert_eq!(lines(&quire.connect_in(0, "shop").await?, "SHOW quire.iceberg").await?, ["off"]);
-    left(&admin).await?;
     each(&admin, &["DROP DATABASE shop", &rewind]).await?;
     is_mended(&quire).await
 }
@@ -193,7 +184,6 @@ async fn a_rewind_needs_the_rights_of_a_branch_of_an_earlier_point() -> Result<(
         assert_eq!(sqlstate(client, sql).await?, code, "{sql}");
     }
     drop(inside);
-    left(&admin).await?;
     dev.batch_execute(&rewind).await?;
     is_mended(&quire).await
 }

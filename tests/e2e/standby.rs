@@ -185,7 +185,6 @@ async fn every_kind_of_change_arrives_with_keys_that_only_read() -> Result<()> {
     let rewind = point(&trial).await?.replace("AS OF", "REWIND DATABASE trial TO");
     trial.batch_execute("TRUNCATE loaded").await?;
     drop(trial);
-    until_lines(&shop, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'trial'", &["0"]).await?;
     shop.batch_execute(&rewind).await?;
     catch_up(&standby.storage, &primary.storage).await?;
 

@@ -381,7 +381,6 @@ async fn lists_and_words_of_one_table_outlast_a_paused_leader_a_rewind_and_a_res
     let rewind = undo::point(&client).await?.replace("AS OF", "REWIND DATABASE quire TO");
     client.batch_execute("TRUNCATE doc").await?;
     drop(client);
-    until_lines(&admin, "SELECT count(*) FROM pg_stat_activity WHERE datname = 'quire'", &["0"]).await?;
     admin.batch_execute(&rewind).await?;
     let client = cluster.connect(0).await?;
     finds_by_lists(&client).await.context("after the rewind")?;

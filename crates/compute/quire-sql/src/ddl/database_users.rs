@@ -12,7 +12,7 @@ use quire_node::cluster::ClusterRequest;
 use crate::SqlError;
 use crate::planner::statement_context::StatementContext;
 
-/// How long a statement waits for the sessions of all nodes to end, as in PostgreSQL. A client's goodbye may still be on its way.
+/// How long a statement waits for the sessions to end, as in PostgreSQL. A client's goodbye may still be on its way.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How often a waiting statement asks the nodes again.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,14 +50,21 @@ async fn users_of_all_nodes(cx: &StatementContext, database: &str, force: bool) 
     }
 }
 
-/// Returns the number of this node's sessions that keep the statement from running. If there are none, warns of those of other nodes.
+/// Returns the number of this node's sessions that keep the statement from running, once they have had time to end. If there are none,
+/// warns of those of other nodes.
 async fn users_of_this_node(cx: &mut StatementContext, database: &str, force: bool) -> usize {
     let question = ClusterRequest::Users(database.into());
-    let here = cx.engine.open_sessions.answer(&question).users;
+    let began = clock::now();
+    let mut here = cx.engine.open_sessions.answer(&question).users;
+    while !force && !here.is_empty() {
+        if clock::since(began) >= PATIENCE {
+            return here.len();
+        }
+        clock::sleep(ASK_INTERVAL).await;
+        here = cx.engine.open_sessions.answer(&question).users;
+    }
     if force {
         cx.engine.open_sessions.answer(&ClusterRequest::TerminateUsers(database.into()));
-    } else if !here.is_empty() {
-        return here.len();
     }
     let elsewhere = cx.cell.ask_all(question).await.users.difference(&here).count();
     if elsewhere > 0 {
