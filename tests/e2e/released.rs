@@ -146,9 +146,6 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
     let client = quire.connect().await?;
     client.batch_execute("CREATE TABLE used (id int PRIMARY KEY, name text)").await?;
     client.batch_execute("INSERT INTO used SELECT i, 'name' FROM generate_series(1, 1000) g(i)").await?;
-    // So many rows become a segment, whose pages the query waits for.
-    client.batch_execute("INSERT INTO used SELECT i, 'name' FROM generate_series(1001, 21000) g(i)").await?;
-    client.batch_execute("SELECT sum(id) FROM used").await?;
     ensure!(client.batch_execute("SELECT 1 / 0").await.is_err());
     for message in client.simple_query("SHOW ALL").await? {
         if let tokio_postgres::SimpleQueryMessage::Row(row) = message {
@@ -156,16 +153,23 @@ async fn what_programs_rely_on_is_still_there() -> Result<()> {
         }
     }
     surface.add("function", client.query("SELECT proname::text FROM pg_proc", &[]).await?.iter().map(|row| row.get(0)));
-    for route in of("route") {
-        let (status, _) = get(&quire, &route).await?;
-        surface.add("route", (status == 200).then_some(route));
-    }
-    surface.add("event", event_fields(&quire.process().log()?));
-    // some are counted for the first time by what goes on in the background
+    // Background work counts some metrics for the first time, and a log field shows only if its statement has had to wait.
+    let has_all = |surface: &Surface, kind: &str| of(kind).iter().all(|name| surface.has(kind, name));
     let all_counted = async {
         loop {
+            if !has_all(&surface, "event") {
+                // So many rows become a segment, whose pages the query waits for.
+                let load = "INSERT INTO used SELECT i + (SELECT max(id) FROM used), 'name' FROM generate_series(1, 20000) g(i)";
+                client.batch_execute(load).await?;
+                client.batch_execute("SELECT sum(id) FROM used").await?;
+                surface.add("event", event_fields(&quire.process().log()?));
+            }
+            for route in of("route") {
+                let (status, _) = get(&quire, &route).await?;
+                surface.add("route", (status == 200).then_some(route));
+            }
             surface.add("metric", metrics(&quire.process().metrics().await?));
-            if of("metric").iter().all(|name| surface.has("metric", name)) {
+            if ["event", "route", "metric"].iter().all(|kind| has_all(&surface, kind)) {
                 return anyhow::Ok(());
             }
             tokio::time::sleep(POLL).await;
