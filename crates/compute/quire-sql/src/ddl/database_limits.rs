@@ -1,6 +1,6 @@
 //! The limits and the expiry of a database: who may set them, and which limits a copy gets.
 
-use quire_client::PastPoint;
+use quire_client::{ClientError, PastPoint};
 use quire_error::sqlstate;
 use quire_settings::limits;
 use quire_types::{Access, DatabaseDef, DatabaseLimits, EXPIRY_SETTING, Event, EventKind, Lsn, TEMPLATE_DATABASE};
@@ -8,6 +8,19 @@ use quire_types::{Access, DatabaseDef, DatabaseLimits, EXPIRY_SETTING, Event, Ev
 use crate::SqlError;
 use crate::base::errors::client_error;
 use crate::planner::statement_context::StatementContext;
+
+/// The first feature level of the log at which storage enforces limits.
+const LIMITS_LEVEL: u32 = 11;
+
+/// Fails with 55000 if a database has a limit or an expiry too early. A leader of an older version would store it as any other setting.
+pub(super) async fn check_limits_level(cx: &StatementContext, database: &DatabaseDef) -> Result<(), SqlError> {
+    let is_limited = database.limits() != DatabaseLimits::default() || database.expires_at().is_some();
+    if is_limited && cx.engine.client.level().await.map_err(client_error)? < LIMITS_LEVEL {
+        let reason = format!("limits and expiry of databases need level {LIMITS_LEVEL} of the log");
+        return Err(client_error(ClientError::NotYet { reason }));
+    }
+    Ok(())
+}
 
 /// Sets a database's limit or expiry, or resets it for `None`. Fails with 42501 for a limit, unless the current role is a superuser.
 pub(super) fn change_limit(

@@ -23,7 +23,7 @@ use crate::base::oids::new_oid;
 use crate::ddl::access::role_access::{check_may_give_to, record_access_change, role_named};
 use crate::ddl::branching::branches::{branch, branch_source};
 use crate::ddl::collation_level::fit_locale_to_level;
-use crate::ddl::database_limits::{change_limit, check_template, limits_of};
+use crate::ddl::database_limits::{change_limit, check_limits_level, check_template, limits_of};
 use crate::ddl::database_users::check_no_users;
 use crate::ddl::stored_settings::{SettingTime, change_stored_settings};
 use crate::ddl::{publications, text_objects};
@@ -313,6 +313,7 @@ pub(crate) async fn alter_database(
         }
         DatabaseAction::Setting(RoleSetting::Set(parameter, value)) if limits::is_limit_or_expiry(parameter) => {
             change_limit(cx, &mut now, parameter, Some(value.as_str()), &transaction.catalog().access)?;
+            Box::pin(check_limits_level(cx, &now)).await?;
         }
         DatabaseAction::Setting(RoleSetting::Reset(parameter)) if limits::is_limit_or_expiry(parameter) => {
             change_limit(cx, &mut now, parameter, None, &transaction.catalog().access)?;
