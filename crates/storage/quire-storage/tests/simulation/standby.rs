@@ -294,7 +294,10 @@ impl World {
         for (lsn, rows) in &self.standby.samples {
             check(&format!("the standby at {lsn}"), &history.rows(*lsn), rows);
         }
-        Box::pin(restore(&self.standby.group, ledger.log(), &history)).await;
+        // The points before a standby's first checkpoint are only in the archive of its primary.
+        let checkpoints = Archive::list(self.standby.group.bucket.objects(), ledger.log()).await.unwrap().checkpoints();
+        let first = checkpoints.first().map_or(Lsn(1), |first| Lsn(1).max(*first));
+        Box::pin(restore(&self.standby.group, ledger.log(), &history, first)).await;
     }
 }
 

@@ -101,7 +101,7 @@ pub(super) async fn tell(without: Option<Cure>, has_locks: bool) -> Vec<String> 
     for name in group.names() {
         check(&format!("node {name}"), &expected, &ledger::read(&group.node(name).state(), T, &objects).await);
     }
-    restore(&group, ledger.log(), &history).await;
+    restore(&group, ledger.log(), &history, Lsn(1)).await;
     network.trace()
 }
 
@@ -110,12 +110,12 @@ pub(super) fn check(who: &str, expected: &Rows, rows: &Rows) {
     assert!(expected == rows, "{who} has {} rows of {}, and first in another way {other:?}", rows.len(), expected.len());
 }
 
-/// Checks that the database and its earlier points can be restored from the object store alone.
-pub(super) async fn restore(group: &Group, log: String, history: &History) {
+/// Checks that the database and its earlier points, from `first` on, can be restored from the object store alone.
+pub(super) async fn restore(group: &Group, log: String, history: &History, first: Lsn) {
     let node = group.node(group.names()[0]);
     group.archived().await;
     let lsn = node.state().view.lsn;
-    let oldest = node.horizon().max(Lsn(1));
+    let oldest = node.horizon().max(first);
     let earlier = Lsn(oldest.0 + random::below(lsn.0 - oldest.0 + 1));
     let objects = group.bucket.objects();
     for (place, target) in [("restored", RestoreTarget::Newest), ("earlier", RestoreTarget::Lsn(earlier))] {
