@@ -68,7 +68,7 @@ SUITES = (
     Suite("applications", 25),
     Suite("upgrade", 5, "upgrade FROM={FROM}"),
     Suite("kubernetes", 15, "kubernetes FROM={FROM_IF_SET}", needs_root=True),
-    Suite("races", 30, "tests", busy_processes=2),
+    Suite("races", 60, "tests", busy_processes=2),
 )
 
 
