@@ -1,7 +1,6 @@
 """The specs with their expected outputs, from Debian's source package, and the list of known differences."""
 
 import pathlib
-import re
 import subprocess
 from dataclasses import dataclass
 
@@ -11,10 +10,6 @@ SOURCE_PACKAGE = "postgresql-15"
 KNOWN_DIFFERENCES = pathlib.Path(__file__).with_name("known_differences.txt")
 # This spec tests the cumulative statistics of PostgreSQL's server, not transactions.
 LEFT_OUT = {"stats"}
-# These specs select several rows without ORDER BY, and Quire's order of the rows varies between runs.
-UNORDERED = {"lock-committed-keyupdate"}
-# The rows of a result, between the rule below its header and its count.
-ROWS = re.compile(r"(?<=-\n)(?:.+\|.*\n)+(?=\(\d+ rows\))")
 
 
 @dataclass(frozen=True)
@@ -30,13 +25,7 @@ class Spec:
         """The shortest diff to an expected file; empty if one is equal. As in pg_regress, NAME_0 to NAME_9 count too."""
         expected = self.folder / "expected"
         files = [expected / f"{self.name}.out", *sorted(expected.glob(f"{self.name}_[0-9].out"))]
-        if self.name in UNORDERED and with_sorted_rows(output) in map(with_sorted_rows, files):
-            return ""
         return min((diff(file, output) for file in files), key=len)
-
-
-def with_sorted_rows(output: pathlib.Path) -> str:
-    return ROWS.sub(lambda rows: "".join(sorted(rows[0].splitlines(keepends=True))), output.read_text(errors="replace"))
 
 
 def diff(expected: pathlib.Path, output: pathlib.Path) -> str:
